@@ -3,11 +3,13 @@ import type { World } from '../../protocol/ports/world.ts';
 import { ActorSystem } from '../kernel/system.ts';
 import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
+import { keeperOf } from './certificates.ts';
 import { superviseDemand } from './demand.ts';
 import { INTENSITY } from './intensity.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
 import { createReferences, type References } from './references.ts';
+import { releasesOf } from './releases.ts';
 import { superviseStorage } from './storage.ts';
 
 /** The running actors. */
@@ -32,6 +34,9 @@ export async function startActors(
     system.run(actors.router, routerOf(parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
+    system.run(actors.certificates, keeperOf(parts)),
+    // Releases start last, because their downloads reach the other actors through the edge.
+    system.run(actors.releases, releasesOf(actors, parts, world)),
   ]);
   await system.start(tree, failed);
   return { ...actors, system, stop: () => system.stop(STOP_DEADLINE_MS) };

@@ -21,10 +21,12 @@ import type { RoutingTable } from '../../protocol/routing/table.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
+import type { KeeperDeps } from '../certificates/keeper.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
 import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { StoredListing } from '../placement/new-files.ts';
 import type { OriginReply, WarmingSources } from '../placement/warming.ts';
+import type { ReleasesDeps } from '../releases/parts.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
@@ -39,6 +41,8 @@ export interface PopParts {
   readonly resources: { readonly sites: Sites; readonly names: Names };
   readonly planning: Planning;
   readonly copying: Copying;
+  readonly releasing: Releasing;
+  readonly certifying: Certifying;
   readonly observations: ObservationBuffer;
   /** Returns the current load, storage space and bandwidth of this PoP. */
   capacities(): Capacities;
@@ -130,6 +134,10 @@ export interface Copying extends WarmingSources {
   /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;
 }
+
+export type Releasing = Pick<ReleasesDeps, 'tables' | 'downloads'>;
+
+export type Certifying = Omit<KeeperDeps, 'name' | 'streams' | 'peers' | 'charter'>;
 
 /** All PoPs with a valid certificate, this one included. */
 export const membersOf = ({ self, network }: Pick<PopParts, 'self' | 'network'>): Member[] =>

@@ -1,3 +1,4 @@
+import type { CertificatesMessage } from '../certificates/keeper.ts';
 import type { AgreementMessage } from '../demand/agreement.ts';
 import type { ForecasterMessage } from '../demand/forecaster.ts';
 import type { SentinelMessage } from '../demand/sentinel.ts';
@@ -5,6 +6,7 @@ import type { ActorSystem } from '../kernel/system.ts';
 import type { AnnouncerMessage } from '../placement/announcer.ts';
 import type { CopierMessage } from '../placement/copier.ts';
 import type { NewFilesMessage } from '../placement/new-files.ts';
+import type { ReleasesMessage } from '../releases/releases.ts';
 import type { RouterMessage } from '../routing/router.ts';
 import type { CatalogueMessage } from '../storage/catalogue.ts';
 import type { NoticesMessage } from '../storage/notices.ts';
@@ -26,6 +28,8 @@ export const createReferences = (system: ActorSystem) => ({
   router: system.reference<RouterMessage>('router', reports(1_024)),
   announcer: system.reference<AnnouncerMessage>('announcer', commands(256)),
   newFiles: system.reference<NewFilesMessage>('new-files', commands(1_024)),
+  certificates: system.reference<CertificatesMessage>('certificates', commands(1_024)),
+  releases: system.reference<ReleasesMessage>('releases', commands(4_096)),
 });
 
 export type References = ReturnType<typeof createReferences>;

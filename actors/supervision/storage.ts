@@ -12,7 +12,7 @@ import type { References } from './references.ts';
 /** Supervises the actors that change the store. The catalogue starts first, because purges are sent to it. */
 export function superviseStorage(
   system: ActorSystem,
-  { catalogue, notices, copier }: References,
+  { catalogue, notices, releases, copier }: References,
   { self, network, storage, resources, purged }: PopParts,
   { demand, events }: World,
 ): Supervisor {
@@ -40,6 +40,7 @@ export function superviseStorage(
       purged: (applied) => {
         purged(applied);
         catalogue.tell({ type: 'purged', purges: applied });
+        releases.notify({ type: 'purged', purges: applied });
         copier.tell({ type: 'purged', purges: applied });
         for (const { issuer, seq, body } of applied)
           events.emit('purge', { issuer, seq, kind: body.target.kind, soft: body.soft });

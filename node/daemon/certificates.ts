@@ -1,17 +1,25 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import type { Authority } from '../../actors/certificates/authority.ts';
+import { Holdings } from '../../actors/certificates/holdings.ts';
+import type { CertificateState } from '../../actors/certificates/keeper.ts';
+import type { Certifying } from '../../actors/supervision/parts.ts';
+import type { References } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/ids.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
+import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
-import type { Proof } from '../tls/acme/client.ts';
-import type { Authority } from '../tls/authority.ts';
+import type { ZoneList } from '../dns/zones/list.ts';
+import type { Edge } from '../http/edge.ts';
+import type { Network } from '../network/network.ts';
+import type { Store } from '../storage/storage.ts';
+import type { AcmeClientDeps, Proof } from '../tls/acme/client.ts';
+import { inspectChain, isTrusted } from '../tls/chain.ts';
 import { challengeZones, nameInZones } from '../tls/challenge-zones.ts';
 import { holdingTable } from '../tls/holding-table.ts';
-import { Holdings } from '../tls/holdings.ts';
 import { httpChallenges } from '../tls/http-challenges.ts';
-import { CertificateKeeper } from '../tls/keeper.ts';
 import { certificateProblems } from '../tls/problems.ts';
-import type { OnClose, Pop } from './pop.ts';
 
 /** Time for which PoPs serve a proof, real ms. The validation times out before it ends. */
 const PROOF_MS = 5 * 60_000;
@@ -24,63 +32,72 @@ const PROOFS_MAX = 12;
 
 export interface AutomaticCertificates {
   readonly holdings: Holdings;
-  readonly keeper: CertificateKeeper;
+  states(): CertificateState[];
   /** Starts ordering. Call this once the listeners can answer challenges. */
   start(): void;
+  /** Ends ordering for good. Call this before the listeners close, or an order in progress would count as failed. */
+  stop(): void;
   /** Returns the problems for `status`. */
   problems(): string[];
 }
 
-/** Loads the certificates of the sites with `certificate = "auto"`, and keeps them in line with the charter. */
+interface Needs {
+  readonly operator: ClusterDocuments;
+  readonly sites: Sites;
+  readonly store: Store;
+  readonly edge: Edge;
+  readonly zones: ZoneList;
+  readonly peers: Peers;
+  readonly network: Pick<Network, 'known'> | undefined;
+  nameOf(pop: PopId): string | undefined;
+  /** Must not be called before the actors have started. */
+  actors(): References;
+  certificateAuthority(deps: AcmeClientDeps): Authority;
+}
+
+/** Loads the certificates of the sites with `certificate = "auto"`. Returns them with what their keeper needs. */
 export async function openCertificates(
-  pop: Pop,
-  config: Config,
+  pop: Needs,
+  config: Pick<Config, 'p2p' | 'dns'>,
   identity: Identity,
   world: World,
-  onClose: OnClose,
-): Promise<AutomaticCertificates> {
-  const { operator, store, streams, peers, edge } = pop;
-  const { clock, log, metrics } = world;
+): Promise<{ certificates: AutomaticCertificates; certifying: Certifying }> {
+  const { operator, store, edge } = pop;
+  const { clock, log } = world;
   const { name, privateKey } = identity;
   const holdings = await Holdings.open(name, store.database.table(holdingTable(privateKey)), log);
-  const follow = () => holdings.follow(operator.charters.current(), operator.revocations.revoked.length);
-  operator.charters.watch(follow);
-  operator.revocations.watch(follow);
-  follow();
   edge.challengeResponse = httpChallenges({ ...pop, texts: store.texts, clock });
-
-  const closing = new AbortController();
-  const keeper = new CertificateKeeper({
-    holdings,
-    streams,
-    peers,
-    clock,
-    log,
-    metrics,
-    name,
-    members: () => membersOf(pop),
-    expectsPeers: config.p2p.bootstrap.length > 0,
-    authority: acmeAuthority(pop, config, identity, world, closing.signal),
-  });
+  let states = (): CertificateState[] => [];
+  let isListening = false;
+  const listen = (isNow: boolean) => {
+    isListening = isNow;
+    pop.actors().certificates.notify({ type: 'review' });
+  };
   return {
-    holdings,
-    keeper,
-    start() {
-      keeper.start();
-      onClose('certificates', () => {
-        closing.abort();
-        return keeper.close();
-      });
+    certifying: {
+      holdings,
+      chains: { inspect: inspectChain, isTrusted },
+      expectsPeers: config.p2p.bootstrap.length > 0,
+      members: () => membersOf(pop),
+      revocations: () => operator.revocations.revoked.length,
+      authority: (signal) => authorityOf(pop, config, identity, world, signal),
+      isListening: () => isListening,
+      show: (current) => {
+        states = current;
+      },
     },
-    problems: () => [
-      ...certificateProblems(keeper.states(), clock.now()),
-      ...listenerProblems(pop, holdings),
-    ],
+    certificates: {
+      holdings,
+      states: () => states(),
+      start: () => listen(true),
+      stop: () => listen(false),
+      problems: () => [...certificateProblems(states(), clock.now()), ...listenerProblems(pop, holdings)],
+    },
   };
 }
 
 /** Founders count before they have connected, so that the PoPs of a new cluster do not all order. */
-function membersOf({ operator, network, nameOf, peers }: Pop): Map<PopId, string> {
+function membersOf({ operator, network, nameOf, peers }: Needs): Map<PopId, string> {
   const founders = operator.founders.cluster()?.founders ?? [];
   const members = new Map(founders.map(({ certificate: { pop, name } }) => [pop, name]));
   for (const pop of network?.known() ?? []) members.set(pop, nameOf(pop) ?? pop);
@@ -89,10 +106,10 @@ function membersOf({ operator, network, nameOf, peers }: Pop): Map<PopId, string
   return members;
 }
 
-/** Returns a client that is loaded on first use, because most PoPs have no automatic certificates. */
-function acmeAuthority(
-  { operator, zones, actors, store }: Pop,
-  { dns }: Config,
+/** Returns the client of certificate authorities, whose proofs all PoPs serve. */
+function authorityOf(
+  { operator, zones, actors, store, certificateAuthority }: Needs,
+  { dns }: Pick<Config, 'dns'>,
   { privateKey }: Identity,
   { clock }: World,
   signal: AbortSignal,
@@ -100,22 +117,24 @@ function acmeAuthority(
   const issue = (proofs: readonly Proof[]) => {
     const bodies = proofs.map((proof) => ({ ...proof, expiresAt: Math.floor(clock.now()) + PROOF_MS }));
     const request = { kind: store.texts.name, bodies, wait: true, waitMs: CONFIRM_MS };
-    return actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * CONFIRM_MS);
+    return actors().notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * CONFIRM_MS);
   };
-  const client = async () => {
-    const { AcmeClient } = await import('../tls/acme/client.ts');
-    return new AcmeClient({
-      popKey: privateKey,
-      signal,
-      nameInZones: (name) =>
-        nameInZones(name, challengeZones(zones.apexes, operator.charters.current()), dns.resolver),
-      async publish(proofs) {
-        const starts = [...proofs.keys()].filter((at) => at % PROOFS_MAX === 0);
-        await Promise.all(starts.map((at) => issue(proofs.slice(at, at + PROOFS_MAX))));
-        await sleep(THREADS_MS);
-      },
-    });
-  };
+  return certificateAuthority({
+    popKey: privateKey,
+    signal,
+    nameInZones: (name) =>
+      nameInZones(name, challengeZones(zones.apexes, operator.charters.current()), dns.resolver),
+    async publish(proofs) {
+      const starts = [...proofs.keys()].filter((at) => at % PROOFS_MAX === 0);
+      await Promise.all(starts.map((at) => issue(proofs.slice(at, at + PROOFS_MAX))));
+      await new Promise<void>((resolve) => clock.after(THREADS_MS, resolve));
+    },
+  });
+}
+
+/** Returns an ACME client that is loaded on first use, because most PoPs have no automatic certificates. */
+export function acmeAuthority(deps: AcmeClientDeps): Authority {
+  const client = async () => new (await import('../tls/acme/client.ts')).AcmeClient(deps);
   return {
     order: async (order) => (await client()).order(order),
     advise: async (held) => (await client()).advise(held),
@@ -123,7 +142,7 @@ function acmeAuthority(
   };
 }
 
-function listenerProblems({ edge }: Pop, { wanted }: Holdings): string[] {
+function listenerProblems({ edge }: Needs, { wanted }: Holdings): string[] {
   const { listeners, tls } = edge.listeners.plan;
   const hasHttps = listeners.some(({ secure }) => secure);
   if (wanted.size > 0 && listeners.length > 0 && !hasHttps)

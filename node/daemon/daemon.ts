@@ -37,7 +37,7 @@ import { isOfEarlierRelease, refuseNewer } from '../upgrade/formats.ts';
 import { formerPeers } from '../upgrade/peers.ts';
 import { checkFormat, migrate } from '../upgrade/upgrade.ts';
 import { eventLoopUtilization } from './capacity.ts';
-import { openCertificates } from './certificates.ts';
+import { acmeAuthority } from './certificates.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
@@ -50,7 +50,6 @@ import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { checkCombinations, preflight } from './preflight.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { findProblems, type Phase, storingProblems, whyNotReady } from './readiness.ts';
-import { openReleases } from './releases.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
@@ -131,7 +130,6 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     onClose,
     failed,
   });
-  const releases = await openReleases(pop, config, identity, world, onClose);
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
@@ -142,7 +140,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   startTraining(trainer, pop, world, onClose);
   const signals = await openSignals(config, pop, world);
   onClose('signals', () => signals.close());
-  const certificates = await openCertificates(pop, config, identity, world, onClose);
+  const { certificates } = pop;
 
   // Each listener and each RPC method declares which of these parts it needs.
   const parts = {
@@ -153,8 +151,6 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     trainer,
     signals,
     purgeLog,
-    certificates,
-    ...releases,
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
@@ -193,6 +189,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const dns = await openDns({ ...parts, world }, onClose);
   if (dns) addresses.dns = dns;
   certificates.start();
+  onClose('certificates', () => certificates.stop());
   phase = 'running';
   announceService(pop, config.http.grace, world, onClose);
   onClose('readiness', () => {
@@ -235,6 +232,7 @@ async function openPlatform(
     connect: (known, operator) =>
       connect(explained, identity, known, operator, { log, metrics, clock, random }),
     startPlanner,
+    certificateAuthority: acmeAuthority,
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
     yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),

@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Holdings } from '../../actors/certificates/holdings.ts';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import type { CopierStatus } from '../../actors/placement/copier.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
@@ -11,7 +12,6 @@ import type { OriginHealth } from '../http/origins/health.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
-import type { Holdings } from '../tls/holdings.ts';
 import type { Pop } from './pop.ts';
 
 /** Longest wait of a scrape for an actor, real ms. */

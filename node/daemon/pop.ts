@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
@@ -46,6 +47,8 @@ import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
 import type { Memory } from '../platform/memory.ts';
+import type { ReleaseCommands } from '../release/commands.ts';
+import type { Drafts } from '../release/drafts.ts';
 import { Fetchers } from '../replication/fetchers.ts';
 import { OfferValidator } from '../replication/offer-validator.ts';
 import { Puller } from '../replication/puller.ts';
@@ -63,9 +66,12 @@ import {
   openStore,
   type Store,
 } from '../storage/storage.ts';
+import type { AcmeClientDeps } from '../tls/acme/client.ts';
 import { Capacity } from './capacity.ts';
+import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { purgeRekeyedSites } from './key-rules.ts';
 import { WarmingHold } from './own-notices.ts';
+import { wireReleases } from './releases.ts';
 import { withNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
 
@@ -83,6 +89,8 @@ export interface Platform {
   readonly countries: CountryLookup | undefined;
   /** Joins the network. Returns undefined for a standalone PoP. */
   connect(known: KnownPeers, operator: ClusterDocuments): Promise<PopConnection | undefined>;
+  /** Returns the client that orders automatic certificates. */
+  certificateAuthority(deps: AcmeClientDeps): Authority;
   /** Starts the thread that forecasts, agrees and plans. */
   startPlanner(options: PlannerOptions): PlannerThread;
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
@@ -122,8 +130,9 @@ export interface Pop {
   /** Undefined if this PoP makes no requests of its own. */
   readonly watcher: Watcher | undefined;
   readonly puller: Puller;
-  /** Each is called with the purges that have just taken effect. */
-  readonly purgeListeners: Set<PopParts['purged']>;
+  readonly releases: ReleaseCommands;
+  readonly drafts: Drafts;
+  readonly certificates: AutomaticCertificates;
   nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
 }
@@ -227,10 +236,13 @@ export async function startPop(
   );
   onClose('origin', () => origin.close());
   const zones = await ZoneList.read(config, () => operator.charters.current());
+  const { certificateAuthority } = platform;
+  const wired = { ...base, edge, puller, zones, certificateAuthority, actors: () => actors };
+  const { certificates, certifying } = await openCertificates(wired, config, identity, world);
+  const releasing = wireReleases(wired, config, identity, world);
 
   const self = addressesOf(config, identity);
   let table = RoutingTable.empty();
-  const purgeListeners = new Set<PopParts['purged']>();
   const parts: PopParts = {
     self,
     charter: operator.charters,
@@ -239,13 +251,14 @@ export async function startPop(
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, edge, puller),
+    releasing,
+    certifying,
     observations,
     capacities: () => capacity.report(),
     purged: (purges) => {
       fronts.own?.purged(purges);
       fetchers.purged(purges);
       watcher?.purged(purges);
-      for (const listener of purgeListeners) listener(purges);
     },
     publish: (next) => {
       table = next;
@@ -253,6 +266,7 @@ export async function startPop(
   };
   const actors: Actors = await startActors({ ...world, yieldTurn }, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
+  onClose('releases', () => releasing.close());
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
   onClose('writes', () => writes.close());
 
@@ -280,7 +294,8 @@ export async function startPop(
     watcher,
     known,
     puller,
-    purgeListeners,
+    ...releasing.commands(),
+    certificates,
     edge,
     fronts,
     zones,
@@ -620,6 +635,8 @@ function followOperator(
   const updateTrust = () => {
     store.trust.update(operator.revocations.revoked);
     actors.catalogue.tell({ type: 'trust-changed' });
+    actors.releases.notify({ type: 'recheck' });
+    actors.certificates.notify({ type: 'review' });
   };
   let rekeyed = Promise.resolve();
   const apply = () => {

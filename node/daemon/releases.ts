@@ -1,64 +1,83 @@
+import { ReleaseTables } from '../../actors/releases/tables.ts';
+import type { Releasing } from '../../actors/supervision/parts.ts';
+import type { References } from '../../actors/supervision/references.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import type { Edge } from '../http/edge.ts';
 import type { Pace } from '../http/fills/fill.ts';
+import type { Network } from '../network/network.ts';
+import { ReleaseCommands } from '../release/commands.ts';
 import { pause } from '../release/concurrency.ts';
+import { releaseDownloads } from '../release/downloads.ts';
 import { Drafts } from '../release/drafts.ts';
-import { Releases } from '../release/releases.ts';
+import { FINDINGS } from '../release/findings-table.ts';
+import type { ReleaseParts } from '../release/parts.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
-import type { OnClose, Pop } from './pop.ts';
+import type { Store } from '../storage/storage.ts';
 
 /** Least bandwidth that is taken at once, bytes. It saves the copier a message for each packet. */
 const TAKEN_MIN_BYTES = 256 * 1024;
 /** Pause after the copier has not replied, real ms. */
 const RETRY_MS = 1_000;
 
-/** Opens the releases of this PoP, and lets them follow purges, charters and revocations. */
-export async function openReleases(
-  pop: Pop,
-  config: Pick<Config, 'mirror' | 'storage' | 'http'>,
+interface Needs extends Pick<ReleaseParts, 'sites' | 'streams' | 'peers' | 'puller'> {
+  readonly store: Store;
+  readonly edge: Edge;
+  readonly network: Pick<Network, 'certificateOf'> | undefined;
+  /** Must not be called before the actors have started. */
+  actors(): References;
+}
+
+export interface ReleaseWiring extends Releasing {
+  /** Returns what the RPC methods use. Call this once the actors have started. */
+  commands(): { readonly releases: ReleaseCommands; readonly drafts: Drafts };
+  /** Ends the waits for bandwidth. */
+  close(): void;
+}
+
+/** Connects releases to the edge and the disk of this PoP. */
+export function wireReleases(
+  pop: Needs,
+  config: Pick<Config, 'storage' | 'http'>,
   { self, name, region }: Identity,
   world: World,
-  onClose: OnClose,
-): Promise<{ releases: Releases; drafts: Drafts }> {
-  const { network, drains, operator, edge } = pop;
+): ReleaseWiring {
+  const { network, store, edge } = pop;
   const closed = new AbortController();
-  const releases = await Releases.open({
+  const tables = new ReleaseTables(store.database, FINDINGS);
+  const parts: ReleaseParts = {
     ...pop,
     ...world,
     self: { pop: self, name, region },
     files: edge.listedFiles,
     pace: pacing(pop, world, closed.signal),
-    bytesPerSecond: config.mirror.bandwidth,
     member: (peer) => network?.certificateOf(peer),
-    isAvoided: (peer) => drains.isAvoided(peer),
-  });
-  onClose('releases', () => {
-    closed.abort();
-    return releases.close();
-  });
-  pop.purgeListeners.add((purges) => releases.purged(purges));
-  operator.charters.watch(() => releases.recheck());
-  operator.revocations.watch(() => releases.recheck());
+  };
   const drafts = new Drafts({
-    ...releases.parts,
+    ...parts,
     filesMax: config.storage.objects,
     // The certificates of the other PoPs do not say whether they have TLS, so this one stands for all.
     servesHttps: () =>
       config.http.trusted.length > 0 || edge.listeners.plan.listeners.some(({ secure }) => secure),
   });
-  return { releases, drafts };
+  return {
+    tables,
+    downloads: releaseDownloads(parts),
+    commands: () => ({ releases: new ReleaseCommands(parts, pop.actors().releases, tables), drafts }),
+    close: () => closed.abort(),
+  };
 }
 
 /** Takes the bandwidth for releases from that of the copier, in the order of the calls. */
-function pacing({ actors }: Pick<Pop, 'actors'>, { clock }: World, closed: AbortSignal): Pace {
+function pacing({ actors }: Needs, { clock }: World, closed: AbortSignal): Pace {
   let credit = 0;
   let last = Promise.resolve();
   const spend = async (needed: number) => {
     while (credit < needed && !closed.aborted) {
       const bytes = Math.max(TAKEN_MIN_BYTES, needed - credit);
-      const waitMs = await actors.copier
-        .ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
+      const waitMs = await actors()
+        .copier.ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
         .catch(() => RETRY_MS);
       if (waitMs === 0) credit += bytes;
       else await pause(clock, waitMs);

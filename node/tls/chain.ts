@@ -1,11 +1,12 @@
 import { createPrivateKey, hash, X509Certificate } from 'node:crypto';
 import { createSecureContext, getCACertificates } from 'node:tls';
-import type { Issued, SiteCertificate } from '../../protocol/certificates/certificate.ts';
+import {
+  CLOCK_TOLERANCE_MS,
+  type Issued,
+  type SiteCertificate,
+} from '../../protocol/certificates/certificate.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import { contextOptions, namesOf } from './certificates.ts';
-
-/** Maximum difference between the clocks of a PoP and the certificate authority, ms. */
-export const CLOCK_TOLERANCE_MS = 5 * 60_000;
 
 const parseChain = (pem: string): X509Certificate[] =>
   (pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? []).map(

@@ -1,22 +1,12 @@
 import { hkdfSync, type KeyObject } from 'node:crypto';
 import * as v from 'valibot';
-import type { SiteCertificate } from '../../protocol/certificates/certificate.ts';
+import { FORMER_MAX, type Holding } from '../../actors/certificates/holdings.ts';
 import { certificateRow, faultCode, packCertificate } from '../../protocol/certificates/messages.ts';
-import { DETAIL_MAX, type Failure } from '../../protocol/certificates/schedule.ts';
+import { DETAIL_MAX } from '../../protocol/certificates/schedule.ts';
 import type { TableSpec } from '../../protocol/ports/database.ts';
 import { messageCodec } from '../../protocol/wire/codec.ts';
 import { rows, text, uint } from '../../protocol/wire/schemas.ts';
 import { ChunkCipher, SALT_BYTES } from '../storage/blobs/cipher.ts';
-
-export const FORMER_MAX = 8;
-
-/** What a PoP stores about the certificate of a site. */
-export interface Holding {
-  readonly current: SiteCertificate | undefined;
-  /** Replaced certificates, newest first. They must be revoked if their key is exposed before they expire. */
-  readonly former: readonly SiteCertificate[];
-  readonly failure: Failure | undefined;
-}
 
 const HOLDING = messageCodec(
   'stored certificates',

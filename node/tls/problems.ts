@@ -1,6 +1,6 @@
+import type { CertificateState } from '../../actors/certificates/keeper.ts';
 import type { Fault, Reason } from '../../protocol/certificates/schedule.ts';
 import { ERRORS } from '../../protocol/errors.ts';
-import type { CertificateState } from './keeper.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -3,6 +3,9 @@ import { certifiedNames } from '../charter/acme.ts';
 import { type Acme, type Charter, siteAllows } from '../charter/charter.ts';
 import type { PopId, SiteId } from '../ids.ts';
 
+/** Maximum difference between the clocks of a PoP and the certificate authority, ms. */
+export const CLOCK_TOLERANCE_MS = 5 * 60_000;
+
 /** The PoPs that may have received a private key. */
 export interface Audience {
   /** Names of PoPs, or `*`: all lists `allow` that the site has had since the key was created. */

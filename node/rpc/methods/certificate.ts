@@ -1,19 +1,19 @@
 import * as v from 'valibot';
+import type { Holdings } from '../../../actors/certificates/holdings.ts';
+import type { CertificateState } from '../../../actors/certificates/keeper.ts';
+import type { Actors } from '../../../actors/supervision/actors.ts';
 import { REASONS } from '../../../protocol/certificates/schedule.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { instant as formatInstant, printable, table } from '../../platform/terminal.ts';
-import type { Holdings } from '../../tls/holdings.ts';
-import type { CertificateKeeper, CertificateState } from '../../tls/keeper.ts';
 import { choice, instant, integer, list, nullable, text } from '../results/fields.ts';
 import { type Naming, popName, siteOf } from '../results/names.ts';
 import { method } from './method.ts';
 
 interface Needs extends Pick<Naming, 'sites' | 'nameOf'> {
-  readonly clock: Clock;
+  readonly actors: Pick<Actors, 'certificates'>;
   readonly certificates: {
     readonly holdings: Pick<Holdings, 'wanted'>;
-    readonly keeper: Pick<CertificateKeeper, 'states' | 'order'>;
+    states(): CertificateState[];
   };
 }
 
@@ -74,7 +74,7 @@ export const certificateList = method({
   command: {},
 
   run: (_params, daemon: Needs) => ({
-    certificates: daemon.certificates.keeper.states().map((state) => rowOf(daemon, state)),
+    certificates: daemon.certificates.states().map((state) => rowOf(daemon, state)),
   }),
 
   print: ({ certificates }) =>
@@ -95,7 +95,7 @@ export const certificateRenew = method({
   },
 
   async run(params, daemon: Needs) {
-    const { holdings, keeper } = daemon.certificates;
+    const { holdings, states } = daemon.certificates;
     const site = siteOf(daemon, params.site);
     const unwanted = new PresageError(
       'RPC_PARAMS',
@@ -103,12 +103,13 @@ export const certificateRenew = method({
     );
     const wanted = holdings.wanted.get(site);
     if (!wanted) throw unwanted;
-    const late = Promise.withResolvers<never>();
-    const cancel = daemon.clock.after(params.timeoutMs, () =>
-      late.reject(new PresageError('ASK_TIMEOUT', 'the order continues; see `presage certificate list`')),
-    );
-    await Promise.race([keeper.order(wanted), late.promise]).finally(cancel);
-    const state = keeper.states().find((one) => one.site === site);
+    await daemon.actors.certificates
+      .ask<void>((reply) => ({ type: 'order', wanted, reply }), params.timeoutMs)
+      .catch((error: unknown) => {
+        if (codeOf(error) !== 'ASK_TIMEOUT') throw error;
+        throw new PresageError('ASK_TIMEOUT', 'the order continues; see `presage certificate list`');
+      });
+    const state = states().find((one) => one.site === site);
     if (!state) throw unwanted;
     return rowOf(daemon, state);
   },

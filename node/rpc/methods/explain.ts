@@ -22,7 +22,7 @@ import {
   instant as formatInstant,
   printable,
 } from '../../platform/terminal.ts';
-import type { Releases } from '../../release/releases.ts';
+import type { ReleaseCommands } from '../../release/commands.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { newFileStory } from '../results/new-files.ts';
@@ -57,7 +57,7 @@ type Step = v.InferOutput<typeof step>;
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
   readonly edge: Pick<Edge, 'whyUncacheable'>;
-  readonly releases: Pick<Releases, 'keeping'>;
+  readonly releases: Pick<ReleaseCommands, 'keeping'>;
   readonly identity: Identity;
   readonly demand: DemandClock;
 }
@@ -88,9 +88,8 @@ export const explain = method({
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const replicas = await store.replicas.load(key16);
     const [held] = replicas;
-    const [release] = replicas
-      .flatMap(({ id }) => daemon.releases.keeping(id))
-      .sort((a, b) => b.until - a.until);
+    const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
+    const [release] = keeping.sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
     const newFile = store.replicas.catalogue.worth.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);

@@ -188,11 +188,11 @@ export const releaseList = method({
     ),
   }),
 
-  run(_, daemon: Needs) {
+  async run(_, daemon: Needs) {
     const now = daemon.releases.parts.clock.now();
-    const newest = daemon.releases.all().sort((a, b) => b.revision - a.revision);
+    const newest = (await daemon.releases.all()).sort((a, b) => b.revision - a.revision);
     const releases = [...new Set(newest.map((release) => release.id))].map((one) => {
-      const parts = partsOf(daemon, one);
+      const parts = partsOf(newest, one);
       const state = isActive(parts[0], now) ? 'active' : parts[0].isCancelled ? 'cancelled' : 'ended';
       return { ...describeRelease(daemon, parts), state } as const;
     });
@@ -224,7 +224,7 @@ export const releaseShow = method({
   async run(params, daemon: Needs) {
     // A peer may know the release, or a newer revision of it.
     const reports = await daemon.releases.collect(wellFormed(params.id));
-    return progressOf(daemon, partsOf(daemon, params.id), reports);
+    return progressOf(daemon, partsOf(await daemon.releases.all(), params.id), reports);
   },
 
   print: progressText,
@@ -239,7 +239,7 @@ export const releaseCancel = method({
     await daemon.releases.collect(wellFormed(params.id));
     await daemon.releases.cancel(params.id);
     const reports = await daemon.releases.collect(params.id);
-    return progressOf(daemon, partsOf(daemon, params.id), reports);
+    return progressOf(daemon, partsOf(await daemon.releases.all(), params.id), reports);
   },
 
   print: progressText,
@@ -261,7 +261,7 @@ export const releaseFiles = method({
   }),
 
   async run({ id: given, cursor }, daemon: Needs) {
-    const pages = partsOf(daemon, given).flatMap((release) =>
+    const pages = partsOf(await daemon.releases.all(), given).flatMap((release) =>
       Array.from({ length: pageCount(release) }, (_, page) => ({ release, page })),
     );
     const next = cursor + PAGES_PER_CALL;
@@ -322,8 +322,8 @@ function wellFormed(given: string): string {
 }
 
 /** Returns the releases with an id, one for each site. Throws `RELEASE_UNKNOWN`. */
-function partsOf({ releases }: Needs, given: string): [Release, ...Release[]] {
-  const parts = releases.all().filter((release) => release.id === given);
+function partsOf(releases: readonly Release[], given: string): [Release, ...Release[]] {
+  const parts = releases.filter((release) => release.id === given);
   const [first, ...others] = parts.sort((a, b) => (a.site < b.site ? -1 : 1));
   if (!first) throw unknown(given);
   return [first, ...others];

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import type { Member } from '../../../actors/releases/parts.ts';
 import type { Charter, Site } from '../../../protocol/charter/charter.ts';
 import type { RegionHours } from '../../../protocol/charter/hours.ts';
 import type { PopId } from '../../../protocol/ids.ts';
@@ -6,7 +7,6 @@ import type { PopReport } from '../../../protocol/release/messages.ts';
 import type { Terms } from '../../../protocol/release/release.ts';
 import { copyingMs } from '../../../protocol/release/schedule.ts';
 import { bytes, span, table } from '../../platform/terminal.ts';
-import type { Member } from '../../release/parts.ts';
 import { popFields } from './delivery.ts';
 import { choice, count, list, nullable } from './fields.ts';
 import { absenceOf, type ReleaseNeeds, targetsOf } from './release.ts';

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import type { Member } from '../../../actors/releases/parts.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
@@ -17,14 +18,13 @@ import { isActive, isTarget, type Release, type Terms, urlOf } from '../../../pr
 import type { Drains } from '../../../protocol/routing/drains.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
-import type { Member } from '../../release/parts.ts';
-import type { Releases } from '../../release/releases.ts';
+import type { ReleaseCommands } from '../../release/commands.ts';
 import { popFields } from './delivery.ts';
 import { choice, count, instant, list, nullable, text } from './fields.ts';
 import { byName, popName } from './names.ts';
 
 export interface ReleaseNeeds {
-  readonly releases: Releases;
+  readonly releases: ReleaseCommands;
   readonly network: Pick<Network, 'known' | 'profileOf'> | undefined;
   readonly streams: Pick<Streams, 'speaks'>;
   readonly drains: Pick<Drains, 'of'>;

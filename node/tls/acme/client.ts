@@ -1,12 +1,12 @@
 import { createECDH, createPrivateKey, hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as v from 'valibot';
+import type { Advice, Authority, Obtained, Order } from '../../../actors/certificates/authority.ts';
 import { dnsChallengeName, httpChallengeName } from '../../../protocol/certificates/challenges.ts';
 import { CHAIN_MAX } from '../../../protocol/certificates/messages.ts';
 import { NAMES_MAX } from '../../../protocol/charter/acme.ts';
 import type { Acme } from '../../../protocol/charter/charter.ts';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { Advice, Authority, Obtained, Order } from '../authority.ts';
 import type { KeyPair } from '../certificates.ts';
 import { derivedSecret } from '../holding-table.ts';
 import {

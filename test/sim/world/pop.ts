@@ -12,6 +12,7 @@ import type { Founder } from '../../../protocol/membership/founders.ts';
 import type { Cluster, Genesis } from '../../../protocol/membership/genesis.ts';
 import type { PopEvent } from '../../../protocol/ports/events.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
+import { VirtualAuthority } from './authority.ts';
 import { type OpenBlobs, VirtualBlobs } from './blobs.ts';
 import { ask, type ClientRequest, type ClientResponse, type Connections } from './client.ts';
 import { lifeClock, ProcessLife, type VirtualClock } from './clock.ts';
@@ -43,6 +44,8 @@ export interface SimulatedPopOptions {
   readonly clock: VirtualClock;
   readonly network: ClusterNetwork;
   readonly origin: Pick<VirtualOrigin, 'client'>;
+  /** By default, each PoP has its own. */
+  readonly authority?: VirtualAuthority;
   readonly work: SharedWork;
   readonly random: Random;
   readonly disk: DiskConditions;
@@ -134,6 +137,7 @@ export class SimulatedPop {
       clock: virtual,
       network,
       origin,
+      authority = new VirtualAuthority(),
       work,
       lies,
       speed,
@@ -195,6 +199,7 @@ export class SimulatedPop {
           for (const list of [this.revocations, known.revocations]) if (list) made.revoke(list);
           return { ...made, transfers: virtualTransfers(made.streams, blobs!, { clock, random }) };
         },
+        certificateAuthority: (deps) => authority.client(this.certificate.name, clock, deps),
         startPlanner: (options) => simulatedPlanner(options, life, work, lies ?? {}),
         neuralNetwork: () => undefined,
         utilization: () => 0.1,
@@ -202,7 +207,10 @@ export class SimulatedPop {
       },
       { onClose, failed },
     );
-    if (life.alive) this.#pop = pop;
+    if (!life.alive) return;
+    this.#pop = pop;
+    pop.certificates.start();
+    onClose('certificates', () => pop.certificates.stop());
   }
 
   /** Simulates a power failure. */

@@ -40,6 +40,8 @@ const FOLDERS = [
   'actors/placement',
   'actors/routing',
   'actors/demand',
+  'actors/releases',
+  'actors/certificates',
   'actors/supervision',
   'node/config',
   'node/platform',
@@ -114,6 +116,7 @@ const TIMED_BY_CLOCK = [
   'node/http/fills/',
   'node/http/shield/',
   'node/http/ahead/',
+  'node/release/',
 ];
 
 /** Files in pure folders that run threads. */

@@ -1,9 +1,16 @@
 import { generateKeyPairSync, hash, type KeyObject, X509Certificate } from 'node:crypto';
+import type { Authority, Obtained, Order } from '../../../actors/certificates/authority.ts';
+import { type Holding, Holdings } from '../../../actors/certificates/holdings.ts';
+import {
+  type CertificateState,
+  type CertificatesMessage,
+  createKeeper,
+} from '../../../actors/certificates/keeper.ts';
+import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
-import type { Authority, Obtained, Order } from '../../../node/tls/authority.ts';
-import { type Holding, holdingTable } from '../../../node/tls/holding-table.ts';
-import { Holdings } from '../../../node/tls/holdings.ts';
-import { CertificateKeeper } from '../../../node/tls/keeper.ts';
+import { inspectChain, isTrusted } from '../../../node/tls/chain.ts';
+import { holdingTable } from '../../../node/tls/holding-table.ts';
 import { certificateProblems } from '../../../node/tls/problems.ts';
 import type { SiteCertificate } from '../../../protocol/certificates/certificate.ts';
 import { type RenewalWindow, ranking } from '../../../protocol/certificates/schedule.ts';
@@ -41,7 +48,11 @@ const idOf = ({ certificate }: Obtained): string => hash('sha256', new X509Certi
 /** One run of a PoP's process. */
 interface Process {
   readonly holdings: Holdings;
-  readonly keeper: CertificateKeeper;
+  readonly keeper: ActorRef<CertificatesMessage>;
+  states(): CertificateState[];
+  /** What the PoP knows of the operator's documents. */
+  charter: Charter;
+  revocations: number;
   readonly streams: Streams;
   readonly handlers: Map<string, CallHandler<Uint8Array, Uint8Array>>;
   readonly watchers: Set<(peer: PopId, isUp: boolean) => void>;
@@ -109,7 +120,7 @@ export class Cluster {
   }
 
   held = (pop: TestPop): SiteCertificate | undefined => pop.process?.holdings.of(SITE).current;
-  problems = (pop: TestPop): string[] => [...certificateProblems(pop.process!.keeper.states(), this.now)];
+  problems = (pop: TestPop): string[] => [...certificateProblems(pop.process!.states(), this.now)];
 
   /** Returns the distinct ids of the certificates that the running PoPs have. */
   ids(pops = this.pops): (string | undefined)[] {
@@ -129,7 +140,10 @@ export class Cluster {
   }
 
   follow(pops: readonly TestPop[]): void {
-    for (const { process } of pops) process?.holdings.follow(this.#charter, this.#excluded.size);
+    for (const process of pops.flatMap((pop) => pop.process ?? [])) {
+      Object.assign(process, { charter: this.#charter, revocations: this.#excluded.size });
+      process.keeper.notify({ type: 'review' });
+    }
   }
 
   kill(pop: TestPop): void {
@@ -159,15 +173,30 @@ export class Cluster {
         return other.process!.handlers.get(id)!(pop.id, request, new AbortController().signal);
       },
     });
-    const keeper = new CertificateKeeper({
+    const metrics = new CountingMetrics();
+    const system = new ActorSystem({ clock, metrics, log: silentLog, yieldTurn: async () => undefined });
+    const keeper = system.reference<CertificatesMessage>('keeper', { capacity: 64, overflow: 'refuse' });
+    const process: Process = {
+      holdings,
+      keeper,
+      streams,
+      handlers,
+      watchers,
+      states: () => [],
+      charter: this.#charter,
+      revocations: this.#excluded.size,
+    };
+    const create = createKeeper({
       holdings,
       streams,
-      clock,
       name: pop.name,
-      log: silentLog,
-      metrics: new CountingMetrics(),
+      chains: { inspect: inspectChain, isTrusted },
       expectsPeers: others.length > 0,
-      authority: this.#authority(pop, sleep),
+      authority: () => this.#authority(pop, sleep),
+      charter: () => process.charter,
+      revocations: () => process.revocations,
+      isListening: () => true,
+      show: (states) => Object.assign(process, { states }),
       members: () =>
         new Map(others.filter(({ id }) => !this.#excluded.has(id)).map(({ id, name }) => [id, name])),
       peers: {
@@ -180,9 +209,13 @@ export class Cluster {
         },
       },
     });
-    pop.process = { holdings, keeper, streams, handlers, watchers };
-    this.follow([pop]);
-    keeper.start();
+    pop.process = process;
+    const root = system.group('pop', 'one-for-one', { restarts: 0, withinMs: 0 }, [
+      system.run(keeper, create),
+    ]);
+    await system.start(root, (error) => {
+      throw error;
+    });
     this.#announce(pop, true);
   }
 

@@ -128,6 +128,7 @@ describe('A renewal', () => {
     const cluster = await Cluster.started(3);
     const [first] = cluster.ids();
     cluster.sign(site, directory);
+    await cluster.run(0);
     expect(cluster.pops[1]!.process!.holdings.served()).toMatchObject([{ names: ['www.example.test'] }]);
     await cluster.run(MINUTE);
     expect(cluster.orders).toHaveLength(2);
@@ -294,7 +295,11 @@ describe('A private key', () => {
     cluster.failure = undefined;
     cluster.pops[0]!.writeMs = 10;
     const { keeper, holdings } = cluster.pops[0]!.process!;
-    await Promise.all([keeper.order(holdings.wanted.get(SITE)!), cluster.run(MINUTE)]);
+    const wanted = holdings.wanted.get(SITE)!;
+    await Promise.all([
+      keeper.ask<void>((reply) => ({ type: 'order', wanted, reply }), MINUTE),
+      cluster.run(MINUTE),
+    ]);
     expect(cluster.revoked).toEqual(before);
   });
 

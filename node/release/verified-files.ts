@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { Finding } from '../../actors/releases/tables.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
@@ -18,7 +19,6 @@ import {
 import type { StoredResponse } from '../http/cache/stored-response.ts';
 import { forEachOf } from './concurrency.ts';
 import type { ReleaseParts } from './parts.ts';
-import type { Finding } from './tables.ts';
 
 /** Slices of one file that are fetched concurrently. */
 const SLICES_MAX = 4;
@@ -37,7 +37,7 @@ export const failed = (why: Failure): Outcome => ({ kept: [], held: undefined, f
 type GetSlice = (slice: Slice) => Promise<Replica | undefined>;
 
 /** Gets the files of one revision of a release into the store, verifies them, and keeps them there. */
-export class Copies {
+export class VerifiedFiles {
   readonly #parts: ReleaseParts;
   readonly #release: Release;
   readonly #signal: AbortSignal;

@@ -2,7 +2,7 @@ import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { RELEASE_PAGE_PROTOCOL } from '../../protocol/release/messages.ts';
 import { type ListedFile, PAGE_FILES, type Release } from '../../protocol/release/release.ts';
-import type { ReleaseParts } from './parts.ts';
+import type { ReleasesDeps } from './parts.ts';
 import { pageKey, type ReleaseTables } from './tables.ts';
 
 const CALL_MS = 20_000;
@@ -11,13 +11,13 @@ const CACHED_PAGES = 4;
 
 /** The files of one release on this PoP. */
 export class FileList {
-  readonly #parts: Pick<ReleaseParts, 'streams'>;
+  readonly #deps: Pick<ReleasesDeps, 'streams'>;
   readonly #tables: ReleaseTables;
   readonly #release: Release;
   readonly #cached = new BoundedMap<number, readonly ListedFile[]>(CACHED_PAGES);
 
-  constructor(parts: Pick<ReleaseParts, 'streams'>, tables: ReleaseTables, release: Release) {
-    this.#parts = parts;
+  constructor(deps: Pick<ReleasesDeps, 'streams'>, tables: ReleaseTables, release: Release) {
+    this.#deps = deps;
     this.#tables = tables;
     this.#release = release;
   }
@@ -39,7 +39,7 @@ export class FileList {
     if (stored) return stored;
     const { id, site, revision, files: total } = this.#release;
     for (const pop of sources()) {
-      const files = await this.#parts.streams
+      const files = await this.#deps.streams
         .call(pop, RELEASE_PAGE_PROTOCOL, { id, site, index: page, revision }, { deadlineMs: CALL_MS })
         .catch(() => undefined);
       if (files?.length !== Math.min(PAGE_FILES, total - page * PAGE_FILES)) continue;

@@ -2,11 +2,12 @@ import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
 import type { PopId, SiteId } from '../../protocol/ids.ts';
 import { type PopReport, RELEASES_PROTOCOL } from '../../protocol/release/messages.ts';
 import { isTarget, nameOf, type Release } from '../../protocol/release/release.ts';
-import { Recurring } from '../platform/recurring.ts';
-import type { Fellows } from './holder.ts';
-import type { Member, ReleaseParts } from './parts.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
+import type { ReleasePeers } from './checker.ts';
+import type { Member, ReleasesDeps } from './parts.ts';
 
-const CALL_MS = 5_000;
+export const CALL_MS = 5_000;
 /** Pause after a call that failed, real ms. */
 const RETRY_MS = 2_000;
 /** Interval at which releases are compared with a random PoP, real ms. It helps one that had an older charter. */
@@ -15,11 +16,12 @@ const IDLE_MS = 3_600_000;
 /** Time after the start for which a PoP waits for the others before it fetches on its own, real ms. */
 const CONNECT_MS = 15_000;
 
+export type ExchangeMessage =
+  { readonly type: 'exchange' } | { readonly type: 'peer'; readonly pop: PopId; readonly isUp: boolean };
+
 /** The releases of this PoP. */
 export interface Own {
   all(): readonly Release[];
-  /** Returns this PoP's report on the releases for which `includes` holds. */
-  report(includes: (release: Release) => boolean, hasExamples: boolean): PopReport;
   /** Takes over the releases that are new or newer, and resolves when they are on disk. */
   learn(releases: readonly Release[]): Promise<void>;
 }
@@ -28,11 +30,12 @@ export interface Own {
  * Compares releases with each PoP that connects, and collects reports. Notices cannot carry a release: they hold 1 KiB,
  * reach PoPs that the site does not allow, and an older PoP refuses a kind that it does not know.
  */
-export class ReleaseExchange implements Fellows {
-  readonly #parts: ReleaseParts;
+export class ReleaseExchange implements ReleasePeers {
+  readonly #deps: ReleasesDeps;
+  readonly #context: ActorContext<ExchangeMessage>;
   readonly #own: Own;
   readonly #startedAt: number;
-  readonly #rounds: Recurring;
+  readonly #rounds: Routine<ExchangeMessage>;
   readonly #unwatch: () => void;
   /** Connected PoPs with which a comparison is due, and those among them that have not been called yet. */
   readonly #due = new Set<PopId>();
@@ -40,22 +43,27 @@ export class ReleaseExchange implements Fellows {
   /** `Report.pages` by PoP and name of the release. */
   readonly #pages = new Map<PopId, Map<string, number>>();
 
-  constructor(parts: ReleaseParts, own: Own) {
-    this.#parts = parts;
+  constructor(deps: ReleasesDeps, context: ActorContext<ExchangeMessage>, own: Own) {
+    this.#deps = deps;
+    this.#context = context;
     this.#own = own;
-    this.#startedAt = parts.clock.monotonic();
-    this.#rounds = new Recurring('the exchange of releases', () => this.#round(), parts);
-    parts.streams.handle(RELEASES_PROTOCOL, async (from, { id, releases }) => {
-      await this.#learn(from, releases);
-      return own.report(this.#filterFor(from, id), id !== undefined);
+    this.#startedAt = context.clock.monotonic();
+    this.#rounds = new Routine(context, {
+      name: 'the exchange of releases',
+      message: { type: 'exchange' },
+      round: () => this.#round(),
     });
-    this.#unwatch = parts.peers.watch((pop, isUp) => this.#changed(pop, isUp));
-    for (const pop of parts.peers.connected()) this.#changed(pop, true);
+    this.#unwatch = deps.peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
+    for (const pop of deps.peers.connected()) this.#changed(pop, true);
   }
 
-  close(): void {
+  receive(message: ExchangeMessage): void {
+    if (message.type === 'peer') this.#changed(message.pop, message.isUp);
+    else this.#rounds.run();
+  }
+
+  release(): void {
     this.#unwatch();
-    void this.#rounds.close();
   }
 
   /** Starts the regular comparisons, which a PoP without releases leaves to the others. */
@@ -64,42 +72,41 @@ export class ReleaseExchange implements Fellows {
   }
 
   /** Sends the releases with this id to all connected PoPs. Returns the reports of those that reply. */
-  async collect(id: string): Promise<Map<PopId, PopReport>> {
-    const reports = new Map<PopId, PopReport>();
-    const ask = async (pop: PopId) => {
-      const report = await this.#compare(pop, id);
-      if (report) reports.set(pop, report);
-      else this.#due.add(pop);
-    };
-    await Promise.all(this.#connected().map(({ pop }) => ask(pop)));
+  *collect(id: string): Steps<Map<PopId, PopReport>> {
+    const pops = this.#connected().map(({ pop }) => pop);
+    const reports = yield* this.#compareWith(pops, id);
     if (this.#due.size > 0) this.#rounds.wake();
     return reports;
   }
 
+  /** Returns a test for the releases that this PoP exchanges with another one: all, or those with an id. */
+  sharedWith(pop: PopId, id?: string): (release: Release) => boolean {
+    return (release) => release.id === (id ?? release.id) && this.allows(pop, release.site);
+  }
+
   /** Whether a PoP may receive the URLs of a site. */
   allows(pop: PopId, id: SiteId): boolean {
-    const site = this.#parts.sites.ofId(id);
-    const member = this.#parts.member(pop);
+    const site = this.#deps.sites.ofId(id);
+    const member = this.#deps.member(pop);
     return site !== undefined && member !== undefined && siteAllows(site, member.name);
   }
 
   isInformed(site: Site): boolean {
-    const { store, clock } = this.#parts;
     if (this.#unasked.size > 0) return false;
-    if (store.notices.reconciled) return true;
+    if (this.#deps.isReconciled()) return true;
     // Until purges are reconciled, such a site serves nothing from the store.
-    return site.cutOff !== 'revalidate' && clock.monotonic() - this.#startedAt > CONNECT_MS;
+    return site.cutOff !== 'revalidate' && this.#context.clock.monotonic() - this.#startedAt > CONNECT_MS;
   }
 
   sources(release: Release): PopId[] {
-    const site = this.#parts.sites.ofId(release.site);
+    const site = this.#deps.sites.ofId(release.site);
     const allowed = this.#connected().filter(({ name }) => site && siteAllows(site, name));
     const isIssuer = ({ pop }: Member) => Number(pop === release.issuer);
     return allowed.sort((a, b) => isIssuer(b) - isIssuer(a)).map(({ pop }) => pop);
   }
 
-  targets(release: Release): ReturnType<Fellows['targets']> {
-    const { sites, isAvoided } = this.#parts;
+  targets(release: Release): ReturnType<ReleasePeers['targets']> {
+    const { sites, isAvoided } = this.#deps;
     const site = sites.ofId(release.site);
     return this.#connected()
       .filter((member) => site && isTarget(release, site, member) && !isAvoided(member.pop))
@@ -108,7 +115,7 @@ export class ReleaseExchange implements Fellows {
 
   /** Returns the connected PoPs whose version of Presage knows releases. */
   #connected(): Member[] {
-    const { peers, streams, member } = this.#parts;
+    const { peers, streams, member } = this.#deps;
     return peers.connected().flatMap((pop) => (streams.speaks(pop, RELEASES_PROTOCOL) && member(pop)) || []);
   }
 
@@ -121,48 +128,44 @@ export class ReleaseExchange implements Fellows {
     if (isUp) this.#rounds.wake();
   }
 
-  async #round(): Promise<number> {
-    const { random } = this.#parts;
+  *#round(): Steps<number> {
     const connected = this.#connected().map(({ pop }) => pop);
-    const chosen = connected[Math.floor(random.float() * connected.length)];
-    const due = this.#due.size > 0 ? [...this.#due] : chosen && this.#own.all().length > 0 ? [chosen] : [];
+    const hasReleases = () => this.#own.all().length > 0;
+    if (this.#due.size === 0 && hasReleases()) {
+      const chosen = connected[Math.floor(this.#deps.random.float() * connected.length)];
+      if (chosen) this.#due.add(chosen);
+    }
+    const due = connected.filter((pop) => this.#due.has(pop));
+    for (const pop of this.#due) if (!due.includes(pop)) this.#unasked.delete(pop);
     this.#due.clear();
-    const compare = async (pop: PopId) => {
-      if (connected.includes(pop) && !(await this.#compare(pop, undefined))) this.#due.add(pop);
-      this.#unasked.delete(pop);
-    };
-    await Promise.all(due.map(compare));
+    yield* this.#compareWith(due, undefined);
     if (this.#due.size > 0) return RETRY_MS;
-    return this.#own.all().length > 0 ? REPAIR_MS : IDLE_MS;
+    return hasReleases() ? REPAIR_MS : IDLE_MS;
   }
 
-  /** Returns undefined if the call fails. */
-  async #compare(pop: PopId, id: string | undefined): Promise<PopReport | undefined> {
-    const releases = this.#own.all().filter(this.#filterFor(pop, id));
+  /** Returns the reports of the PoPs that reply. The others become due. */
+  *#compareWith(pops: readonly PopId[], id: string | undefined): Steps<Map<PopId, PopReport>> {
+    const replies = yield* wait(Promise.all(pops.map((pop) => begin(this.#context, this.#compare(pop, id)))));
+    return new Map(replies.filter((reply) => reply !== undefined));
+  }
+
+  *#compare(pop: PopId, id: string | undefined): Steps<[PopId, PopReport] | undefined> {
+    const request = { id, releases: this.#own.all().filter(this.sharedWith(pop, id)) };
     try {
-      const reply = await this.#parts.streams.call(
-        pop,
-        RELEASES_PROTOCOL,
-        { id, releases },
-        { deadlineMs: CALL_MS },
+      const reply = yield* wait(
+        this.#deps.streams.call(pop, RELEASES_PROTOCOL, request, { deadlineMs: CALL_MS }),
       );
       const pages = (id !== undefined && this.#pages.get(pop)) || new Map<string, number>();
       for (const { release, report } of reply.releases)
         if (release.id === (id ?? release.id)) pages.set(nameOf(release), report.pages);
       this.#pages.set(pop, pages);
-      const theirs = reply.releases.map(({ release }) => release);
-      await this.#learn(pop, theirs);
-      return reply;
+      yield* wait(this.#own.learn(reply.releases.map(({ release }) => release).filter(this.sharedWith(pop))));
+      return [pop, reply];
     } catch {
+      this.#due.add(pop);
       return undefined;
+    } finally {
+      if (id === undefined) this.#unasked.delete(pop);
     }
-  }
-
-  #filterFor(pop: PopId, id: string | undefined): (release: Release) => boolean {
-    return (release) => release.id === (id ?? release.id) && this.allows(pop, release.site);
-  }
-
-  #learn(from: PopId, releases: readonly Release[]): Promise<void> {
-    return this.#own.learn(releases.filter(({ site }) => this.allows(from, site)));
   }
 }

@@ -1,4 +1,5 @@
 import {
+  CLOCK_TOLERANCE_MS,
   includes,
   isAhead,
   isBetter,
@@ -16,15 +17,17 @@ import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId, SiteId } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { CLOCK_TOLERANCE_MS, inspectChain, isTrusted } from './chain.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, type Steps, wait } from '../kernel/steps.ts';
+import type { Chains } from './authority.ts';
 import type { Holdings } from './holdings.ts';
 
 const CALL = { deadlineMs: 5_000 };
 /** Number of a site's first-ranked PoPs that are asked even if they are not connected, as most are in a large cluster. */
 const LEADERS = 8;
 
-export interface ExchangeDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
+export interface ExchangeDeps {
+  readonly chains: Chains;
   readonly holdings: Holdings;
   readonly streams: Streams;
   readonly peers: Peers;
@@ -38,6 +41,7 @@ export interface ExchangeDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
 /** Compares certificates with the other PoPs that a site allows, and fetches better ones with their keys. */
 export class CertificateExchange {
   readonly #deps: ExchangeDeps;
+  readonly #context: ActorContext<never>;
   /** The last reports of each peer. A peer whose last call failed has `undefined`. */
   readonly #reports = new Map<PopId, Map<SiteId, SiteReport> | undefined>();
   /** Peers that have reported since the start. */
@@ -46,27 +50,32 @@ export class CertificateExchange {
   readonly #queued = new Set<PopId>();
   #fetching = Promise.resolve();
 
-  constructor(deps: ExchangeDeps) {
+  constructor(deps: ExchangeDeps, context: ActorContext<never>) {
     this.#deps = deps;
-    deps.streams.handle(CERTIFICATES_PROTOCOL, async (from, reports) => {
-      const isNew = this.#reports.get(from) === undefined;
-      const shared = this.#record(from, reports);
-      if (isNew) deps.appeared();
-      return shared.map(({ site }) => this.#reportOf(site));
-    });
-    deps.streams.handle(CERTIFICATE_KEY_PROTOCOL, async (from, site) =>
-      this.#sharedWith(from, [site]).length > 0 ? deps.holdings.of(site).current : undefined,
+    this.#context = context;
+    deps.streams.handle(CERTIFICATES_PROTOCOL, (from, reports) =>
+      context.serve(() => {
+        const isNew = this.#reports.get(from) === undefined;
+        const shared = this.#record(from, reports);
+        if (isNew) deps.appeared();
+        return shared.map(({ site }) => this.#reportOf(site));
+      }),
+    );
+    deps.streams.handle(CERTIFICATE_KEY_PROTOCOL, (from, site) =>
+      context.serve(() =>
+        this.#sharedWith(from, [site]).length > 0 ? deps.holdings.of(site).current : undefined,
+      ),
     );
   }
 
-  /** Exchanges reports about sites with their PoPs, or only with `peer`. Resolves after fetching what is better. */
-  async compare(sites: readonly SiteId[], peer?: PopId): Promise<void> {
+  /** Exchanges reports about sites with their PoPs, or only with `peer`. Ends after fetching what is better. */
+  *compare(sites: readonly SiteId[], peer?: PopId): Steps {
     const { holdings, peers } = this.#deps;
     if (sites.length === 0) return;
     const leaders = () => sites.flatMap((site) => this.#leaders(holdings.wanted.get(site)));
     const asked = peer ? [peer] : new Set([...peers.connected(), ...leaders()]);
-    await Promise.all([...asked].map((one) => this.#ask(one, sites)));
-    await this.#fetching;
+    yield* wait(Promise.all([...asked].map((one) => begin(this.#context, this.#ask(one, sites)))));
+    yield* wait(this.#fetching);
   }
 
   /** Returns the number of PoPs that rank before this one, except those that have failed to respond. */
@@ -112,11 +121,11 @@ export class CertificateExchange {
     return { site, issued: current, isOrdering, fault: failure };
   }
 
-  async #ask(peer: PopId, sites: readonly SiteId[]): Promise<void> {
+  *#ask(peer: PopId, sites: readonly SiteId[]): Steps {
     const own = this.#sharedWith(peer, sites).map(({ site }) => this.#reportOf(site));
     if (own.length === 0) return;
     try {
-      this.#record(peer, await this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL));
+      this.#record(peer, yield* wait(this.#deps.streams.call(peer, CERTIFICATES_PROTOCOL, own, CALL)));
     } catch {
       // A release without this protocol does not order either.
       this.#reports.set(peer, undefined);
@@ -133,19 +142,21 @@ export class CertificateExchange {
     this.#heard.add(peer);
     if (!this.#queued.has(peer)) {
       this.#queued.add(peer);
-      this.#fetching = this.#fetching.then(() => this.#fetchFrom(peer));
+      this.#fetching = begin(this.#context, this.#fetchFrom(peer, this.#fetching));
     }
     return shared;
   }
 
-  async #fetchFrom(peer: PopId): Promise<void> {
-    const { holdings, streams, clock, log, metrics } = this.#deps;
+  *#fetchFrom(peer: PopId, previous: Promise<void>): Steps {
+    const { holdings, streams } = this.#deps;
+    const { clock, log, metrics } = this.#context;
+    yield* wait(previous);
     this.#queued.delete(peer);
     for (const { site, issued } of [...(this.#reports.get(peer)?.values() ?? [])]) {
       const wanted = holdings.wanted.get(site);
       if (!wanted || !issued || !isBetter(issued, holdings.of(site).current, wanted, clock.now())) continue;
       try {
-        const offered = await streams.call(peer, CERTIFICATE_KEY_PROTOCOL, site, CALL);
+        const offered = yield* wait(streams.call(peer, CERTIFICATE_KEY_PROTOCOL, site, CALL));
         if (offered) this.#consider(peer, site, offered);
       } catch (error) {
         const { code, message } = coded(error);
@@ -164,12 +175,13 @@ export class CertificateExchange {
 
   /** Installs a peer's certificate if it is still better. Throws `ACME_CERTIFICATE`. */
   #consider(peer: PopId, site: SiteId, claimed: SiteCertificate): void {
-    const { holdings, clock, log } = this.#deps;
+    const { holdings, chains } = this.#deps;
+    const { clock, log } = this.#context;
     const [wanted] = this.#sharedWith(peer, [site]);
     if (!wanted || isAhead(claimed, wanted)) return;
     const now = clock.now();
     const { current } = holdings.of(site);
-    const offered = { ...claimed, ...inspectChain(claimed, now) };
+    const offered = { ...claimed, ...chains.inspect(claimed, now) };
     if (offered.id === current?.id || !isBetter(offered, current, wanted, now)) return;
     const refuse = (why: string) => new PresageError('ACME_CERTIFICATE', `the certificate ${why}`);
     if (offered.orderedAt > now + CLOCK_TOLERANCE_MS) throw refuse('was ordered in the future');
@@ -177,8 +189,9 @@ export class CertificateExchange {
     // Node does not know the root of a private or staging authority, but a peer must not replace a trusted certificate.
     const { directory } = wanted.acme;
     const needsTrust =
-      directory === LETS_ENCRYPT || (current?.directory === directory && isTrusted(current.certificate));
-    if (needsTrust && !isTrusted(offered.certificate)) throw refuse('is not from a trusted authority');
+      directory === LETS_ENCRYPT ||
+      (current?.directory === directory && chains.isTrusted(current.certificate));
+    if (needsTrust && !chains.isTrusted(offered.certificate)) throw refuse('is not from a trusted authority');
     holdings.install(wanted, offered);
     log.info('certificate received', { site, peer, id: offered.id });
   }

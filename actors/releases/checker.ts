@@ -1,11 +1,12 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../protocol/charter/charter.ts';
+import { coded } from '../../protocol/errors.ts';
 import { key16Of, type PopId } from '../../protocol/ids.ts';
 import type { PurgeTarget } from '../../protocol/invalidation/purge.ts';
 import { SiteScopes } from '../../protocol/invalidation/scopes.ts';
 import type { FileReply } from '../../protocol/release/messages.ts';
-import { EXAMPLES_MAX, type Report } from '../../protocol/release/progress.ts';
+import { EXAMPLES_MAX, failure, type Report } from '../../protocol/release/progress.ts';
 import {
   isTarget,
   type ListedFile,
@@ -15,17 +16,12 @@ import {
   type Release,
   urlOf,
 } from '../../protocol/release/release.ts';
-import type { Claim, FairQueue } from '../platform/fair-queue.ts';
-import { Recurring } from '../platform/recurring.ts';
-import { forEachOf } from './concurrency.ts';
-import type { Outcome } from './copies.ts';
-import { Fetcher } from './fetcher.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { FileList } from './list.ts';
-import type { ReleaseParts } from './parts.ts';
-import { type Finding, pageKey, pageOfKey, pagesOf, type ReleaseTables } from './tables.ts';
+import type { Downloads, FileOfSite, Outcome, ReleasesDeps } from './parts.ts';
+import { type Finding, pageKey, pageOfKey, pagesOf } from './tables.ts';
 
-/** Files of one release that are checked concurrently. */
-export const CONCURRENT_FILES = 32;
 /** Interval at which a page is checked without a cause, real ms. It finds files that a newer version has outdated. */
 const CHECK_MS = 10 * 60_000;
 /**
@@ -38,7 +34,7 @@ const RETRY_BEFORE_DEADLINE_MS = 60_000;
 const PAUSE_MS = 500;
 
 /** The other PoPs, as one release needs them. */
-export interface Fellows {
+export interface ReleasePeers {
   /** Whether this PoP knows enough about them not to fetch what they have. */
   isInformed(site: Site): boolean;
   /** Returns the connected PoPs that may know the list. */
@@ -47,12 +43,15 @@ export interface Fellows {
   targets(release: Release): readonly { readonly pop: PopId; readonly pages: number }[];
 }
 
-export interface HolderDeps {
-  readonly parts: ReleaseParts;
-  readonly tables: ReleaseTables;
-  readonly fellows: Fellows;
-  /** Shares the concurrent checks between the releases. */
-  readonly turns: FairQueue;
+export interface CheckerDeps extends ReleasesDeps {
+  readonly context: ActorContext<CheckMessage>;
+  readonly others: ReleasePeers;
+}
+
+/** A round of the release with this name is due. */
+export interface CheckMessage {
+  readonly type: 'check';
+  readonly name: string;
 }
 
 /** The result of the last check of a page. It is filled while the first check runs. */
@@ -73,13 +72,13 @@ class PageCheck {
 const shortScope = (scope: string): number => Number.parseInt(scope.slice(0, 8), 16) | 0;
 
 /** Holds the files of one revision of an active release on this PoP: checks page after page, and again when one is due. */
-export class Holder {
-  readonly #deps: HolderDeps;
+export class ReleaseChecker {
+  readonly #deps: CheckerDeps;
   readonly #release: Release;
   readonly #list: FileList;
   readonly #stopped = new AbortController();
-  readonly #fetcher: Fetcher;
-  readonly #rounds: Recurring;
+  readonly #downloads: Downloads;
+  readonly #rounds: Routine<CheckMessage>;
   readonly #checks = new Map<number, PageCheck>();
   /** Purges since the check of a page began. Undefined between checks. */
   #purges: PurgeTarget[] | undefined;
@@ -87,17 +86,21 @@ export class Holder {
   #listed = 0;
   #visited = 0;
 
-  constructor(deps: HolderDeps, release: Release, list: FileList) {
+  constructor(deps: CheckerDeps, release: Release, list: FileList) {
     this.#deps = deps;
     this.#release = release;
     this.#list = list;
-    this.#fetcher = new Fetcher(deps.parts, release, this.#stopped.signal);
-    this.#rounds = new Recurring('a release', () => this.#round(), deps.parts);
+    this.#downloads = deps.downloads(release, this.#stopped.signal);
+    this.#rounds = new Routine(deps.context, {
+      name: 'a release',
+      message: { type: 'check', name: nameOf(release) },
+      round: () => this.#round(),
+    });
   }
 
   /** Protects the files that an earlier process or revision held, and starts to check. */
   async start(): Promise<void> {
-    const { kept } = this.#deps.parts.store.replicas.catalogue;
+    const { kept } = this.#deps;
     for await (const [key, findings] of this.#deps.tables.findings.entries(pagesOf(this.#release))) {
       if (pageOfKey(key) === this.#visited) this.#visited += 1;
       for (const [id, size] of findings.flatMap((finding) => finding.kept))
@@ -106,14 +109,18 @@ export class Holder {
     this.#rounds.wake();
   }
 
+  check(): void {
+    this.#rounds.run();
+  }
+
   /** Ends all work. Downloads in progress continue, because clients may share them. */
   stop(): void {
     this.#stopped.abort();
-    void this.#rounds.close();
+    this.#rounds.close();
   }
 
   report(): Report {
-    const { kept } = this.#deps.parts.store.replicas.catalogue;
+    const { kept } = this.#deps;
     const checks = [...this.#checks].sort(([a], [b]) => a - b).map(([, check]) => check);
     const sum = (count: 'held' | 'expiring' | 'failed') =>
       checks.reduce((total, check) => total + check[count], 0);
@@ -132,7 +139,7 @@ export class Holder {
   /** Bytes that are expected, and not kept yet. 0 once each file has been tried. */
   get pendingBytes(): number {
     if (!this.#site || this.#visited === pageCount(this.#release)) return 0;
-    const { kept } = this.#deps.parts.store.replicas.catalogue;
+    const { kept } = this.#deps;
     return Math.max(0, this.#release.bytes - kept.bytesOf(nameOf(this.#release)));
   }
 
@@ -141,8 +148,8 @@ export class Holder {
     const site = this.#site;
     if (!site || index >= this.#release.files) return { kind: 'declined' };
     const file = await this.#list.file(index);
-    if (!file || !this.#deps.fellows.isInformed(site)) return { kind: 'pending' };
-    return this.#fetcher.serve({ ...file, site }, index);
+    if (!file || !this.#deps.others.isInformed(site)) return { kind: 'pending' };
+    return this.#downloads.serve({ ...file, site }, index);
   }
 
   /** Withdraws the proof of the pages that these purges may match, and checks them again. */
@@ -155,56 +162,58 @@ export class Holder {
     const matched = [...this.#checks].filter(([, check]) => matches(ofSite, check));
     for (const [page] of matched) this.#checks.delete(page);
     if (matched.length === 0) return;
-    this.#fetcher.forgetFailures();
+    this.#downloads.forgetFailures();
     this.#rounds.wake();
   }
 
   /** Checks all files again, for example under a new charter. */
   recheck(): void {
     this.#checks.clear();
-    this.#fetcher.forgetFailures();
+    this.#downloads.forgetFailures();
     this.#rounds.wake();
   }
 
   /** The site, if this PoP is a target. */
   get #site(): Site | undefined {
-    const { sites, self } = this.#deps.parts;
+    const { sites, self } = this.#deps;
     const site = sites.ofId(this.#release.site);
     return site && isTarget(this.#release, site, self) ? site : undefined;
   }
 
   /** Returns the pause until the next round, real ms. */
-  async #round(): Promise<number> {
-    const { parts, fellows } = this.#deps;
-    const { signal } = this.#stopped;
+  *#round(): Steps<number> {
+    const { context, others, kept } = this.#deps;
+    const { clock } = context;
     const pages = pageCount(this.#release);
-    const sources = () => fellows.sources(this.#release);
+    const obtain = (page: number) => wait(this.#list.obtain(page, () => others.sources(this.#release)));
     // The whole list comes first, so that the release soon survives the loss of its issuer.
-    while (!signal.aborted && this.#listed < pages && (await this.#list.obtain(this.#listed, sources)))
-      this.#listed += 1;
-    if (this.#listed < pages) return RETRY_MS;
-    let dueAt = parts.clock.now() + CHECK_MS;
-    for (let page = 0; page < pages && !signal.aborted; page += 1) {
+    for (; this.#listed < pages; this.#listed += 1) if (!(yield* obtain(this.#listed))) return RETRY_MS;
+    let dueAt = clock.now() + CHECK_MS;
+    for (let page = 0; page < pages; page += 1) {
       const site = this.#site;
       if (!site) {
-        parts.store.replicas.catalogue.kept.clear(nameOf(this.#release));
+        kept.clear(nameOf(this.#release));
         break;
       }
-      if ((this.#checks.get(page)?.dueAt ?? 0) <= parts.clock.now()) {
-        const files = fellows.isInformed(site) ? await this.#list.obtain(page, sources) : undefined;
+      if ((this.#checks.get(page)?.dueAt ?? 0) <= clock.now()) {
+        const files = others.isInformed(site) ? yield* obtain(page) : undefined;
         if (!files) return PAUSE_MS;
-        await this.#checkPage(site, page, files).catch((error: unknown) => {
+        try {
+          yield* this.#checkPage(site, page, files);
+        } catch (error) {
           this.#checks.delete(page);
-          if (!signal.aborted) throw error;
-        });
+          throw error;
+        } finally {
+          this.#purges = undefined;
+        }
       }
       dueAt = Math.min(dueAt, this.#checks.get(page)?.dueAt ?? 0);
     }
-    return Math.max(PAUSE_MS, dueAt - parts.clock.now());
+    return Math.max(PAUSE_MS, dueAt - clock.now());
   }
 
-  async #checkPage(site: Site, page: number, files: readonly ListedFile[]): Promise<void> {
-    const { parts, tables } = this.#deps;
+  *#checkPage(site: Site, page: number, files: readonly ListedFile[]): Steps {
+    const { context, tables } = this.#deps;
     const key = pageKey(this.#release, page);
     const previous = this.#checks.get(page);
     const check = new PageCheck();
@@ -212,20 +221,15 @@ export class Holder {
     if (!previous) this.#checks.set(page, check);
     const purges: PurgeTarget[] = [];
     this.#purges = purges;
-    const before = await tables.findings.get(key);
-    const findings: Finding[] = [];
-    check.dueAt = parts.clock.now() + CHECK_MS;
-    await forEachOf(files, CONCURRENT_FILES, async (file, offset) => {
-      const index = page * PAGE_FILES + offset;
-      const outcome = await this.#inTurn(() =>
-        this.#fetcher.hold({ ...file, site }, index, before?.[offset], () => this.#fetchersOf(page)),
-      );
-      this.#stopped.signal.throwIfAborted();
-      findings[offset] = this.#replace(before?.[offset], outcome);
-      this.#count(check, { ...file, site }, index, outcome);
-    });
-    if (!isDeepStrictEqual(findings, before)) await tables.findings.put(key, findings);
-    this.#purges = undefined;
+    const before = yield* wait(tables.findings.get(key));
+    check.dueAt = context.clock.now() + CHECK_MS;
+    const checked = files.map((file, offset) =>
+      this.#rounds.begin(
+        this.#checkFile(check, { ...file, site }, page * PAGE_FILES + offset, before?.[offset]),
+      ),
+    );
+    const findings = yield* wait(Promise.all(checked));
+    if (!isDeepStrictEqual(findings, before)) yield* wait(tables.findings.put(key, findings));
     this.#visited = Math.max(this.#visited, page + 1);
     if (check.held === files.length) check.proof = proofOf(files, findings);
     else this.#scheduleRetry(check, previous?.retries ?? 0);
@@ -234,25 +238,24 @@ export class Holder {
     else this.#checks.set(page, check);
   }
 
-  async #inTurn(work: () => Promise<Outcome>): Promise<Outcome> {
-    let claim: Claim | undefined;
-    await new Promise<void>((resolve) => {
-      claim = this.#deps.turns.claim(nameOf(this.#release), resolve);
-    });
-    try {
-      this.#stopped.signal.throwIfAborted();
-      return await work();
-    } finally {
-      claim?.release();
-    }
+  *#checkFile(
+    check: PageCheck,
+    file: FileOfSite,
+    index: number,
+    before: Finding | undefined,
+  ): Steps<Finding> {
+    const fetchers = () => this.#fetchersOf(Math.floor(index / PAGE_FILES));
+    const outcome = yield* wait(this.#downloads.hold(file, index, before, fetchers).catch(unavailable));
+    this.#count(check, file, index, outcome);
+    return this.#replace(before, outcome);
   }
 
-  /** A PoP that comes late asks those that are ahead. As a fetcher, it would request again what they already have. */
+  /** Prefers PoPs that have finished this page, or this PoP would fetch their files from the origin again. */
   #fetchersOf(page: number): PopId[] {
-    const targets = this.#deps.fellows.targets(this.#release);
+    const targets = this.#deps.others.targets(this.#release);
     const ahead = page < this.#visited ? [] : targets.filter(({ pages }) => pages > page);
     if (ahead.length > 0) return ahead.map(({ pop }) => pop);
-    return [this.#deps.parts.self.pop, ...targets.map(({ pop }) => pop)];
+    return [this.#deps.self.pop, ...targets.map(({ pop }) => pop)];
   }
 
   /** Stops keeping the replicas of an earlier version. While the origin is away, they are the best that there is. */
@@ -260,16 +263,14 @@ export class Holder {
     if (failure?.reason === 'unavailable') return { kept: before?.kept ?? [], held, failure };
     const ids = new Set(kept.map(([id]) => id));
     for (const [id] of before?.kept ?? [])
-      if (!ids.has(id)) this.#deps.parts.store.replicas.catalogue.kept.remove(nameOf(this.#release), id);
+      if (!ids.has(id)) this.#deps.kept.remove(nameOf(this.#release), id);
     return { kept, held, failure };
   }
 
-  #count(check: PageCheck, file: ListedFile & { site: Site }, index: number, outcome: Outcome): void {
-    const { store, clock, demand } = this.#deps.parts;
-    const { stored, renewal, failure } = outcome;
-    const scopes = stored
-      ? store.purges.handle(stored.replica).scopes
-      : [key16Of(file.key, file.site.secret)];
+  #count(check: PageCheck, file: FileOfSite, index: number, outcome: Outcome): void {
+    const { context, demand } = this.#deps;
+    const { clock } = context;
+    const { scopes = [key16Of(file.key, file.site.secret)], renewal, failure } = outcome;
     for (const scope of scopes) check.scopes.add(shortScope(scope));
     if (failure) {
       if (failure.reason !== 'unavailable') check.failed += 1;
@@ -284,12 +285,18 @@ export class Holder {
   }
 
   #scheduleRetry(check: PageCheck, retries: number): void {
-    const now = this.#deps.parts.clock.now();
+    const now = this.#deps.context.clock.now();
     const longestMs = now < (this.#release.at ?? 0) ? RETRY_BEFORE_DEADLINE_MS : CHECK_MS;
     check.retries = retries + 1;
     check.dueAt = Math.min(check.dueAt, now + Math.min(longestMs, RETRY_MS * 2 ** retries));
   }
 }
+
+const unavailable = (error: unknown): Outcome => ({
+  kept: [],
+  held: undefined,
+  failure: failure('unavailable', coded(error).message),
+});
 
 const matches = (purges: readonly PurgeTarget[], { scopes }: PageCheck): boolean =>
   purges.some(({ kind, scope }) => kind === 'prefix' || scopes.has(shortScope(scope)));

@@ -1,6 +1,5 @@
-import type { SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
+import type { Issued, SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
 import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
-import type { KeyPair } from './certificates.ts';
 
 export interface Order extends Pick<Wanted, 'acme' | 'names'> {
   /** Chain of the certificate that this one replaces, if this PoP has ordered it from the same authority. */
@@ -21,8 +20,19 @@ export interface Advice {
 /** Certificate authorities. Methods throw `ACME_*`, with `data.retryAfterMs` if the authority demands a delay. */
 export interface Authority {
   /** Creates a key, and obtains a certificate for it. */
-  order(order: Order): Promise<KeyPair>;
+  order(order: Order): Promise<Pick<SiteCertificate, 'certificate' | 'key'>>;
   advise(held: Obtained): Promise<Advice>;
   /** Succeeds also if the certificate has been revoked before. */
   revoke(held: Obtained): Promise<void>;
+}
+
+/** Checks of certificate chains, which need Node's TLS. */
+export interface Chains {
+  /** Returns what a chain says about itself. Throws `ACME_CERTIFICATE` unless it can serve its names now. */
+  inspect(
+    pair: Pick<SiteCertificate, 'certificate' | 'key' | 'names'>,
+    now: number,
+  ): Pick<Issued, 'id' | 'notBefore' | 'notAfter'>;
+  /** Whether a chain that has passed `inspect` leads to an authority that clients trust. */
+  isTrusted(pem: string): boolean;
 }

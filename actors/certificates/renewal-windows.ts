@@ -2,6 +2,7 @@ import type { SiteCertificate } from '../../protocol/certificates/certificate.ts
 import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
 import { coded } from '../../protocol/errors.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
 import type { Holdings } from './holdings.ts';
 
@@ -32,7 +33,7 @@ export class RenewalWindows {
   }
 
   /** Requests the windows that are unknown or old, and calls `changed` for each new one. Returns when to call again. */
-  async refresh(changed: () => void): Promise<number> {
+  *refresh(changed: () => void): Steps<number> {
     const { holdings, authority, clock, log } = this.#deps;
     const inUse = [...holdings.wanted.values()].flatMap(({ site, acme }) => {
       const { current } = holdings.of(site);
@@ -46,7 +47,7 @@ export class RenewalWindows {
       if (askAt(held) > clock.now()) continue;
       const before = this.of(held);
       try {
-        const { window, retryAfterMs = INTERVAL_MS } = await authority.advise(held);
+        const { window, retryAfterMs = INTERVAL_MS } = yield* wait(authority.advise(held));
         const delayMs = Math.min(Math.max(retryAfterMs, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
         this.#known.set(held.id, { window, askAt: clock.now() + delayMs });
         if (window?.start !== before?.start || window?.end !== before?.end) changed();

@@ -6,17 +6,19 @@ import {
 } from '../../protocol/certificates/certificate.ts';
 import {
   afterFailure,
+  type Failure,
   type Fault,
   type Reason,
   renewalTime,
   turnTime,
   whyDue,
 } from '../../protocol/certificates/schedule.ts';
+import type { Charter } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId, SiteId } from '../../protocol/ids.ts';
-import { Recurring } from '../platform/recurring.ts';
+import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
-import { inspectChain } from './chain.ts';
 import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
 import { RenewalWindows } from './renewal-windows.ts';
 
@@ -28,12 +30,33 @@ const SETTLE_MS = 30_000;
 /** Delay after a failed revocation, real ms. */
 const REVOKE_AGAIN_MS = 3_600_000;
 
+export type CertificatesMessage =
+  /** The charter, the revocations or `isListening` may have changed. */
+  | { readonly type: 'review' }
+  /** Orders a certificate now, or joins the order in progress. Fails with `ACME_*`. */
+  | { readonly type: 'order'; readonly wanted: Wanted; readonly reply: Reply<void> };
+
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message =
+  | CertificatesMessage
+  | { readonly type: 'round' }
+  | { readonly type: 'advise' }
+  | { readonly type: 'peer'; readonly peer: PopId; readonly isUp: boolean };
+
 export interface KeeperDeps extends Omit<ExchangeDeps, 'isOrdering' | 'appeared'> {
-  readonly authority: Authority;
   /** Name of this PoP. */
   readonly name: string;
   /** Whether this PoP has been told of peers, although it may not know them yet. */
   readonly expectsPeers: boolean;
+  /** Returns a client whose requests fail with `CANCELLED` once `signal` aborts. */
+  authority(signal: AbortSignal): Authority;
+  charter(): Charter;
+  /** Number of revoked PoPs. */
+  revocations(): number;
+  /** Whether the listeners can answer challenges. Once that has ended, it does not begin again. */
+  isListening(): boolean;
+  /** Receives a function that reads the states and changes nothing, so that `status` need not wait for the actor. */
+  show(states: () => CertificateState[]): void;
 }
 
 /** The state of a site's certificate, without its key. Times are Unix ms. */
@@ -50,70 +73,134 @@ export interface CertificateState {
 }
 
 /** Keeps the automatic certificates of this PoP valid: takes them from peers, or orders them when it is its turn. */
-export class CertificateKeeper {
+export const createKeeper =
+  (deps: KeeperDeps): CreateBehavior<Message> =>
+  (context) =>
+    new CertificateKeeper(deps, context);
+
+class CertificateKeeper implements Behavior<Message> {
   readonly #deps: KeeperDeps;
+  readonly #context: ActorContext<Message>;
+  readonly #halted = new AbortController();
+  readonly #authority: Authority;
   readonly #exchange: CertificateExchange;
   readonly #windows: RenewalWindows;
-  readonly #rounds: Recurring;
-  readonly #advising: Recurring;
+  readonly #rounds: Routine<Message>;
+  readonly #advising: Routine<Message>;
   /** When each site became due, and for which subject and certificate. */
   readonly #due = new Map<SiteId, { readonly cause: string; readonly since: number }>();
-  readonly #orders = new Map<SiteId, Promise<void>>();
+  /** Each resolves to its error, if it has one. */
+  readonly #orders = new Map<SiteId, Promise<PresageError | undefined>>();
+  /** The failure before each order that the authority has not answered yet. */
+  readonly #unanswered = new Map<SiteId, Failure | undefined>();
   readonly #unrevoked = new Map<SiteId, Fault & { readonly retryAt: number }>();
   /** What was last compared with all peers, and when to do so again. */
   #compared: { readonly wanted: unknown; readonly againAt: number } = { wanted: undefined, againAt: 0 };
   #settledAt = Number.POSITIVE_INFINITY;
-  #unwatchPeers: (() => void) | undefined;
+  /** Empty until the keeper has started. */
+  #unwatch: (() => void)[] = [];
 
-  constructor(deps: KeeperDeps) {
+  constructor(deps: KeeperDeps, context: ActorContext<Message>) {
+    const { clock, log } = context;
+    const name = 'the upkeep of certificates';
     this.#deps = deps;
-    this.#windows = new RenewalWindows(deps);
-    this.#rounds = new Recurring(
-      'the upkeep of certificates',
-      async () => (await this.#round()) - deps.clock.now(),
-      deps,
+    this.#context = context;
+    this.#authority = deps.authority(this.#halted.signal);
+    this.#windows = new RenewalWindows({ holdings: deps.holdings, authority: this.#authority, clock, log });
+    this.#rounds = new Routine(context, { name, message: { type: 'round' }, round: () => this.#round() });
+    this.#advising = new Routine(context, { name, message: { type: 'advise' }, round: () => this.#advise() });
+    this.#exchange = new CertificateExchange(
+      {
+        ...deps,
+        isOrdering: (site) => this.#orders.has(site),
+        appeared: () => this.#wake(),
+      },
+      context,
     );
-    this.#advising = new Recurring(
-      'the upkeep of certificates',
-      async () => (await this.#windows.refresh(() => this.#rounds.wake())) - deps.clock.now(),
-      deps,
-    );
-    this.#exchange = new CertificateExchange({
-      ...deps,
-      isOrdering: (site) => this.#orders.has(site),
-      appeared: () => this.#unwatchPeers && this.#rounds.wake(),
-    });
+    deps.show(() => this.#states());
+    this.#review();
   }
 
-  /** Starts ordering. Call this once the PoP can answer challenges. */
-  start(): void {
-    const { holdings, peers, clock } = this.#deps;
+  receive(message: Message): void {
+    switch (message.type) {
+      case 'review':
+        this.#review();
+        break;
+      case 'order':
+        void this.#join(message.wanted).then((error) =>
+          error ? message.reply.fail(error) : message.reply.ok(),
+        );
+        break;
+      case 'round':
+        this.#rounds.run();
+        break;
+      case 'advise':
+        this.#advising.run();
+        break;
+      case 'peer':
+        void begin(this.#context, this.#meet(message.peer, message.isUp));
+        break;
+      default:
+        message satisfies never;
+    }
+  }
+
+  /** An order that a shutdown interrupts has not failed. One that a crash interrupts has. */
+  stop(): Promise<void> {
+    const { holdings } = this.#deps;
+    this.#halted.abort();
+    for (const [site, failure] of this.#unanswered) holdings.setFailure(site, failure);
+    return holdings.save();
+  }
+
+  release(): void {
+    this.#halted.abort();
+    this.#rounds.close();
+    this.#advising.close();
+    for (const unwatch of this.#unwatch) unwatch();
+  }
+
+  get #hasStarted(): boolean {
+    return this.#unwatch.length > 0;
+  }
+
+  #wake(): void {
+    if (this.#hasStarted) this.#rounds.wake();
+  }
+
+  #review(): void {
+    const { holdings, charter, revocations, isListening } = this.#deps;
+    holdings.follow(charter(), revocations());
+    if (isListening() === this.#hasStarted) return;
+    if (this.#hasStarted) this.release();
+    else this.#start();
+  }
+
+  #start(): void {
+    const { holdings, peers } = this.#deps;
     const wake = () => {
       this.#rounds.wake();
       this.#advising.wake();
     };
-    this.#settledAt = clock.now() + SETTLE_MS;
-    this.#unwatchPeers = peers.watch(async (peer, isUp) => {
-      if (isUp) await this.#exchange.compare([...holdings.wanted.keys()], peer);
-      this.#rounds.wake();
-    });
-    holdings.watch(wake);
+    this.#settledAt = this.#context.clock.now() + SETTLE_MS;
+    this.#unwatch = [
+      peers.watch((peer, isUp) => this.#context.send({ type: 'peer', peer, isUp })),
+      holdings.watch(wake),
+    ];
     wake();
   }
 
-  /** Waits for an order in progress, so cancel the requests of the authority first. */
-  async close(): Promise<void> {
-    this.#unwatchPeers?.();
-    await Promise.allSettled([this.#rounds.close(), this.#advising.close(), ...this.#orders.values()]);
-    await this.#deps.holdings.save();
+  *#meet(peer: PopId, isUp: boolean): Steps {
+    if (isUp) yield* this.#exchange.compare([...this.#deps.holdings.wanted.keys()], peer);
+    this.#wake();
   }
 
-  states(): CertificateState[] {
+  #states(): CertificateState[] {
     const { holdings, name } = this.#deps;
     return [...holdings.wanted.values()].map((wanted) => {
       const { site, names } = wanted;
       const { current, failure } = holdings.of(site);
-      const due = this.#dueOf(wanted);
+      const due = this.#peekDue(wanted);
       const faults = due ? [{ name, fault: failure }, ...this.#exchange.reportsOf(wanted)] : [];
       const failed = faults.find(({ fault }) => fault && fault.code !== 'CANCELLED');
       return {
@@ -135,50 +222,58 @@ export class CertificateKeeper {
     });
   }
 
-  /** Orders a certificate now, or joins the order in progress. Throws `ACME_*`. */
-  order(wanted: Wanted): Promise<void> {
-    const { site } = wanted;
-    const ordering =
-      this.#orders.get(site) ??
-      this.#order(wanted).finally(async () => {
-        this.#orders.delete(site);
-        // The peers fetch the certificate, or show the failure.
-        await this.#exchange.compare([site]);
-        this.#rounds.wake();
-      });
-    this.#orders.set(site, ordering);
+  /** Starts an order unless one is in progress. Resolves to its error, if it has one. */
+  #join(wanted: Wanted): Promise<PresageError | undefined> {
+    const ordering = this.#orders.get(wanted.site) ?? begin(this.#context, this.#orderAndTell(wanted));
+    this.#orders.set(wanted.site, ordering);
     return ordering;
   }
 
-  /** Returns the time of the next round. */
-  async #round(): Promise<number> {
-    const { holdings, clock } = this.#deps;
+  *#orderAndTell(wanted: Wanted): Steps<PresageError | undefined> {
+    const error = yield* this.#order(wanted);
+    this.#orders.delete(wanted.site);
+    // The peers fetch the certificate, or show the failure.
+    yield* this.#exchange.compare([wanted.site]);
+    this.#wake();
+    return error;
+  }
+
+  *#advise(): Steps<number> {
+    const againAt = yield* this.#windows.refresh(() => this.#wake());
+    return againAt - this.#context.clock.now();
+  }
+
+  /** Returns the delay until the next round, real ms. */
+  *#round(): Steps<number> {
+    const { holdings } = this.#deps;
+    const { clock } = this.#context;
     const sites = [...holdings.wanted.keys()];
     const comparesAll = this.#compared.wanted !== holdings.wanted || this.#compared.againAt <= clock.now();
     if (comparesAll) {
       this.#compared = { wanted: holdings.wanted, againAt: clock.now() + COMPARE_ALL_MS };
       holdings.expire(clock.now());
-      await holdings.save();
+      yield* wait(holdings.save());
     }
     const due = [...holdings.wanted.values()].filter((wanted) => this.#dueOf(wanted)).map(({ site }) => site);
-    await this.#exchange.compare(comparesAll ? sites : due);
+    yield* this.#exchange.compare(comparesAll ? sites : due);
 
     let hasWaited = false;
     for (const site of due) {
       // While this PoP ordered for one site, a peer may have ordered for the next.
-      if (hasWaited && this.#ifTurn(site)) await this.#exchange.compare([site]);
+      if (hasWaited && this.#ifTurn(site)) yield* this.#exchange.compare([site]);
       const wanted = this.#ifTurn(site);
       if (!wanted) continue;
       hasWaited = true;
-      await this.order(wanted).catch(() => undefined);
+      yield* wait(this.#join(wanted));
     }
-    for (const wanted of holdings.wanted.values()) await this.#revokeExposed(wanted);
+    for (const wanted of holdings.wanted.values()) yield* this.#revokeExposed(wanted);
     const times = [...holdings.wanted.values()].map((wanted) => this.#nextTime(wanted));
-    return Math.min(this.#compared.againAt, ...times);
+    return Math.min(this.#compared.againAt, ...times) - clock.now();
   }
 
   #nextTime(wanted: Wanted): number {
-    const { holdings, clock } = this.#deps;
+    const { holdings } = this.#deps;
+    const { clock } = this.#context;
     const { current } = holdings.of(wanted.site);
     const turnAt = this.#dueOf(wanted)?.turnAt;
     if (turnAt !== undefined || !current) return Math.min(turnAt ?? 0, clock.now() + COMPARE_DUE_MS);
@@ -188,22 +283,29 @@ export class CertificateKeeper {
   #ifTurn(site: SiteId): Wanted | undefined {
     const wanted = this.#deps.holdings.wanted.get(site);
     const due = wanted && this.#dueOf(wanted);
-    return due && due.turnAt <= this.#deps.clock.now() && !this.#rounds.isClosed ? wanted : undefined;
+    return due && due.turnAt <= this.#context.clock.now() ? wanted : undefined;
   }
 
+  /** Like `peekDue`, and remembers since when a certificate is due. */
   #dueOf(wanted: Wanted): CertificateState['due'] {
-    const { holdings, peers, clock, expectsPeers } = this.#deps;
-    const { site } = wanted;
-    const { current: held, failure } = holdings.of(site);
-    const reason = whyDue(wanted, held, this.#windows.of(held), clock.now());
-    if (!reason) {
-      this.#due.delete(site);
-      return undefined;
-    }
-    const cause = `${wanted.subject} ${held?.id}`;
+    const due = this.#peekDue(wanted);
+    if (due) this.#due.set(wanted.site, this.#causeOf(wanted));
+    else this.#due.delete(wanted.site);
+    return due;
+  }
+
+  #causeOf({ site, subject }: Wanted): { readonly cause: string; readonly since: number } {
+    const cause = `${subject} ${this.#deps.holdings.of(site).current?.id}`;
     const known = this.#due.get(site);
-    const since = known?.cause === cause ? known.since : clock.now();
-    this.#due.set(site, { cause, since });
+    return known?.cause === cause ? known : { cause, since: this.#context.clock.now() };
+  }
+
+  #peekDue(wanted: Wanted): CertificateState['due'] {
+    const { holdings, peers, expectsPeers } = this.#deps;
+    const { current: held, failure } = holdings.of(wanted.site);
+    const reason = whyDue(wanted, held, this.#windows.of(held), this.#context.clock.now());
+    if (!reason) return undefined;
+    const { since } = this.#causeOf(wanted);
     const isPeerOrdering = this.#exchange.reportsOf(wanted).some(({ isOrdering }) => isOrdering);
     const turnAt = turnTime({ since, ahead: this.#exchange.ahead(wanted), isPeerOrdering, held, failure });
     const isAlone = expectsPeers && peers.connected().length === 0;
@@ -211,8 +313,10 @@ export class CertificateKeeper {
     return { reason, turnAt: Math.ceil(isSettled ? turnAt : Math.max(turnAt, this.#settledAt)) };
   }
 
-  async #order(wanted: Wanted): Promise<void> {
-    const { holdings, authority, peers, clock, log, metrics } = this.#deps;
+  /** Returns the error, if the order fails. */
+  *#order(wanted: Wanted): Steps<PresageError | undefined> {
+    const { holdings, chains, peers } = this.#deps;
+    const { clock, log, metrics } = this.#context;
     const { site, acme, names, subject } = wanted;
     const { current, failure } = holdings.of(site);
     // An order that the operator demands ahead of time must not delay the next renewal.
@@ -223,22 +327,25 @@ export class CertificateKeeper {
     };
     // The order counts as failed until it has succeeded, so that a PoP that keeps crashing does not keep ordering.
     fail(failure ? { code: failure.code, detail: failure.detail } : { code: 'CANCELLED', detail: '' });
-    await holdings.save();
+    this.#unanswered.set(site, failure);
+    yield* wait(holdings.save());
     log.info('ordering a certificate', { site, names, directory: acme.directory });
     try {
       const isOwn = current?.orderedBy === peers.self && current.directory === acme.directory;
-      const pair = await authority.order({
+      const ordered = this.#authority.order({
         acme,
         names,
         replaces: isOwn ? current.certificate : undefined,
         // A zone that is not delegated must not keep HTTP-01 from working.
         prefersHttp: (failure?.count ?? 0) % 2 === 1,
       });
+      const pair = yield* wait(ordered);
+      this.#unanswered.delete(site);
       // The key has not left this PoP, so its audience starts now.
       const latest = holdings.wanted.get(site);
       if (!latest) throw new PresageError('CANCELLED', 'the site no longer needs a certificate on this PoP');
       const issued: SiteCertificate = {
-        ...inspectChain({ ...pair, names }, clock.now()),
+        ...chains.inspect({ ...pair, names }, clock.now()),
         certificate: pair.certificate,
         key: pair.key,
         names,
@@ -249,30 +356,34 @@ export class CertificateKeeper {
         audience: latest.audience,
       };
       holdings.install(latest, issued);
-      await holdings.save();
+      yield* wait(holdings.save());
       metrics.count('certificate_orders_total', { result: 'issued' });
       log.info('certificate issued', {
         site,
         id: issued.id,
         expires: new Date(issued.notAfter).toISOString(),
       });
-    } catch (error) {
-      const { code, message, data } = coded(error);
+      return undefined;
+    } catch (thrown) {
+      const error = coded(thrown);
+      const { code, message, data } = error;
+      this.#unanswered.delete(site);
       if (code === 'CANCELLED') {
         holdings.setFailure(site, failure);
-        throw error;
+        return error;
       }
       fail({ code, detail: message, retryAfterMs: Number(data.retryAfterMs ?? 0) });
       metrics.count('certificate_orders_total', { result: 'failed' });
       metrics.count('errors_total', { code });
       log.error('certificate could not be ordered', { site, code, reason: message });
-      throw error;
+      return error;
     }
   }
 
   /** Revokes the exposed certificates of a site, once this PoP has ordered their successor. */
-  async #revokeExposed(wanted: Wanted): Promise<void> {
-    const { holdings, authority, peers, clock, log, metrics } = this.#deps;
+  *#revokeExposed(wanted: Wanted): Steps {
+    const { holdings, peers } = this.#deps;
+    const { clock, log, metrics } = this.#context;
     const { site, acme } = wanted;
     if (this.#dueOf(wanted) || this.#orders.has(site)) return;
     if ((this.#unrevoked.get(site)?.retryAt ?? 0) > clock.now()) return;
@@ -284,7 +395,7 @@ export class CertificateKeeper {
       if (!isExposed(old, wanted) || old.directory !== acme.directory || old.notAfter <= clock.now())
         continue;
       try {
-        await authority.revoke(old);
+        yield* wait(this.#authority.revoke(old));
         holdings.forgetFormer(site, old);
         log.info('certificate revoked, because a former PoP may have its key', { site, id: old.id });
       } catch (error) {

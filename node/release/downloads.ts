@@ -1,18 +1,22 @@
+import type { Downloads } from '../../actors/releases/parts.ts';
+import type { Finding } from '../../actors/releases/tables.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { key16Of, type PopId } from '../../protocol/ids.ts';
 import { rendezvous } from '../../protocol/math/rendezvous.ts';
 import { type FileReply, RELEASE_FILE_PROTOCOL } from '../../protocol/release/messages.ts';
 import { type FailureReason, failure } from '../../protocol/release/progress.ts';
-import type { Release } from '../../protocol/release/release.ts';
+import { nameOf, type Release } from '../../protocol/release/release.ts';
 import { isShareable } from '../../protocol/replication/messages.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { SiteFile } from '../http/ahead/listed-files.ts';
+import { type Claim, FairQueue } from '../platform/fair-queue.ts';
 import { atMost, pause } from './concurrency.ts';
-import { Copies, failed, type Outcome } from './copies.ts';
 import type { ReleaseParts } from './parts.ts';
-import type { Finding } from './tables.ts';
+import { failed, type Outcome, VerifiedFiles } from './verified-files.ts';
 
+/** Files of one release that are checked concurrently. */
+const CONCURRENT_FILES = 32;
 /** Time after which a PoP replies that it is still fetching, and the deadline of such a call, real ms. */
 const REPLY_MS = 5_000;
 const CALL_MS = 20_000;
@@ -32,28 +36,52 @@ const STANDS_MS: Partial<Record<FailureReason, number>> = {
   'no-room': 600_000,
 };
 
+/** Returns a function that creates the downloads of a release. All releases take turns. */
+export function releaseDownloads(parts: ReleaseParts): (release: Release, signal: AbortSignal) => Downloads {
+  // A single release gets half of the slots.
+  const turns = new FairQueue(2 * CONCURRENT_FILES, Number.POSITIVE_INFINITY);
+  return (release, signal) => new ReleaseDownloads(parts, release, signal, turns);
+}
+
 /**
  * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and copy from it. Unlike a
  * miss, they do not fall back to the origin when it is slow, and they also take over its failures.
  */
-export class Fetcher {
+class ReleaseDownloads implements Downloads {
   readonly #parts: ReleaseParts;
   readonly #release: Release;
   readonly #signal: AbortSignal;
-  readonly #copies: Copies;
+  readonly #files: VerifiedFiles;
+  readonly #turns: FairQueue;
   /** By position in the list. Times are monotonic ms. */
   readonly #fetches = new Map<number, Promise<Outcome>>();
   readonly #failures = new BoundedMap<number, { outcome: Outcome; until: number }>(FAILURES_MAX);
 
-  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal) {
+  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal, turns: FairQueue) {
+    this.#turns = turns;
     this.#parts = parts;
     this.#release = release;
     this.#signal = signal;
-    this.#copies = new Copies(parts, release, signal);
+    this.#files = new VerifiedFiles(parts, release, signal);
   }
 
-  /** Makes sure that this PoP holds a file. `fetchers` returns the PoPs that could fetch it, maybe with this one. */
-  async hold(
+  async hold(...request: Parameters<Downloads['hold']>): ReturnType<Downloads['hold']> {
+    let claim: Claim | undefined;
+    await new Promise<void>((resolve) => {
+      claim = this.#turns.claim(nameOf(this.#release), resolve);
+    });
+    try {
+      this.#signal.throwIfAborted();
+      const { stored, ...outcome } = await this.#hold(...request);
+      return stored
+        ? { ...outcome, scopes: this.#parts.store.purges.handle(stored.replica).scopes }
+        : outcome;
+    } finally {
+      claim?.release();
+    }
+  }
+
+  async #hold(
     file: SiteFile,
     index: number,
     before: Finding | undefined,
@@ -61,10 +89,10 @@ export class Fetcher {
   ): Promise<Outcome> {
     const refusal = this.#refusalOf(file);
     if (refusal) return refusal;
-    if (before) this.#copies.remember(file, before);
+    if (before) this.#files.remember(file, before);
     // Hashing a file for a peer and for this check at the same time would read it twice.
     await this.#fetches.get(index);
-    const stored = await this.#copies.inStore(file).catch(() => undefined);
+    const stored = await this.#files.inStore(file).catch(() => undefined);
     if (stored && stored.failure?.reason !== 'wrong-hash') return stored;
     // Such a site demands evidence that a single PoP cannot give.
     if ((file.site.verify ?? 'none') !== 'none') return this.#fetch(file, index);
@@ -79,7 +107,6 @@ export class Fetcher {
     }
   }
 
-  /** Gets a file for another PoP. */
   async serve(file: SiteFile, index: number): Promise<FileReply> {
     if (this.#fetches.size >= FETCHES_MAX && !this.#fetches.has(index)) return { kind: 'pending' };
     const outcome =
@@ -118,7 +145,7 @@ export class Fetcher {
         const { kept } = store.replicas.catalogue;
         if (reply.size > kept.room.bytes && !(await this.#parts.files.find(file)))
           return failed(failure('no-room'));
-        const outcome = await this.#copies
+        const outcome = await this.#files
           .fromPeer(file, fetcher, reply.variant, retries === 0)
           .catch(() => undefined);
         if (outcome && outcome.failure?.reason !== 'wrong-hash') return outcome;
@@ -144,15 +171,14 @@ export class Fetcher {
     const known = this.#failures.get(index);
     if (known && clock.monotonic() < known.until) {
       // A client may have brought the file in the meantime.
-      return (await this.#copies.inStore(file).catch(() => undefined)) ?? known.outcome;
+      return (await this.#files.inStore(file).catch(() => undefined)) ?? known.outcome;
     }
-    const outcome = await this.#copies.fromAnywhere(file);
+    const outcome = await this.#files.fromAnywhere(file);
     const standsMs = outcome.failure && (STANDS_MS[outcome.failure.reason] ?? Number.POSITIVE_INFINITY);
     if (standsMs) this.#failures.set(index, { outcome, until: clock.monotonic() + standsMs });
     return outcome;
   }
 
-  /** Lets the origin be asked again for all files, because it may have changed. */
   forgetFailures(): void {
     this.#failures.clear();
   }

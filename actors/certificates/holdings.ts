@@ -10,14 +10,25 @@ import { codeOf } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import type { Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
-import type { KeyPair } from './certificates.ts';
-import { FORMER_MAX, type Holding } from './holding-table.ts';
+
+export const FORMER_MAX = 8;
+
+/** What a PoP stores about the certificate of a site. */
+export interface Holding {
+  readonly current: SiteCertificate | undefined;
+  /** Replaced certificates, newest first. They must be revoked if their key is exposed before they expire. */
+  readonly former: readonly SiteCertificate[];
+  readonly failure: Failure | undefined;
+}
 
 type HoldingTable = Pick<Table<Holding>, 'entries' | 'batch'>;
 
 const NOTHING: Holding = { current: undefined, former: [], failure: undefined };
 
-/** The automatic certificates that this PoP must have, and those that it has. */
+/**
+ * The automatic certificates that this PoP must have, and those that it has. Only the keeper changes them. The listeners
+ * read them directly, also while it restarts.
+ */
 export class Holdings {
   readonly #name: string;
   readonly #table: HoldingTable;
@@ -50,7 +61,7 @@ export class Holdings {
   }
 
   /** Returns the certificates for the listeners. Each serves only names of its own site, whatever else it has. */
-  served(): Required<KeyPair>[] {
+  served(): Pick<SiteCertificate, 'certificate' | 'key' | 'names'>[] {
     return [...this.#wanted.values()].flatMap(({ site, names: wanted }) => {
       const { current } = this.of(site);
       const names = wanted.filter((name) => current?.names.includes(name));

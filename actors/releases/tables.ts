@@ -1,10 +1,8 @@
-import * as v from 'valibot';
 import type { VariantId } from '../../protocol/catalogue/versions.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
-import { failureRow, PAGE, packFailure, RELEASE } from '../../protocol/release/messages.ts';
+import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
+import { PAGE, RELEASE } from '../../protocol/release/messages.ts';
 import type { Failure } from '../../protocol/release/progress.ts';
 import { type ListedFile, nameOf, type Release } from '../../protocol/release/release.ts';
-import { recordTable } from '../storage/record-table.ts';
 
 /** What the last check of a file has found. */
 export interface Finding {
@@ -15,38 +13,16 @@ export interface Finding {
   readonly failure: Failure | undefined;
 }
 
-const FINDINGS = recordTable(
-  'releaseFindings',
-  v.array(
-    v.pipe(
-      v.strictTuple([
-        v.array(v.strictTuple([v.string(), v.number()])),
-        v.nullable(v.strictObject({ sha256: v.string(), size: v.number(), contents: v.string() })),
-        v.nullable(failureRow),
-      ]),
-      v.transform(
-        ([kept, held, failure]): Finding => ({
-          kept,
-          held: held ?? undefined,
-          failure: failure ?? undefined,
-        }),
-      ),
-    ),
-  ),
-  (findings) =>
-    findings.map(({ kept, held, failure }) => [kept, held ?? null, failure ? packFailure(failure) : null]),
-);
-
 /** Releases on disk. Their lists and findings are stored by page, so that no list has to fit into memory. */
 export class ReleaseTables {
   readonly releases: Table<Release>;
   readonly pages: Table<readonly ListedFile[]>;
   readonly findings: Table<Finding[]>;
 
-  constructor(database: Database) {
+  constructor(database: Database, findings: TableSpec<Finding[]>) {
     this.releases = database.table({ ...RELEASE, name: 'releases' });
     this.pages = database.table({ ...PAGE, name: 'releasePages' });
-    this.findings = database.table(FINDINGS);
+    this.findings = database.table(findings);
   }
 
   /** Deletes the list and the findings of a release. */

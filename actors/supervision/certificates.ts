@@ -1,0 +1,12 @@
+import { createKeeper } from '../certificates/keeper.ts';
+import type { PopParts } from './parts.ts';
+
+/** Connects the keeper of certificates to the other parts of its PoP. */
+export const keeperOf = ({ self, charter, network, certifying }: PopParts) =>
+  createKeeper({
+    ...certifying,
+    name: self.name,
+    streams: network.streams,
+    peers: network.peers,
+    charter: () => charter.current(),
+  });
