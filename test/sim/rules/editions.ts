@@ -51,6 +51,7 @@ const SPECIAL: readonly Unnamed[] = [
   { path: ['/app/static/1.js', '/app/account'], bypass: true },
   { path: ['/app/static/0.js'], respond: 410 },
   { from: ['10.1.0.0/16'], path: ['/app/page/1'], respond: 403 },
+  { path: ['/app/private/*'], respond: 403 },
   { method: ['POST'], respond: 405 },
   { path: ['/app/*'], rewrite: `${REWRITTEN_PREFIX}/app/$1` },
 ];

@@ -52,6 +52,8 @@ export interface Resource {
   readonly thinkMs?: number;
   /** Interval of the events for which a long poll waits, ms. */
   readonly eventMs?: number;
+  /** Whether the body repeats without a length or an end, as that of a radio. Its clients leave after a while. */
+  readonly isEndless?: boolean;
   /** Whether unsafe requests change the resource. */
   readonly isWritable?: boolean;
   /** Number of requests of one PoP within two seconds, above which the server sends 429. */

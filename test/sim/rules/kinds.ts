@@ -498,6 +498,36 @@ export const KINDS: Readonly<Record<string, Kind>> = {
       },
   },
 
+  /** Clients that wait together for the next event, at a URL that no PoP has seen before. */
+  'long-poll': {
+    visits: 12,
+    open({ draws, add }) {
+      const eventMs = 4_000;
+      const rooms = times(4, (at) => {
+        const control = draws.pick(['no-store', 'no-cache', '']);
+        return add(`/events?after=${at}`, (_, { now }) => echo(control, Math.floor(now / eventMs)), {
+          eventMs,
+        });
+      });
+      return async (visitor) => {
+        await visitor.wait(2 * eventMs - (visitor.now() % (2 * eventMs)) + draws.between(0, 300));
+        const room = rooms[Math.floor(visitor.now() / (2 * eventMs)) % rooms.length];
+        if (room) await visitor.send(room);
+      };
+    },
+  },
+
+  /** Names of files and pages that origins read in different ways. */
+  'odd-targets': {
+    visits: 4,
+    open({ draws, add }) {
+      const files = ['/back%5Cslash.txt', '/two%0Alines', '/tab%09'].map((target) =>
+        add(target, (request) => echo('max-age=600', request.target)),
+      );
+      return (visitor) => browse(visitor, draws.shuffled(files).slice(1));
+    },
+  },
+
   /** Connections that break after the origin has read the request. */
   resets: {
     visits: 5,

@@ -28,6 +28,8 @@ const PIECE_BYTES = 256 * 1024;
 const PIECE_MS = 10;
 /** Bytes in the first round trip of TCP's slow start. It is simulated only across the ocean. */
 const FIRST_WINDOW_BYTES = 14_480;
+/** Interval between the frames of an endless stream, ms. */
+const FRAME_MS = 250;
 const RATE_WINDOW_MS = 2_000;
 
 const refusal = (status: number, headers = {}): Response => ({
@@ -95,10 +97,9 @@ export class RecordingOrigin {
     await pause(clock, answeredAt - at, signal);
     if (!response) throw new PresageError('ORIGIN_UNREACHABLE');
     const { status, headers: fields, body } = narrowed(response, request);
-    const length = status === 304 ? undefined : body.length;
-    const stream = Readable.from(piecesOf(method === 'HEAD' ? Buffer.alloc(0) : body, 2 * oceanMs, clock), {
-      objectMode: false,
-    });
+    const length = status === 304 || resource?.isEndless ? undefined : body.length;
+    const pieces = resource?.isEndless ? repeated(body, clock) : piecesOf(body, 2 * oceanMs, clock);
+    const stream = Readable.from(method === 'HEAD' ? [] : pieces, { objectMode: false });
     // The real client ignores errors of a body that nobody reads.
     stream.on('error', () => undefined);
     signal?.addEventListener('abort', () => stream.destroy(new PresageError('CANCELLED')));
@@ -113,7 +114,7 @@ export class RecordingOrigin {
       }),
       body: stream,
       length,
-      framed: length !== undefined,
+      framed: status !== 304,
       trailers: () => [],
       requestedAt,
       receivedAt: clock.now(),
@@ -121,8 +122,10 @@ export class RecordingOrigin {
   }
 
   #find(host: string, target: string): Resource | undefined {
-    const path = decodeURIComponent(pathOf(target)).replace(`${REWRITTEN_PREFIX}/`, '/');
-    return this.#resources.get(host + target) ?? this.#resources.get(host + path);
+    const path = pathOf(target).replace(`${REWRITTEN_PREFIX}/`, '/');
+    return [target, path, decodeURIComponent(path)]
+      .map((one) => this.#resources.get(host + one))
+      .find(Boolean);
   }
 
   #write(resource: Resource, { method, host, headers }: Request, at: number): void {
@@ -155,6 +158,13 @@ async function* piecesOf(body: Buffer, roundTripMs: number, clock: Clock): Async
   for (let at = 0; at < body.length; at += bytes, bytes = Math.min(2 * bytes, PIECE_BYTES)) {
     if (at > 0) await pause(clock, bytes < PIECE_BYTES ? roundTripMs : PIECE_MS);
     yield body.subarray(at, at + bytes);
+  }
+}
+
+async function* repeated(frame: Buffer, clock: Clock): AsyncGenerator<Buffer> {
+  for (;;) {
+    yield frame;
+    await pause(clock, FRAME_MS);
   }
 }
 

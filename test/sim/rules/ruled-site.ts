@@ -29,6 +29,7 @@ export const RULED_SITE: Kind = {
       add('static/next.js', () => page('', [])),
       add('docs', ({ target }) => status(301, '', '', { location: target.replace('docs', 'docs/') })),
       add('archive/https://example.org/a', (request) => ok('', shown(request))),
+      add('private/two%0Alines', (request) => ok('', shown(request))),
       add('missing', (request) => status(404, '', shown(request))),
       add('news', (request) => {
         const { cookie, authorization } = request.headers;
@@ -46,6 +47,13 @@ export const RULED_SITE: Kind = {
     // A PoP learns from bodies of this size how far away the origin is.
     const photos = [0, 1, 2, 3, 4, 5].map((at) =>
       add(`photo/${at}`, (request) => file('', shown(request), 40_000)),
+    );
+    const streams = ['audio/mpeg', 'multipart/x-mixed-replace; boundary=a', 'application/x-ndjson'].map(
+      (type, at) =>
+        addTo(`/app/live/${at}`, () => status(200, '', 'frame', { 'content-type': type }), {
+          host: RULED_HOST,
+          isEndless: true,
+        }),
     );
     const film = add('film.bin', (request) => file('', shown(request), 2 * MIB + 5));
 
@@ -65,6 +73,7 @@ export const RULED_SITE: Kind = {
       if (draws.chance(0.1)) await visitor.send(film, { headers: { ...headers, range: 'bytes=1000000-' } });
       if (draws.chance(0.15)) await visitor.send(form, { method: 'POST', headers, body: 'comment' });
       if (draws.chance(0.4)) await visitor.send(draws.pick(photos));
+      if (draws.chance(0.3)) await visitor.send(draws.pick(streams), { headers });
       let resource = form;
       for (let click = 0; click < 4; click++) {
         if (click === 0 || draws.chance(0.7))

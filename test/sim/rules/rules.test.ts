@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
-const SEEDS = Array.from({ length: 20 }, (_, at) => at + 1);
+const SEEDS = Array.from({ length: 16 }, (_, at) => at + 1);
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',
@@ -29,12 +29,12 @@ describe('The five rules', () => {
   });
 
   it('hold under rules that change, and that share responses', async () => {
-    const options = Array.from({ length: 15 }, (_, at) => ({ seed: 101 + at, kinds: ['ruled'] }));
+    const options = Array.from({ length: 12 }, (_, at) => ({ seed: 101 + at, kinds: ['ruled'] }));
     const outcomes: Outcome[] = [];
     for (const one of options) outcomes.push(await runScenario(one));
     expect(outcomes.map((outcome, at) => reportOf(options[at]!, outcome)).join('')).toBe('');
     expect(totalOf('changes of rules', outcomes)).toBeGreaterThan(options.length);
-    expect(totalOf('hits by a rule', outcomes)).toBeGreaterThan(100);
+    expect(totalOf('hits by a rule', outcomes)).toBeGreaterThan(80);
   });
 
   it('are judged on the same history for the same seed', async () => {

@@ -124,10 +124,6 @@ function countsOf(
     ).length,
     'checks of indexes': sum('index_checks_total'),
     'writes and purges': changes.length,
-    'responses of peers to an unknown header': exchanges.filter(
-      ({ request, received }) =>
-        'x-protocol' in request.headers && received?.headers.get('cache-status')?.includes('detail=peer'),
-    ).length,
     'small ranges': withStatus(/detail=small-range/),
     refreshes: sum('edge_refreshes_total'),
     audits: sum('audits_total'),

@@ -60,6 +60,8 @@ export interface RequestOptions {
   readonly pauseMs?: number;
 }
 
+/** Time after which a client leaves an endless stream, virtual ms. */
+const LISTEN_MS = 5_000;
 /** Longest wait for the acknowledgments of a purge, virtual ms. */
 const PURGE_MS = 10_000;
 
@@ -177,6 +179,7 @@ export class Traffic {
       connection: name,
       headers: Object.entries({ ...headers, ...forged }).flat(),
       body,
+      leaves: resource.isEndless ? this.#wait(LISTEN_MS) : undefined,
       pause: pauseMs ? { afterBytes: 1 << 20, wait: () => this.#wait(pauseMs) } : undefined,
     });
     exchange.endedAt = clock.now;

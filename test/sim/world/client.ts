@@ -20,6 +20,8 @@ export interface ClientRequest {
   readonly connection?: string;
   /** `headers` must state its length. */
   readonly body?: string | undefined;
+  /** Makes the client close its connection when it resolves. */
+  readonly leaves?: Promise<void> | undefined;
   /** Makes the client stop reading after `afterBytes`, until the promise of `wait` resolves. */
   readonly pause?: { readonly afterBytes: number; wait(): Promise<void> } | undefined;
 }
@@ -47,11 +49,12 @@ class Sink extends EventEmitter {
   #status = 200;
   #fields: readonly string[] = [];
 
-  constructor({ method, pause }: ClientRequest, done: (response: ClientResponse) => void) {
+  constructor({ method, pause, leaves }: ClientRequest, done: (response: ClientResponse) => void) {
     super();
     this.#isHead = method === 'HEAD';
     this.#pause = pause;
     this.#done = done;
+    void leaves?.then(() => this.destroy());
   }
 
   /** Throws on invalid headers, as Node does. */

@@ -22,6 +22,28 @@ export const MEDIA: Readonly<Record<string, Kind>> = {
       },
   },
 
+  /** A recording in one file, which grows by a segment every two seconds. Players read the newest one. */
+  growing: {
+    visits: 4,
+    open({ draws, add }) {
+      const segment = draws.pick([10_000, 10_000, 150_000]);
+      const { body, headers } = file('max-age=600', 'recording', 30 * segment);
+      let since = Number.POSITIVE_INFINITY;
+      const sizeAt = (now: number) => segment * Math.min(30, 1 + Math.floor((now - since) / 2_000));
+      const recording = add('/recording.ts', (_, { now }) =>
+        ok('', body.subarray(0, sizeAt(now)), { ...headers, etag: `"${sizeAt(now)}"` }),
+      );
+      return async (visitor) => {
+        since = Math.min(since, visitor.now());
+        for (let segments = 0; segments < 4; segments++) {
+          const end = sizeAt(visitor.now());
+          await visitor.send(recording, { headers: { range: `bytes=${end - segment}-${end - 1}` } });
+          await visitor.wait(2_000);
+        }
+      };
+    },
+  },
+
   /** Small reads all over an archive of map tiles. */
   tiles: {
     visits: 4,

@@ -100,9 +100,9 @@ export class Evidence {
   }
 
   /** Returns what the origin would have given a client at a time, had it seen only the requests of clients. */
-  expected(exchange: Exchange, now: number): Response {
+  expected(exchange: Exchange, now: number, sent = exchange.request.headers): Response {
     const { request, resource, address } = exchange;
-    const headers = { ...request.headers, 'x-forwarded-for': address, 'x-forwarded-host': request.host };
+    const headers = { ...sent, 'x-forwarded-for': address, 'x-forwarded-host': request.host };
     const moment = {
       now,
       uses: this.exchangesFor(resource).indexOf(exchange),

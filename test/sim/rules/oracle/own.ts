@@ -47,13 +47,25 @@ function whyWrongContent(
     if (other === exchange || other.startedAt > exchange.endedAt) return false;
     const response = evidence.expected(other, source.at);
     return (
-      mayShare(evidence.intended(other), response, evidence.intended(exchange)) &&
+      mayShare(withoutIdleHeaders(other, source.at, evidence), response, evidence.intended(exchange)) &&
       !differenceFrom(response, request, received)
     );
   });
   return isShared && difference !== 'location'
     ? undefined
     : `a client got another ${difference} than the origin would have given it`;
+}
+
+/** Returns a client's request without its unknown headers if they change nothing, which Presage may have tested. */
+function withoutIdleHeaders(exchange: Exchange, now: number, evidence: Evidence): Request {
+  const request = evidence.intended(exchange);
+  const unknown = unknownHeadersOf(request);
+  if (unknown.length === 0) return request;
+  const headers = Object.fromEntries(
+    Object.entries(request.headers).filter(([name]) => !unknown.includes(name)),
+  );
+  const [full, bare] = [evidence.expected(exchange, now), evidence.expected(exchange, now, headers)];
+  return full.status === bare.status && full.body.equals(bare.body) ? { ...request, headers } : request;
 }
 
 /** Returns the part in which a client's response differs from a complete one of the origin. */

@@ -74,6 +74,8 @@ function whyNotShared(
 ): string | undefined {
   const [fetched, wanted] = [source.request, ruling.forwarded];
   const differs = (name: string) => fetched.headers[name] !== wanted.headers[name];
+  if (source.resource?.isEndless && startedAt > source.answeredAt)
+    return 'a client got a stream from before it came';
   // A client may get the page for guests, unless the key has its cookies.
   if (differs('cookie') && (fetched.headers.cookie !== undefined || ruling.key.cookies))
     return 'a client got a response that was fetched with other cookies';

@@ -80,7 +80,10 @@ export class Ruling {
     const overrules =
       this.#first('lifetime') || ['lifetime', 'no-store', 'set-cookie'].some((what) => this.#ignores(what));
     return (
-      !isSafe(this.#request) || this.#first('bypass') === true || (Boolean(overrules) && this.#hasCredentials)
+      !isSafe(this.#request) ||
+      /%0A/.test(this.#request.target) ||
+      this.#first('bypass') === true ||
+      (Boolean(overrules) && this.#hasCredentials)
     );
   }
 

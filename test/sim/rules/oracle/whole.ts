@@ -1,7 +1,8 @@
 import type { Rule } from './evidence.ts';
 
-/** No response is cut, because the origin completes each one. Own compares the bytes. */
+/** No response is cut, because the origin completes each one that has an end. Own compares the bytes. */
 export const whole: Rule = function* ({ history }) {
   for (const exchange of history.exchanges)
-    if (exchange.received?.whole === false) yield { what: 'a download was cut', exchange };
+    if (exchange.received?.whole === false && !exchange.resource.isEndless)
+      yield { what: 'a download was cut', exchange };
 };
