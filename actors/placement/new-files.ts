@@ -6,12 +6,13 @@ import {
   type Publication,
 } from '../../protocol/demand/publication.ts';
 import { coded, codeOf } from '../../protocol/errors.ts';
-import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
+import type { Key16, PopId } from '../../protocol/ids.ts';
 import { type Families, NEW_FILES_MAX, NEW_S, type NewFile } from '../../protocol/placement/families.ts';
 import type { DemandClock } from '../../protocol/ports/clock.ts';
 import type { Table, TableWrite } from '../../protocol/ports/database.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 
 /** A new file on disk. Only the PoP that found it passes it on. */
@@ -33,13 +34,13 @@ type Message = NewFilesMessage | { readonly type: 'tell'; readonly peer: PopId }
 export interface NewFilesDeps {
   readonly streams: Streams;
   readonly peers: Peers;
+  readonly audience: Audience;
   readonly demand: DemandClock;
   readonly table: Table<StoredListing>;
   readonly learned: Table<unknown>;
   readonly families: Families;
   /** Checks the names of a listing. Returns undefined if they are wrong, or their site is not for this PoP. */
   resolve(listing: Listing): NewFile | undefined;
-  allows(site: SiteId, pop: PopId): boolean;
   /** Called when `families` has further files. */
   added(): void;
 }
@@ -134,14 +135,14 @@ class NewFiles implements Behavior<Message> {
 
   /** Takes in the valid listings that are news. Returns the changes to the table. */
   #accept(listings: readonly Listing[], from: PopId): TableWrite<StoredListing>[] {
-    const { demand, peers, families, resolve, allows, added } = this.#deps;
+    const { demand, peers, families, resolve, audience, added } = this.#deps;
     const now = Math.floor(demand.now());
     const isOwn = from === peers.self;
     const writes: TableWrite<StoredListing>[] = [];
     for (const stated of listings) {
       const listing = { ...stated, at: Math.min(stated.at, now) };
       const file = resolve(listing);
-      if (!file || !allows(file.site, from) || isOld(listing, now)) continue;
+      if (!file || !audience.allows(file.site, from) || isOld(listing, now)) continue;
       if (listing.at <= (this.#entries.get(file.key16)?.listing.at ?? -1)) continue;
       families.add(file);
       writes.push({ type: 'put', key: file.key16, value: { listing, isOwn } });
@@ -160,12 +161,12 @@ class NewFiles implements Behavior<Message> {
 
   /** Passes the own files that a peer has not confirmed, one call after the other. */
   #tell(peer: PopId): void {
-    const { streams, peers, allows } = this.#deps;
+    const { streams, peers, audience } = this.#deps;
     if (this.#calling.has(peer) || !peers.connected().includes(peer)) return;
     if (!streams.speaks(peer, PUBLICATION_PROTOCOL)) return;
     const told = this.#told.get(peer) ?? 0;
     const due = [...this.#entries.values()]
-      .filter(({ isOwn, serial, file }) => isOwn && serial > told && allows(file.site, peer))
+      .filter(({ isOwn, serial, file }) => isOwn && serial > told && audience.allows(file.site, peer))
       .slice(0, LISTINGS_MAX);
     const last = due.at(-1);
     if (!last) return;

@@ -1,8 +1,8 @@
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
@@ -20,7 +20,7 @@ export function copierDeps(
   { demand, events }: World,
 ): CopierDeps {
   const { self, charter, network, storage, resources, copying } = parts;
-  const { streams, peers } = network;
+  const { streams, peers, audience } = network;
   const { replicas } = storage;
   const { worth } = replicas.catalogue;
   const { names, sites } = resources;
@@ -38,15 +38,12 @@ export function copierDeps(
       sites: () => sites.all,
       warmedSite: (id) => {
         const site = sites.ofId(id);
-        const isServed = site && siteAllows(site, self.name) && !network.isAvoided(self.pop);
+        const isServed = site && audience.allowsSelf(site) && !network.isAvoided(self.pop);
         return isServed && site.warm !== false ? site : undefined;
       },
       isReconciled: () => storage.notices.reconciled,
     },
-    allows: (id, pop) => {
-      const site = sites.ofId(id);
-      return site !== undefined && siteAllows(site, network.certificateOf(pop)?.name ?? '');
-    },
+    allows: (site, pop) => audience.allows(site, pop),
     bytesPerSecond: copying.bytesPerSecond,
     save: () => replicas.saveWorth(),
     isStored: (key16, kind) =>
@@ -64,11 +61,11 @@ export function copierDeps(
         peers,
         holders: (wanted) => replicas.holders(wanted, peers.connected()),
         nameOf: (known) => names.get(known),
-        learn: (wanted, key) => learnName(parts, wanted, key),
+        learn: (wanted, key) => learnName(resources, audience, wanted, key),
       }),
     fetch: async (key16, { key, site: id, isLocal }, source, pace, request) => {
       const site = sites.ofId(id);
-      if (!site || !siteAllows(site, self.name)) return undefined;
+      if (!site || !audience.allowsSelf(site)) return undefined;
       return copying.copy(
         isLocal ? { ...site, shield: 'off' } : site,
         { key, key16 },
@@ -93,14 +90,15 @@ export function copierDeps(
 
 /** Remembers a name that another PoP sent. Returns undefined if it is wrong or its site is not for this PoP. */
 export function learnName(
-  { self, resources }: Pick<PopParts, 'resources'> & { readonly self: { readonly name: string } },
+  { sites, names }: PopParts['resources'],
+  audience: OwnAudience,
   key16: Key16,
   key: ResourceKey,
 ): Name | undefined {
-  const site = resources.sites.ofKey(key);
-  if (!site || !siteAllows(site, self.name) || key16Of(key, site.secret) !== key16) return undefined;
+  const site = sites.ofKey(key);
+  if (!site || !audience.allowsSelf(site) || key16Of(key, site.secret) !== key16) return undefined;
   if (!isCanonicalKey(fileKeyOf(key), keyingOf(site))) return undefined;
   const name = { key, site: site.id };
-  resources.names.learn(key16, name);
+  names.learn(key16, name);
   return name;
 }

@@ -1,4 +1,3 @@
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { familyOf, type Listing } from '../../protocol/demand/publication.ts';
 import { key16Of } from '../../protocol/ids.ts';
 import type { NewFile } from '../../protocol/placement/families.ts';
@@ -12,7 +11,7 @@ import type { References } from './references.ts';
 
 /** Connects the actor for new files to the other parts of its PoP. */
 export function newFilesOf({ copier }: References, parts: PopParts, { demand }: World) {
-  const { self, network, storage, resources } = parts;
+  const { network, storage } = parts;
   return createNewFiles({
     demand,
     streams: network.streams,
@@ -21,11 +20,7 @@ export function newFilesOf({ copier }: References, parts: PopParts, { demand }: 
     learned: storage.learned,
     families: storage.replicas.catalogue.worth.families,
     resolve: (listing) => newFileOf(parts, listing),
-    allows: (id, pop) => {
-      const site = resources.sites.ofId(id);
-      const name = pop === self.pop ? self.name : network.certificateOf(pop)?.name;
-      return site !== undefined && name !== undefined && siteAllows(site, name);
-    },
+    audience: network.audience,
     added: () => void copier.tell({ type: 'published' }),
   });
 }
@@ -35,7 +30,7 @@ function newFileOf(parts: PopParts, listing: Listing): NewFile | undefined {
   const site = parts.resources.sites.ofKey(index);
   if (!site || Math.max(index.length, key.length) > STORED_KEY_MAX || sliceOf(key)) return undefined;
   const key16 = key16Of(key, site.secret);
-  if (learnName(parts, key16, key)?.site !== site.id) return undefined;
+  if (learnName(parts.resources, parts.network.audience, key16, key)?.site !== site.id) return undefined;
   return {
     key16,
     key,

@@ -19,6 +19,7 @@ import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Replica, ReplicaSource } from '../../protocol/replica.ts';
 import type { RoutingTable } from '../../protocol/routing/table.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { KeeperDeps } from '../certificates/keeper.ts';
@@ -62,6 +63,7 @@ export interface PopNetwork {
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
+  readonly audience: Audience;
   readonly verify: Verify;
   /** Whether this PoP starts without peers. */
   readonly alone: boolean;

@@ -1,5 +1,4 @@
 import type { IsAllowed } from '../../protocol/catalogue/exchange.ts';
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
@@ -18,10 +17,7 @@ export function superviseStorage(
 ): Supervisor {
   const { gossip, streams, peers, verify, alone } = network;
   const { replicas: index, notices: store, purges, texts } = storage;
-  const isAllowed: IsAllowed = (pop, id) => {
-    const site = resources.sites.ofId(id);
-    return site !== undefined && siteAllows(site, network.certificateOf(pop)?.name ?? '');
-  };
+  const isAllowed: IsAllowed = (pop, site) => network.audience.allows(site, pop);
   system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand, isAllowed }));
   system.run(
     notices,

@@ -6,6 +6,7 @@ import type { References } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -48,6 +49,7 @@ interface Needs {
   readonly edge: Edge;
   readonly zones: ZoneList;
   readonly peers: Peers;
+  readonly audience: Audience;
   readonly network: Pick<Network, 'known'> | undefined;
   nameOf(pop: PopId): string | undefined;
   /** Must not be called before the actors have started. */

@@ -1,6 +1,7 @@
-import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
 import type { Tracer } from '../../protocol/ports/tracer.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { OwnAudience } from '../../protocol/sites/audience.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
 import { createOrigin } from '../http/origins/client.ts';
@@ -47,7 +48,8 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     client: createOrigin(options, { ...world, health, secrets, tracer }),
     health,
     problems(sites, name) {
-      const routes = sites.filter((site) => siteAllows(site, name)).flatMap(routesOf);
+      const audience = new OwnAudience(name);
+      const routes = sites.filter((site) => audience.allowsSelf(site)).flatMap(routesOf);
       const lists = routes.flatMap(({ origin }) => (origin.length > 1 ? origin : []));
       return [...secrets.problemsOf(routes), ...[...new Set(lists)].flatMap(skipped)];
     },

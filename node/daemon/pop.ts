@@ -24,6 +24,7 @@ import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { Drains } from '../../protocol/routing/drains.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
+import { Audience } from '../../protocol/sites/audience.ts';
 import { Names, resourceHosts } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
@@ -120,6 +121,7 @@ export interface Pop {
   readonly actors: Actors;
   readonly zones: ZoneList;
   readonly drains: Drains;
+  readonly audience: Audience;
   readonly hold: WarmingHold;
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
@@ -186,7 +188,7 @@ export async function startPop(
 
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
-  const connections = connect(identity, { operator, store }, network, world, onClose);
+  const connections = connect(identity, { operator, store, sites }, network, world, onClose);
 
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
@@ -209,7 +211,7 @@ export async function startPop(
     waits,
     ...connections,
   };
-  const puller = createPuller(config, identity, base, world);
+  const puller = createPuller(config, base, world);
   const fetchers = new Fetchers({
     self: identity.self,
     streams: connections.streams,
@@ -320,11 +322,14 @@ const isNew = ({ replicas }: Store): boolean =>
   !replicas.catalogue.worth.isRestored && replicas.usage().replicas === 0;
 
 /** Connections to other PoPs. A standalone PoP has stubs. */
-type Connections = Pick<Pop, 'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains'>;
+type Connections = Pick<
+  Pop,
+  'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains' | 'audience'
+>;
 
 function connect(
   { self, name }: Identity,
-  { operator, store }: Pick<Pop, 'operator' | 'store'>,
+  { operator, store, sites }: Pick<Pop, 'operator' | 'store' | 'sites'>,
   network: PopConnection | undefined,
   world: World,
   onClose: OnClose,
@@ -339,14 +344,15 @@ function connect(
     now: () => clock.now(),
     members: () => [self, ...(network?.known() ?? [])],
   });
-  return { gossip, streams, peers, transfers, network, nameOf, drains };
+  const isAvoided = (pop: PopId) => drains.isAvoided(pop);
+  const audience = new Audience(name, { sites, peers, streams, nameOf, isAvoided });
+  return { gossip, streams, peers, transfers, network, nameOf, drains, audience };
 }
 
 /** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
 function createPuller(
   config: PopConfig,
-  { name }: Identity,
-  { store, sites, peers, streams, transfers, nameOf }: Pick<Pop, 'store' | 'sites'> & Connections,
+  { store, sites, peers, streams, transfers, nameOf, audience }: Pick<Pop, 'store' | 'sites'> & Connections,
   { clock, demand, log, metrics, tracer }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
@@ -359,7 +365,7 @@ function createPuller(
     purges,
     blobs,
     signatures,
-    name,
+    audience,
     nameOf,
     clock,
     demand,
@@ -380,7 +386,7 @@ function createPuller(
     log,
     metrics,
     tracer,
-    name,
+    audience,
     fetchTimes,
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
@@ -427,7 +433,7 @@ function createEdge(
     | 'traffic'
     | 'waits'
     | 'observations'
-    | 'drains'
+    | 'audience'
     | 'fronts'
   > & {
     readonly puller: Puller;
@@ -440,7 +446,7 @@ function createEdge(
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
-  const { store, sites, names, operator, geography, peers, puller, nameOf } = pop;
+  const { store, sites, names, operator, geography, peers, puller, nameOf, audience } = pop;
   const { origin, memory, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
@@ -469,12 +475,10 @@ function createEdge(
       puller,
       peers,
       replicas: index,
-      nameOf,
-      name,
+      audience,
       metrics,
       fetchers: pop.fetchers,
       reconciled: () => store.notices.reconciled,
-      isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
     shields: new Shields({
       sizeGuesses: index.catalogue.worth.sizeGuesses,
@@ -482,11 +486,10 @@ function createEdge(
       clock,
       random,
       metrics,
-      peers,
+      audience,
       streams: pop.streams,
       nameOf,
       sizeAtHolders: (key16) => index.sizeAtHolders(key16),
-      isAvoided: (peer) => pop.drains.isAvoided(peer),
     }),
     observe: (served) => {
       const now = clock.monotonic();
@@ -524,12 +527,13 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
 
 const networkOf = (
   self: PopAddresses,
-  { gossip, streams, peers, network, drains, operator }: Connections & Pick<Pop, 'operator'>,
+  { gossip, streams, peers, network, drains, audience, operator }: Connections & Pick<Pop, 'operator'>,
   alone: boolean,
 ): PopNetwork => ({
   gossip,
   streams,
   peers,
+  audience,
   alone,
   verify: verifyByPop,
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
@@ -582,16 +586,16 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
 
 /** Answers requests of other PoPs for replicas. */
 function servePeers(
-  pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'nameOf'>,
+  pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'audience'>,
   puller: Puller,
   fetchers: Fetchers,
-  { self, name, privateKey }: Identity,
+  { self, privateKey }: Identity,
   { clock, demand, metrics, tracer, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
 ): void {
-  const { store, streams, transfers, sites, names, edge, nameOf } = pop;
+  const { store, streams, transfers, sites, names, edge, audience } = pop;
   const { replicas: index, blobs } = store;
   const { origin, fetchTimes } = edge.core.context.deps;
-  serveAsShield({ name, streams, sites, origin, fetchTimes, clock, nameOf });
+  serveAsShield({ audience, streams, sites, origin, fetchTimes, clock });
   serveReplicas({
     index,
     blobs,
@@ -602,7 +606,7 @@ function servePeers(
     tracer,
     self,
     sites,
-    nameOf,
+    audience,
     signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),

@@ -1,5 +1,4 @@
 import { PurgeLog } from '../../actors/storage/purge-log.ts';
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
@@ -17,7 +16,13 @@ const SAVE_MS = 2_000;
 
 /** Opens the log of this PoP's purges. Peers can read it, except for the targets in sites that they may not know. */
 export async function openPurgeLog(
-  { store, network, streams, sites, nameOf }: Pick<Pop, 'store' | 'network' | 'streams' | 'sites' | 'nameOf'>,
+  {
+    store,
+    network,
+    streams,
+    sites,
+    audience,
+  }: Pick<Pop, 'store' | 'network' | 'streams' | 'sites' | 'audience'>,
   { clock, log }: World,
   onClose: OnClose,
 ): Promise<PurgeLog> {
@@ -29,9 +34,7 @@ export async function openPurgeLog(
     roster: () => network?.known() ?? [],
   });
   streams.handle(PURGE_LOG_PROTOCOL, async (from, query) => {
-    const allowed = new Set(
-      sites.all.filter((site) => siteAllows(site, nameOf(from) ?? '')).map(({ id }) => id),
-    );
+    const allowed = new Set(sites.all.filter((site) => audience.allows(site, from)).map(({ id }) => id));
     const allowsAll = allowed.size === sites.all.length;
     const mayKnow = ({ site }: LoggedPurge) => (site === null ? allowsAll : allowed.has(site));
     return (await purgeLog.list(query)).map((purge) => (mayKnow(purge) ? purge : { ...purge, target: '' }));

@@ -4,6 +4,7 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { RoutingTable } from '../../protocol/routing/table.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Edge } from '../http/edge.ts';
@@ -18,6 +19,7 @@ import type { Store } from '../storage/storage.ts';
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
 export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purgeLog'> {
   readonly actors: Actors;
+  readonly audience: Audience;
   readonly capacity: { readonly busy: number };
   readonly edge: Pick<Edge, 'parse'>;
   readonly events: EventHub;

@@ -35,10 +35,10 @@ export async function trends({ actors }: Pick<Parts, 'actors'>): Promise<readonl
 
 /** Returns the key of a resource, or its key16 for now while other PoPs are asked for the key in the background. */
 export function keyOf(
-  parts: Pick<Parts, 'identity' | 'names' | 'peers' | 'sites' | 'store' | 'streams'>,
+  parts: Pick<Parts, 'audience' | 'names' | 'peers' | 'sites' | 'store' | 'streams'>,
   key16: Key16,
 ): string {
-  const { identity, names, peers, store, streams } = parts;
+  const { audience, names, peers, store, streams } = parts;
   const { key } = keysOf(parts, key16);
   if (key !== key16) return key;
   void findName(key16, {
@@ -46,7 +46,7 @@ export function keyOf(
     peers,
     holders: () => store.replicas.holders(key16, peers.connected()),
     nameOf: () => names.get(key16),
-    learn: (_, found) => learnName({ self: identity, resources: parts }, key16, found),
+    learn: (_, found) => learnName(parts, audience, key16, found),
   });
   return key;
 }

@@ -1,5 +1,5 @@
 import { type Versions, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
-import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import { compareStamps, MAX_DRIFT_MS } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, SiteId } from '../../protocol/ids.ts';
@@ -11,6 +11,7 @@ import { isSameResponse, statedDigest } from '../../protocol/provenance/comparis
 import type { SignatureVerifier } from '../../protocol/provenance/signature.ts';
 import { type NamedPop, type Provenance, type Replica, SHARING_RULES } from '../../protocol/replica.ts';
 import { type OfferedReplica, REPLICA_PROTOCOL_9 } from '../../protocol/replication/messages.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import { rulingOfKey } from '../../protocol/sites/ruling.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 
@@ -23,8 +24,7 @@ export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'lo
   /** Returns a site for which a blob is stored. */
   siteOfBlob?(content: BlobHash): SiteId | undefined;
   readonly signatures: SignatureVerifier;
-  /** This PoP's name. */
-  readonly name: string;
+  readonly audience: Audience;
   /** Name of a PoP whose certificate is valid and not revoked. */
   nameOf(pop: PopId): string | undefined;
 }
@@ -85,7 +85,7 @@ export class OfferValidator {
   #allowed(site: Site, pop: PopId): NamedPop {
     const name = this.#deps.nameOf(pop);
     if (name === undefined) throw new PresageError('CONTENT_PROVENANCE', `${pop} is unknown or revoked`);
-    if (!siteAllows(site, name))
+    if (!this.#deps.audience.allows(site, pop))
       throw new PresageError('CONTENT_FORBIDDEN', `site ${site.id} is not allowed on ${name}`);
     return { pop, name };
   }
@@ -130,13 +130,13 @@ export class OfferValidator {
    * blob, unless there is only one chunk.
    */
   #checkPossession({ content, size, provenance, site: id }: Vouched, { body, chunks }: OfferedReplica): void {
-    const { blobs, sites, name: own } = this.#deps;
+    const { blobs, sites, audience } = this.#deps;
     if (typeof body !== 'string' || !blobs.has(content)) return;
     if (blobHashOf(size, chunks) !== content) throw new PresageError('CONTENT_MISMATCH');
     // The signer may read this site, for example the same slice in an earlier version of a file.
     if (this.#deps.siteOfBlob?.(content) === id) return;
     const isClosed = (site: Site) =>
-      siteAllows(site, own) && !provenance.sources.every(({ name }) => siteAllows(site, name));
+      audience.allowsSelf(site) && !provenance.sources.every(({ pop }) => audience.allows(site, pop));
     if (chunks.length === 1 && sites.all.some(isClosed))
       throw new PresageError('CONTENT_FORBIDDEN', 'the blob may belong to a site that excludes the signer');
   }

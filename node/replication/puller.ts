@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
-import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
 import type { FetchTimes } from '../../protocol/placement/fetch-times.ts';
@@ -25,6 +25,7 @@ import {
   type OfferedReplica,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
+import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { sliceOf } from '../../protocol/slices.ts';
 import { ContentTransfer, type OfferedContent, type TransferProgress } from './content-transfer.ts';
 import type { OfferValidator } from './offer-validator.ts';
@@ -40,8 +41,7 @@ export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'me
   readonly transfers: Transfers;
   readonly offers: Pick<OfferValidator, 'begin'>;
   site(id: SiteId): Site | undefined;
-  /** This PoP's own name. */
-  readonly name: string;
+  readonly audience: OwnAudience;
   readonly maxObjectBytes: number;
   /** Receives how long fetches from peers take. */
   readonly fetchTimes: FetchTimes;
@@ -227,7 +227,7 @@ export class Puller {
     if (isTooOld(replica, request, sentAt)) return false;
     if (replica.variant !== (request.variant ?? replica.variant)) return false;
     const site = this.#deps.site(replica.site);
-    if (!site || !siteAllows(site, this.#deps.name)) return false;
+    if (!site || !this.#deps.audience.allowsSelf(site)) return false;
     if (key16Of(replica.key, site.secret) !== request.key16) return false;
     return replica.size <= this.#deps.maxObjectBytes;
   }

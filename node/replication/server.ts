@@ -1,4 +1,4 @@
-import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
 import { rendezvous } from '../../protocol/math/rendezvous.ts';
@@ -20,6 +20,7 @@ import {
   type ReplicaReply,
   type ReplicaRequest,
 } from '../../protocol/replication/messages.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
@@ -42,8 +43,7 @@ export interface ReplicaServerDeps {
   readonly self: PopId;
   readonly signer: ReplicaSigner;
   readonly sites: Sites;
-  /** Name of this PoP or an admitted peer, from its certificate. */
-  nameOf(peer: PopId): string | undefined;
+  readonly audience: Audience;
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
   /** Whether this PoP has claimed a file. */
@@ -230,20 +230,16 @@ async function offerNames(
   from: PopId,
   keys: readonly Key16[],
 ): Promise<readonly (readonly [Key16, ResourceKey])[]> {
-  const name = deps.nameOf(from);
   return keys.flatMap((key16) => {
     const entry = deps.keyOf(key16);
-    const site = entry && deps.sites.ofId(entry.site);
-    return entry && site && name !== undefined && siteAllows(site, name) ? [[key16, entry.key] as const] : [];
+    return entry && deps.audience.allows(entry.site, from) ? [[key16, entry.key] as const] : [];
   });
 }
 
 function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
   const site = deps.sites.ofId(id);
-  const name = deps.nameOf(peer);
-  if (!site || name === undefined || !siteAllows(site, name)) {
-    throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${name ?? peer}`);
-  }
+  if (!site || !deps.audience.allows(site, peer))
+    throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${peer}`);
   return site;
 }
 

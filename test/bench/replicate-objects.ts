@@ -21,6 +21,7 @@ import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
 import { SignatureVerifier } from '../../protocol/provenance/signature.ts';
 import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
+import { audienceOf } from '../audience.ts';
 import { usePolicy } from '../entry-policy.ts';
 import { realClock, startPop, systemRandom, type TestPop, until } from '../integration/network/cluster.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
@@ -111,7 +112,7 @@ export class ObjectPeer {
         metrics: new CountingMetrics(),
         yieldTurn: () => setImmediate(),
       }),
-      nameOf: () => 'peer',
+      audience: audienceOf('peer'),
       keyOf: () => undefined,
       isFetcher: () => false,
       fetchSlice: async () => undefined,

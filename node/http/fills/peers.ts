@@ -1,6 +1,6 @@
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import {
@@ -14,6 +14,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { Claim } from '../../../protocol/replication/claims.ts';
+import type { Audience } from '../../../protocol/sites/audience.ts';
 import {
   fileKeyOf,
   SLICE_BYTES,
@@ -32,8 +33,7 @@ export interface PeerFillDeps {
   readonly puller: Puller;
   readonly peers: Peers;
   readonly replicas: Pick<ReplicaStore, 'holders' | 'sizeAtHolders'>;
-  /** This PoP's name. */
-  readonly name: string;
+  readonly audience: Audience;
   readonly fetchers: Fetchers;
   readonly fetchTimes: FetchTimes;
   readonly sizeGuesses: SizeGuesses;
@@ -41,9 +41,6 @@ export interface PeerFillDeps {
   readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
-  /** Whether a PoP is drained or stopping. It gets no new requests, so that its transfers can finish. */
-  isAvoided(pop: PopId): boolean;
-  nameOf(pop: PopId): string | undefined;
 }
 
 /** Attempts to find a fetcher that delivers, before a request goes to the origin. */
@@ -93,9 +90,9 @@ export class PeerSources implements PeerFill {
   }
 
   async fill({ key, key16, site }: Parameters<PeerFill['fill']>[0], options: Options): Filled {
-    const { peers, fetchTimes, name, nameOf, isAvoided, reconciled } = this.#deps;
-    const allowed = peers.connected().filter((pop) => !isAvoided(pop) && siteAllows(site, nameOf(pop) ?? ''));
-    if (allowed.length === 0 || !siteAllows(site, name)) return undefined;
+    const { audience, fetchTimes, reconciled } = this.#deps;
+    const allowed = audience.peers(site);
+    if (allowed.length === 0 || !audience.allowsSelf(site)) return undefined;
     // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
     if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
     const isRefresh = options.maxAgeMs !== undefined;

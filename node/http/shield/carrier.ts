@@ -1,4 +1,4 @@
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type PopId, type SiteId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
@@ -13,6 +13,7 @@ import {
   type ShieldedRequest,
 } from '../../../protocol/replication/shield.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import type { Audience } from '../../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
@@ -29,14 +30,12 @@ const OPEN_MAX = 64;
 const PAUSE_MS = 20;
 
 export interface CarrierDeps {
-  /** This PoP's name. */
-  readonly name: string;
+  readonly audience: Audience;
   readonly streams: Streams;
   readonly sites: Sites;
   readonly origin: OriginClient;
   readonly fetchTimes: FetchTimes;
   readonly clock: Clock;
-  nameOf(pop: PopId): string | undefined;
 }
 
 /** Makes this PoP a shield: it passes the requests of other PoPs on to the origin, and stores nothing for them. */
@@ -62,9 +61,8 @@ class Carrier {
   }
 
   #serves(site: Site, from: PopId): boolean {
-    const { name, nameOf } = this.#deps;
-    const caller = nameOf(from);
-    return usesShields(site) && siteAllows(site, name) && caller !== undefined && siteAllows(site, caller);
+    const { audience } = this.#deps;
+    return usesShields(site) && audience.allowsSelf(site) && audience.allows(site, from);
   }
 
   async answer(from: PopId, { id, step }: ShieldCall): Promise<ShieldedPiece | undefined> {

@@ -1,11 +1,10 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { type Site, siteAllows } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Key16, PopId, SiteId } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { fastestShield, isNear, type Shield } from '../../../protocol/placement/miss-cost.ts';
 import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
-import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { OCCUPIED_MS } from '../../../protocol/replication/inline-bodies.ts';
@@ -17,6 +16,7 @@ import {
   SHIELD_PROTOCOL,
   type ShieldCall,
 } from '../../../protocol/replication/shield.ts';
+import type { Audience } from '../../../protocol/sites/audience.ts';
 import { STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -46,12 +46,11 @@ const SITES_MAX = 4_096;
 
 export interface ShieldsDeps extends Pick<World, 'clock' | 'metrics' | 'random'> {
   readonly streams: Streams;
-  readonly peers: Peers;
+  readonly audience: Audience;
   readonly fetchTimes: FetchTimes;
   readonly sizeGuesses: SizeGuesses;
   /** The size that other PoPs have announced for a resource. */
   sizeAtHolders(key16: Key16): number | undefined;
-  isAvoided(pop: PopId): boolean;
   nameOf(pop: PopId): string | undefined;
 }
 
@@ -76,7 +75,7 @@ export class Shields implements ShieldFinder {
   }
 
   wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined {
-    const { fetchTimes, sizeGuesses, sizeAtHolders, clock } = this.#deps;
+    const { fetchTimes, sizeGuesses, sizeAtHolders, clock, audience } = this.#deps;
     const { site, key, key16 } = resolved;
     if (!usesShields(site) || (fetchTimes.of(site.id).roundTripMs ?? 0) < DISTANT_MS) return undefined;
     const survey = this.#surveys.get(site.id);
@@ -87,8 +86,9 @@ export class Shields implements ShieldFinder {
     const sizes = known === undefined ? sizeGuesses.recent(key) : [known];
     if (known === STORED_HEAD_BYTES || (known === undefined && sizes.length < SIMILAR_MIN)) return undefined;
     const origin = fetchTimes.origin(site.id);
+    const usable = audience.peers(site);
     const shields = [...times]
-      .filter(([pop]) => this.#isUsable(pop, site))
+      .filter(([pop]) => usable.includes(pop))
       .map(([pop, time]) => ({ pop, peer: fetchTimes.peer(pop), origin: { ...origin, ...time } }));
     const shield = fastestShield(shields, origin, sizes);
     if (!shield || !mayBeShielded(resolved, headers) || !areStorable(headers)) return undefined;
@@ -112,7 +112,7 @@ export class Shields implements ShieldFinder {
       headMs: HEAD_MS,
     };
     return {
-      shield: { pop, name: nameOf(pop) ?? '' },
+      shield: { pop, name: nameOf(pop) ?? pop },
       fetch: async (signal) => {
         try {
           const response = await fetchThrough(link, { key, recipe: ruling.recipe, headers }, signal, clock);
@@ -131,22 +131,17 @@ export class Shields implements ShieldFinder {
     };
   }
 
-  #isUsable(pop: PopId, site: Site): boolean {
-    const { peers, isAvoided, nameOf } = this.#deps;
-    return peers.connected().includes(pop) && !isAvoided(pop) && siteAllows(site, nameOf(pop) ?? '');
-  }
-
   /** Asks the likely shields in the background. */
   #survey(site: Site, last: Survey | undefined): void {
-    const { clock, peers, streams, fetchTimes } = this.#deps;
+    const { clock, audience, streams, fetchTimes } = this.#deps;
     const { firstByteMs, roundTripMs } = fetchTimes.origin(site.id);
     // A PoP beside the origin is about as far away as the origin.
     const offsetOf = (pop: PopId) => Math.abs(fetchTimes.peer(pop).roundTripMs - roundTripMs);
     const isBetween = (pop: PopId) =>
       !isNear(fetchTimes.peer(pop)) && fetchTimes.peer(pop).roundTripMs < firstByteMs;
-    const candidates = peers
-      .connected()
-      .filter((pop) => isBetween(pop) && this.#isUsable(pop, site) && streams.speaks(pop, SHIELD_PROTOCOL))
+    const candidates = audience
+      .peers(site, SHIELD_PROTOCOL)
+      .filter(isBetween)
       .sort((a, b) => offsetOf(a) - offsetOf(b))
       .slice(0, ASKED_MAX);
     const times = new Map([...(last?.times ?? [])].filter(([pop]) => candidates.includes(pop)));

@@ -19,6 +19,7 @@ import { SignatureVerifier } from '../../../protocol/provenance/signature.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
+import { audienceOf } from '../../audience.ts';
 import { HOSTILE_METADATA, type Metadata } from '../../hostile-metadata.ts';
 import { signedWith } from '../../signatures.ts';
 import { keyOf, resource, SITE, secretOf } from '../../unit/invalidation/pops.ts';
@@ -98,6 +99,7 @@ beforeAll(async () => {
       cutOff: 'serve-stale',
     };
     const pop = await openPop(1, { directory, metrics, site, network: () => network });
+    const audience = audienceOf('victim', { peers, nameOf: () => 'hostile' });
     const shared = {
       fetchTimes: new FetchTimes(),
       blobs: pop.blobs,
@@ -115,13 +117,13 @@ beforeAll(async () => {
       peers,
       transfers,
       site: () => site,
-      name: 'victim',
+      audience,
       maxObjectBytes: 1_000_000,
       offers: new OfferValidator({
         ...shared,
         streams,
         sites: new Sites({ sites: [site] }),
-        name: 'victim',
+        audience,
         nameOf: () => 'hostile',
         purges: pop.purges,
         versions: pop.replicas.catalogue.versions,
@@ -142,15 +144,13 @@ beforeAll(async () => {
           sizeGuesses: pop.replicas.catalogue.worth.sizeGuesses,
           fetchTimes: shared.fetchTimes,
           clock: realClock,
-          isAvoided: () => false,
           puller,
           peers,
           replicas: pop.replicas,
-          name: 'victim',
+          audience,
           metrics,
           fetchers: new Fetchers({ self: peers.self, streams, clock: realClock, watchdog: puller.watchdog }),
           reconciled: () => true,
-          nameOf: () => 'hostile',
         }),
         prefetch: () => undefined,
         regionOf: () => 'home' as RegionId,

@@ -10,6 +10,7 @@ import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { noticeSigner, signNotice } from '../../../protocol/notices/notice.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
+import { audienceOf } from '../../audience.ts';
 import { founder, genesis, operator } from '../../property/decision/cluster.ts';
 import { StepClock } from '../../step-clock.ts';
 import { charterOf } from './cluster.ts';
@@ -92,7 +93,7 @@ describe('An HTTP challenge', () => {
     texts,
     sites,
     clock,
-    nameOf: (pop) => (pop === inside.pop ? 'in' : 'out'),
+    audience: audienceOf('in', { nameOf: (pop) => (pop === inside.pop ? 'in' : 'out') }),
   });
 
   it.each([

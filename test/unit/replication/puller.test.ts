@@ -14,6 +14,7 @@ import { typedStreams } from '../../../protocol/ports/streams.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { sliceKey } from '../../../protocol/slices.ts';
+import { audienceOf } from '../../audience.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { MemoryIndex } from '../../memory-index.ts';
 import { SIGNATURE } from '../../signatures.ts';
@@ -87,7 +88,7 @@ async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {
     blobs,
     clock,
     log: silentLog,
-    name: 'pop-here',
+    audience: audienceOf('pop-here'),
     metrics,
     demand: { speed: 1, now: () => 2, at: (ms) => ms },
     fetchTimes: new FetchTimes(),

@@ -11,6 +11,7 @@ import { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
 import { typedStreams } from '../../../protocol/ports/streams.ts';
 import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { audienceOf } from '../../audience.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
 import { popOf, resource, SITE, secretOf } from '../invalidation/pops.ts';
 
@@ -64,7 +65,13 @@ function start(patienceMs: number) {
   };
   const fetchTimes = new FetchTimes();
   fetchTimes.roundTripTo = peers.roundTripMs;
-  const shared = { clock, peers, fetchTimes, metrics: new CountingMetrics(), name: 'self' };
+  const shared = {
+    clock,
+    peers,
+    fetchTimes,
+    metrics: new CountingMetrics(),
+    audience: audienceOf('self', { peers }),
+  };
   // No peer has a replica, so the store is never used.
   puller = new Puller({
     ...shared,
@@ -80,8 +87,6 @@ function start(patienceMs: number) {
     replicas: { holders: () => holders, sizeAtHolders: () => undefined },
     fetchers: new Fetchers({ self: SELF, streams, clock, watchdog: puller.watchdog }),
     reconciled: () => true,
-    isAvoided: () => false,
-    nameOf: String,
   } as unknown as PeerFillDeps);
   const unused = [...RESOURCES];
   miss = async (count = 1, signal = new AbortController().signal) => {

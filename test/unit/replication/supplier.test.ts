@@ -23,6 +23,7 @@ import {
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
+import { audienceOf } from '../../audience.ts';
 import { MemoryIndex } from '../../memory-index.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
 import { keyOf, popOf } from '../invalidation/pops.ts';
@@ -92,6 +93,7 @@ beforeEach(async () => {
   obtained = [];
   const handlers = new Map<string, (from: PopId, input: Uint8Array) => Promise<Uint8Array>>();
   ask = async (from, protocol, request) => handlers.get(protocol)!(from, request);
+  const sites = new Sites({ sites: [site, OPEN, ELSEWHERE] });
   serveReplicas({
     index,
     blobs,
@@ -112,7 +114,7 @@ beforeEach(async () => {
         ),
     }),
     self: SELF,
-    sites: new Sites({ sites: [site, OPEN, ELSEWHERE] }),
+    sites,
     signer: new ReplicaSigner({
       self: SELF,
       privateKey: keyOf(3),
@@ -120,12 +122,15 @@ beforeEach(async () => {
       metrics,
       yieldTurn: settled,
     }),
-    nameOf: (peer) =>
-      [FRIEND, OTHER_FRIEND, SELF].includes(peer)
-        ? 'pop-friend'
-        : peer === STRANGER
-          ? 'pop-stranger'
-          : undefined,
+    audience: audienceOf('pop-friend', {
+      sites,
+      nameOf: (peer) =>
+        [FRIEND, OTHER_FRIEND, SELF].includes(peer)
+          ? 'pop-friend'
+          : peer === STRANGER
+            ? 'pop-stranger'
+            : undefined,
+    }),
     keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
     isFetcher: () => false,
