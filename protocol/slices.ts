@@ -7,6 +7,9 @@ export const SLICE_BYTES = 1 << 20;
 export const HEAD_BYTES = 32 * 1024;
 /** Size of a stored head, bytes. It ends with a SHA-256 hash of the version. */
 export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
+
+/** Whether a size in the demand or the catalogue stands for a sliced file. Other files rarely have that of a head. */
+export const isSizeOfHead = (bytes: number | undefined): boolean => bytes === STORED_HEAD_BYTES;
 /** Status of a head, which is an incomplete response (RFC 9111 §3.3). */
 export const HEAD_STATUS = 206;
 

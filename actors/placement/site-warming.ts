@@ -147,12 +147,17 @@ export class SiteWarming {
       else this.#pace.responded(firstByteMs, clock.monotonic());
     };
     const fetch = async (variants: readonly string[], pace: Pace): Promise<Replica | CopyResult> => {
-      // Even if misses do not wait for the home PoP, warming does, so that the origin sends each file once.
-      const shielded = { ...site, shield: 'home' } as const;
       let replica: Replica | undefined;
       for (const variant of variants) {
-        const options = { source: 'plan', pace, bytes: job.order.size, variant, responded } as const;
-        replica = await this.#deps.copying.copy(shielded, job, options).catch((error: unknown) => {
+        const options = {
+          purpose: 'warming',
+          source: 'plan',
+          pace,
+          bytes: job.order.size,
+          variant,
+          responded,
+        } as const;
+        replica = await this.#deps.copying.copy(site, job, options).catch((error: unknown) => {
           if (!/^(CONTENT|STORE)_/.test(codeOf(error))) failed();
           throw error;
         });

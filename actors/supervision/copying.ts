@@ -1,5 +1,6 @@
 import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
+import type { CopyKind } from '../../protocol/placement/copies.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
@@ -10,8 +11,15 @@ import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../placement/copier.ts';
 import { sourceOf } from '../placement/copy-queue.ts';
 import { findName } from '../placement/name-finder.ts';
-import type { PopParts } from './parts.ts';
+import type { CopyOptions, PopParts } from './parts.ts';
 import type { References } from './references.ts';
+
+/** The kinds of copies that are not fetched for the purpose `copy`. */
+const PURPOSE_OF: Partial<Record<CopyKind, CopyOptions['purpose']>> = {
+  parts: 'part',
+  dependencies: 'part',
+  published: 'published',
+};
 
 /** Connects the copier to the other parts of its PoP. */
 export function copierDeps(
@@ -67,15 +75,15 @@ export function copierDeps(
       const site = sites.ofId(id);
       if (!site || !audience.allowsSelf(site)) return undefined;
       return copying.copy(
-        isLocal ? { ...site, shield: 'off' } : site,
+        site,
         { key, key16 },
         {
           source,
           pace,
           bytes: worth.extentOf(request),
           fields: (request.part ?? request.file)?.fields,
-          isImminent: request.kind === 'parts' || request.kind === 'dependencies',
-          isPublished: request.kind === 'published',
+          purpose: PURPOSE_OF[request.kind],
+          isLocal,
           isAnnounced: request.kind === 'announcement',
         },
       );

@@ -112,6 +112,8 @@ export interface AgreementMembership {
 
 /** How a resource is copied. */
 export interface CopyOptions {
+  /** A row of the edge's table of purposes. Default: `copy`. */
+  readonly purpose?: 'copy' | 'part' | 'published' | 'warming' | undefined;
   readonly source: ReplicaSource;
   /** Resolves when `bytes` more may be received. */
   readonly pace: (bytes: number) => Promise<void>;
@@ -125,10 +127,8 @@ export interface CopyOptions {
   readonly responded?: (reply: OriginReply) => void;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
-  /** Whether a watched index names the resource. */
-  readonly isPublished?: boolean;
-  /** Whether a client is about to request the resource, so that the copy should come from the fastest source. */
-  readonly isImminent?: boolean;
+  /** Whether only this PoP knows the URL, so that it asks no other PoP to fetch it. */
+  readonly isLocal?: boolean | undefined;
 }
 
 export interface Copying extends WarmingSources {

@@ -3,14 +3,14 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import { type Slice, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
+import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
-import type { FillRequest } from '../fills/fill.ts';
+import type { Asked, FillRequest } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
-import { forCopy, forPeer } from '../fills/purposes.ts';
+import { fillFor } from '../fills/purposes.ts';
 import { commonFields, fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slice-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
@@ -46,19 +46,14 @@ export class Copying {
     name: Pick<Resolved, 'key' | 'key16'>,
     options: CopyOptions,
   ): Promise<Replica | undefined> {
-    const { source, pace, bytes = 0, responded, isAnnounced } = options;
+    const { purpose = 'copy', source, bytes = 0, isAnnounced } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
     const { deps, via } = this.#context;
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
-    const forSlices = (asked: FillRequest) => ({
-      ...asked,
-      source,
-      pace,
-      responded,
-      askPeers: true,
-      isBulk: true,
-    });
+    const details = { source, copying: options };
+    // A client that is about to request a file needs only its head at once.
+    const forSlices = (asked: Asked) => fillFor(purpose === 'warming' ? purpose : 'copy', asked, details);
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
@@ -67,7 +62,9 @@ export class Copying {
     const asked = madeUpRequest(via, site, name, this.#selecting(site, usual ?? [], options));
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
-    const replica = await fills.complete(forCopy(asked, held, options));
+    const replica = await fills.complete(
+      fillFor(purpose, asked, { ...details, stored: held, isSliced: isSizeOfHead(bytes) }),
+    );
     const stored = replica && this.#context.stored(replica, site);
     // Clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
@@ -93,7 +90,12 @@ export class Copying {
     peer: Requester,
     isCopy: boolean,
   ): Promise<Replica | undefined> {
-    return this.#readerOf(site, slice.file, (asked) => forPeer(asked, peer), !isCopy)?.store(slice.index);
+    return this.#readerOf(
+      site,
+      slice.file,
+      (asked) => fillFor('peer', { ...asked, requester: peer }),
+      !isCopy,
+    )?.store(slice.index);
   }
 
   /** Returns the request fields of a copy. */
@@ -109,13 +111,13 @@ export class Copying {
   #readerOf(
     site: Site,
     file: SlicedFile,
-    purpose: (asked: FillRequest) => FillRequest,
+    withPurpose: (asked: Asked) => FillRequest,
     isAwaited = false,
   ): SliceReader | undefined {
     const fields = fieldsSelecting(file.variant);
     if (!fields) return undefined;
     const name = { key: file.key, key16: key16Of(file.key, site.secret) };
     const asked = madeUpRequest(this.#context.via, site, name, fields, isAwaited);
-    return new SliceReader(this.#context, this.#deps.fills, file, purpose(asked));
+    return new SliceReader(this.#context, this.#deps.fills, file, withPurpose(asked));
   }
 }

@@ -10,7 +10,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { Lookup, reuseOf } from '../cache/lookup.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Fills } from '../fills/fills.ts';
-import { forRefresh } from '../fills/purposes.ts';
+import { fillFor } from '../fills/purposes.ts';
 import { madeUpRequest } from '../fills/requests.ts';
 import { headerOf } from '../messages/messages.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
@@ -154,7 +154,7 @@ export class Dependencies {
     // The copier leaves alone what is stored, even if it has expired or is in the other format.
     if (this.#fills.cacheability.isFutile(resolved)) return;
     if (!this.#budgets.take({ site: site.id, kind: 'dependencies' }, deps.clock.monotonic())) return;
-    const renewed = await this.#fills.complete(forRefresh(asked, held?.stored, {}));
+    const renewed = await this.#fills.complete(fillFor('renewal', asked, { stored: held?.stored }));
     if (renewed) this.fetched(resolved, renewed);
   }
 

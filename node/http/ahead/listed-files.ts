@@ -15,9 +15,9 @@ import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup, Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
+import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
-import { forCopy, forRefresh } from '../fills/purposes.ts';
+import { fillFor } from '../fills/purposes.ts';
 import { commonFields, madeUpRequest } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
@@ -101,8 +101,7 @@ export class ListedFiles {
 
   /** Fetches a file or its head, or revalidates `held`. Returns why the response is useless. Throws if the origin fails. */
   async fetch(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Failure | undefined> {
-    const request = forCopy(this.#requestFor(file), held, { source: 'plan', pace: how.pace });
-    const { fill, leader } = this.#fills.join({ ...request, ...how });
+    const { fill, leader } = this.#fills.join(this.#fillFor(file, how, held));
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable') {
@@ -118,7 +117,7 @@ export class ListedFiles {
 
   /** Fetches a slice. Throws if it cannot be stored. */
   async fetchSlice(file: SiteFile, slice: Slice, how: Fetching): Promise<Replica> {
-    const request: FillRequest = { ...this.#requestFor(file), ...how, source: 'plan', isBulk: true };
+    const request = this.#fillFor(file, how);
     const stored = await new SliceReader(this.#context, this.#fills, slice.file, request).store(slice.index);
     if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${slice.index} could not be stored`);
     return stored;
@@ -177,8 +176,8 @@ export class ListedFiles {
     file: SiteFile,
   ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
     const held = (await this.find(file))?.stored;
-    const request = { ...this.#requestFor(file), source: 'plan', uncollapsed: true } as const;
-    const { fill } = this.#fills.join(forRefresh(request, held?.status === 200 ? held : undefined, {}));
+    const request = fillFor('index', this.#requestFor(file), { source: 'plan' });
+    const { fill } = this.#fills.join({ ...request, stored: held?.status === 200 ? held : undefined });
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable') {
@@ -201,7 +200,12 @@ export class ListedFiles {
       yield* new SliceReader(this.#context, this.#fills, file, request).read({ start: 0, end: file.size });
   }
 
-  #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): FillRequest {
+  #fillFor(file: SiteFile, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {
+    const details = { stored, source: 'plan', copying: { pace }, skipsPeers: !askPeers } as const;
+    return fillFor('release', { ...this.#requestFor(file), requester }, details);
+  }
+
+  #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): Asked {
     const fields = new Map(commonFields(isHttps));
     if (accept !== undefined) fields.set('accept', accept);
     if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);

@@ -6,9 +6,9 @@ import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { FillRequest } from '../fills/fill.ts';
+import type { FillDetails } from '../fills/fill.ts';
 import type { Fills } from '../fills/fills.ts';
-import { forRefresh } from '../fills/purposes.ts';
+import { fillFor } from '../fills/purposes.ts';
 import { fieldsSelecting, isSelectable, madeUpRequest } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 
@@ -60,7 +60,7 @@ const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs
 /**
  * Renews popular responses shortly before they expire, so that no client waits for a revalidation.
  *
- * Each PoP requests a younger response from the home PoP of the key, which revalidates once for all of them. The PoPs
+ * Each PoP requests a younger response from the fetcher of the key, which revalidates once for all of them. The PoPs
  * then store responses of the same age, so their next refreshes coincide without any coordination.
  */
 export class Refresher {
@@ -89,9 +89,9 @@ export class Refresher {
   async refreshOnBehalf(
     site: Site,
     name: VariantName,
-    how: Pick<FillRequest, 'beforeStore'> = {},
+    how: Pick<FillDetails, 'beforeStore'> = {},
   ): Promise<Replica | undefined> {
-    return this.#fill(site, name, await this.#load(name), how);
+    return this.#fill('renewal', site, name, { ...how, stored: await this.#load(name) });
   }
 
   close(): void {
@@ -220,16 +220,16 @@ export class Refresher {
     const realLeadMs = leadMs / deps.demand.speed;
     const originMs = deps.fetchTimes.of(site.id).firstByteMs ?? 0;
     const latestMs = realLeadMs - PEERS_MARGIN_MS - 2 * originMs;
-    const renewed = await this.#fill(site, name, stored, {
+    const renewed = await this.#fill('refresh', site, name, {
+      stored,
       source: stored.usedAt > 0 ? 'client' : source,
-      askPeers: true,
       // A response of this age is not yet due for its own refresh.
       younger: {
         variant: name.variant,
         maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs),
+        // If the fetcher does not respond, time must remain for the origin.
+        timeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
       },
-      // If the home PoP does not respond, time must remain for the origin.
-      peersTimeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
     });
     if (!renewed) return 'not-stored';
     return renewed.content === content ? 'unchanged' : 'changed';
@@ -242,17 +242,17 @@ export class Refresher {
   }
 
   async #fill(
+    purpose: 'refresh' | 'renewal',
     site: Site,
     name: VariantName,
-    stored: StoredResponse | undefined,
-    how: Partial<FillRequest>,
+    details: Partial<Pick<FillDetails, 'stored' | 'source' | 'younger' | 'beforeStore'>>,
   ): Promise<Replica | undefined> {
     const { via, deps } = this.#context;
     const fields = fieldsSelecting(name.variant);
     if (!fields || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
     const renewed = await this.#fills.complete(
-      forRefresh(madeUpRequest(via, site, name, fields), stored, how),
+      fillFor(purpose, madeUpRequest(via, site, name, fields), details),
     );
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;

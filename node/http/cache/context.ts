@@ -256,6 +256,15 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly clientKey?: Uint8Array;
 }
 
+/**
+ * When a fill takes its response from another PoP.
+ * - `if-faster`: if that is expected to be faster than the origin, because a client waits, or soon will.
+ * - `preferred`: however long that takes.
+ * - `always`: like `preferred`, and it waits for the fetcher even if the site has `shield = "off"`.
+ * - `younger`: only from the fetcher, see `Younger`.
+ */
+export type PeerUse = 'if-faster' | 'preferred' | 'always' | 'younger';
+
 /** Restricts a fill from peers to a variant that the origin sent or confirmed at most `maxAgeMs` ago, demand time. */
 export interface Younger {
   readonly variant: string;
@@ -276,6 +285,7 @@ export interface PeerFill {
   fill(
     resource: Pick<Resolved, 'key' | 'key16' | 'site'>,
     options: {
+      readonly use: PeerUse;
       readonly source: ReplicaSource;
       readonly signal: AbortSignal;
       /** Resolves when a copy may receive `bytes` more; absent if a client waits. */
@@ -286,8 +296,6 @@ export interface PeerFill {
       readonly holdersOnly?: boolean;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
-      /** Whether a client is about to request this copy. */
-      readonly isImminent?: boolean;
       /** Whether this slice is part of the open response to the client's own request. */
       readonly isArriving?: boolean;
       /** Called if that response is no longer needed, because another PoP fetches the file. */

@@ -6,13 +6,14 @@ import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
+import { OWN_NETWORK } from '../origins/origin.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
-import { type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
-import { forAudit } from './purposes.ts';
-import { fieldsSelecting, madeUpRequest, withoutPurpose } from './requests.ts';
+import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
+import { fillFor } from './purposes.ts';
+import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
@@ -50,8 +51,9 @@ export class Auditor {
     if (!selecting) return;
     if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
     this.#active += 1;
+    const details = { stored, source: replica.source, staleIfError: true };
     // The origin client counts failures.
-    await this.#complete(forAudit(selecting, stored)).catch(() => undefined);
+    await this.#complete(fillFor('audit', detached(selecting, OWN_NETWORK), details)).catch(() => undefined);
     this.#active -= 1;
   }
 
@@ -90,10 +92,10 @@ export class Auditor {
    * Returns a request for the variant of a replica. A client's request is used only if nothing else
    * can select the variant.
    */
-  #requestFor(request: FillRequest, replica: Replica): FillRequest | undefined {
+  #requestFor(request: Asked, replica: Replica): Asked | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
-    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return withoutPurpose(request);
+    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return request;
     const common = commonVariant(replica.variant);
     const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''));
     const madeUp = (own: Fields) => madeUpRequest(this.#context.via, request.resolved.site, replica, own);
@@ -102,10 +104,10 @@ export class Auditor {
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);
     const crossOrigin = fields && madeUp([...fields, ...origins]);
     if (crossOrigin && this.#selects(crossOrigin, replica)) return crossOrigin;
-    return isSelected ? withoutPurpose(request) : undefined;
+    return isSelected ? request : undefined;
   }
 
-  #selects({ lines }: FillRequest, replica: Replica): boolean {
+  #selects({ lines }: Asked, replica: Replica): boolean {
     return variantFor(lines, this.#context.stored(replica)) === replica.variant;
   }
 

@@ -7,8 +7,8 @@ import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest } from './fill.ts';
-import { forCommonVariant } from './purposes.ts';
-import { fieldsSelecting, madeUpRequest } from './requests.ts';
+import { fillFor } from './purposes.ts';
+import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
 
 const TRIED_MAX = 16_384;
 /** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
@@ -92,7 +92,7 @@ export class CommonVariants {
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
     const asked = madeUpRequest(via, resolved.site, resolved, fields);
-    const request = forCommonVariant(asked, model, requester.network, clearance);
+    const request = fillFor('commonVariant', detached(asked, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#tried.delete(id);

@@ -71,7 +71,7 @@ export class FillWriter {
   /** Streams the body from the origin to both the clients and the store. */
   async #pump(
     fill: Fill,
-    { resolved, lines, source, beforeStore, requiredBody }: FillRequest,
+    { resolved, lines, source, beforeStore, model }: FillRequest,
     { response, ticket, shield, requestedAt, receivedAt }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
@@ -136,7 +136,7 @@ export class FillWriter {
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;
-      fill.invalidated ||= requiredBody !== undefined && requiredBody !== bodyIdOf(file, content.content);
+      fill.invalidated ||= model !== undefined && model.bodyId !== bodyIdOf(file, content.content);
       if (fill.invalidated && content.body) return undefined;
       const stored = await index.store(ticket, {
         ...content,

@@ -24,6 +24,7 @@ import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { End } from './endless.ts';
 import type { Patience } from './patience.ts';
+import type { Purpose } from './purposes.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
 
@@ -89,8 +90,8 @@ export class Fill {
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** Parameters of a fill. `purposes.ts` has the combinations that occur. */
-export interface FillRequest {
+/** A request to the origin: a `clientRequest` or a `madeUpRequest`. */
+export interface Asked {
   readonly resolved: Resolved;
   /** Path and query for the origin. */
   readonly path: string;
@@ -98,50 +99,46 @@ export interface FillRequest {
   readonly lines: RequestLines;
   /** Fields for the origin, without conditions and ranges. */
   readonly headers: Fields;
-  /** `head` requests only the start of a large file, and `whole` prevents slicing. By default, the size decides. */
-  readonly extent?: 'head' | 'whole';
-  /** With the extent `head`: the client's own range and conditions, while the response may turn out to be its only one. */
-  readonly ownRange?: Fields;
-  /** See `Pull.isBulk`. */
-  readonly isBulk?: boolean;
-  /** See the options of `PeerFill.fill`. */
-  readonly isImminent?: boolean;
-  readonly isArriving?: boolean;
   readonly hasAuthorization: boolean;
+  /** See `EdgeRequest.needsConsent`. */
+  readonly needsConsent: boolean;
   readonly directives: Directives;
+  /** Whether no client has sent this request. */
+  readonly isMadeUp: boolean;
+  /** True if no other request may share this response, for example because the client sent `Authorization`. */
+  readonly uncollapsed: boolean;
+}
+
+/** The circumstances of one fill, which its purpose cannot know. */
+export interface FillDetails {
   /** The stored response to revalidate. */
   readonly stored: StoredResponse | undefined;
   /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
   readonly source: ReplicaSource;
-  readonly askPeers: boolean;
-  /** Whether `stored` is compared with the origin even if it is trusted. */
-  readonly isAudit?: boolean;
-  /** Set for a refresh, which needs a younger response than the stored one. */
-  readonly younger?: Younger;
-  /** Time after which the fill falls back from other PoPs to the origin, real ms. */
-  readonly peersTimeoutMs?: number;
-  /** The only status that may be stored, so that an error or a redirect cannot replace a response that is still fresh. */
-  readonly requiredStatus?: number | undefined;
-  /** The only body that may be stored; see `bodyIdOf`. */
-  readonly requiredBody?: string;
-  /** Value of `CLEARED_FIELD` for the response. */
-  readonly clearance?: string | undefined;
-  /** Whether no client has sent this request. */
-  readonly isMadeUp?: boolean;
-  /** Whether it is worth trying without credentials, although the origin judges clients. */
-  readonly mayBePublic?: boolean;
+  /** Whether other PoPs have been asked in vain, or cannot have a suitable response. */
+  readonly skipsPeers: boolean;
+  readonly interim: OriginRequest['interim'];
+  /** The client's own range and conditions, while the response may turn out to be its only one. */
+  readonly ownRange?: Fields;
+  /** See the options of `PeerFill.fill`. */
+  readonly isArriving?: boolean;
+  /** Whether other PoPs have sliced the file. */
+  readonly isSliced?: boolean;
   /** Set for copies, for which no client waits. */
-  readonly pace?: Pace;
-  readonly responded?: CopyOptions['responded'];
-  /** True if no other request may share this response, for example because the client sent `Authorization`. */
-  readonly uncollapsed: boolean;
-  /** Whether a fill in progress may be too old for this request. Later requests join the new one. */
-  readonly supersedes?: boolean;
+  readonly copying?: Pick<CopyOptions, 'pace' | 'responded' | 'isLocal'>;
+  /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
+  readonly younger?: Younger & { readonly timeoutMs: number };
+  /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
+  readonly model?: StoredResponse;
+  readonly clearance?: string | undefined;
   /** Delays the storing of a response from the origin. Until then, clients get the previous one while it is fresh. */
   readonly beforeStore?: (content: Content) => Promise<unknown>;
-  readonly ticket?: FetchTicket;
-  readonly interim?: OriginRequest['interim'];
+}
+
+/** Parameters of a fill. `fillFor` makes them. */
+export interface FillRequest extends Asked, FillDetails {
+  readonly purpose: Purpose;
 }
 
 /** The reason why a response cannot be stored. */
@@ -186,7 +183,7 @@ export interface Streaming extends Aged {
 }
 
 /** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
-export function withoutUnkeyed(request: FillRequest, response: Fields): FillRequest {
+export function withoutUnkeyed(request: Asked, response: Fields): Asked {
   const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
   return {
     ...request,

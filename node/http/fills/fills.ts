@@ -23,8 +23,8 @@ import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Patience } from './patience.ts';
-import { forPosted } from './purposes.ts';
-import { clientRequest } from './requests.ts';
+import { fillFor, PURPOSES, requiredStatusOf } from './purposes.ts';
+import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slicer.ts';
 import { FAILURES, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
@@ -79,7 +79,8 @@ export class Fills {
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const name = this.#nameOf(request);
-    const running = request.uncollapsed || request.supersedes ? undefined : this.#running.get(name);
+    const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].company === 'joins';
+    const running = mayJoin ? this.#running.get(name) : undefined;
     if (running) {
       // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
       if (
@@ -88,14 +89,14 @@ export class Fills {
         !this.#context.deps.index.purgedSince(running.ticket, running.tags)
       ) {
         running.waiters.add(request.requester);
-        if (!request.pace) running.hurry();
+        if (!request.copying) running.hurry();
         return { fill: running, leader: false };
       }
       this.withdraw(running);
     }
-    const ticket = request.ticket ?? this.#upstream.ticket(request.resolved);
+    const ticket = this.#upstream.ticket(request.resolved);
     const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
-    if (!request.pace) fill.hurry();
+    if (!request.copying) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
   }
@@ -135,7 +136,7 @@ export class Fills {
 
   /** Stores the response to a POST, unless the resource is invalidated in the meantime. */
   storePosted(exchange: Exchange, fetched: Fetched): void {
-    const request = forPosted(clientRequest(this.#context, exchange));
+    const request = fillFor('posted', detached(clientRequest(this.#context, exchange)));
     this.#begin(request, fetched.ticket, async (fill) => {
       const outcome = this.#evaluate(fill, request, fetched);
       if (outcome.kind !== 'streaming') fetched.response.body.destroy();
@@ -179,7 +180,7 @@ export class Fills {
   }
 
   #begin(request: FillRequest, ticket: FetchTicket, run: (fill: Fill) => Promise<Outcome>): Fill {
-    const { resolved, requester, pace } = request;
+    const { resolved, requester, copying } = request;
     const { deps, options } = this.#context;
     const fill = new Fill(
       resolved.key16,
@@ -187,7 +188,7 @@ export class Fills {
       new Waiters(deps.clock, requester),
       new Patience(deps.clock, options.collapseTimeoutMs, () => this.#expectedMs(request)),
       run,
-      pace,
+      copying?.pace,
     );
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
@@ -249,9 +250,10 @@ export class Fills {
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
     if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
-    // Peers that wait for a copy would take the origin's distress for a verdict on the URL.
-    if (request.responded && isDistress(status)) return { ...fetched, kind: 'uncacheable', why: 'status' };
-    if (status !== (request.requiredStatus ?? status))
+    // Do not record a 408, 429 or 5xx as uncacheable, or waiting peers would give up the URL.
+    if (request.purpose === 'warming' && isDistress(status))
+      return { ...fetched, kind: 'uncacheable', why: 'status' };
+    if (status !== (requiredStatusOf(request) ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
     const terms = this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt);
     const framed = response.framed || bodiless(status);

@@ -10,17 +10,18 @@ import { orElse, type Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
-import { endToEnd } from '../semantics/fields.ts';
+import { endToEnd, firstOf } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isManifest } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
+import { ifRangeMatches } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest } from './fill.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { forClient, forFirstRange, forGrowth, forPlayback, forRevalidation } from './purposes.ts';
-import { clientRequest } from './requests.ts';
+import { fillFor } from './purposes.ts';
+import { clientRequest, detached } from './requests.ts';
 import { UnsharedReads } from './unshared-reads.ts';
 
 /** Maximum number of fills that a request tries before it is proxied. */
@@ -72,10 +73,9 @@ export class Misses {
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     const asked = clientRequest(this.#context, exchange);
+    const details = { stored: stale.stored, staleIfError: this.#allowsStale(stale) };
     // The origin client counts failures, and the next request tries again.
-    await this.#fills
-      .complete(forRevalidation(asked, stale.stored, this.#allowsStale(stale)))
-      .catch(() => undefined);
+    await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
   }
 
   /** Revalidates a response with the client's own range. That costs the origin no more than the client would. */
@@ -174,32 +174,37 @@ export class Misses {
     // A file that keeps growing would be fetched whole again and again.
     const takesWhole = unsliced === 'fetch' && isShared && (growingSize ?? 0) <= SLICE_BYTES;
     const isFirstRange = request.range !== undefined && !stale && !takesWhole;
-    // A peer may store what the origin has since made private. That only similar URLs were private says less.
+    // Skip peers if this exact URL was just uncacheable. They may have a copy from before.
     const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
-    const wanted = forClient(asked, stale?.stored, {
+    const isAlone =
+      miss.uncollapsed || cacheability.skipsCollapsing(asked) || (isFirstRange && unsliced === 'pass');
+    const own = isAlone ? { ...asked, uncollapsed: true } : asked;
+    const details = {
+      stored: stale?.stored,
       staleIfError: this.#allowsStale(stale),
-      askPeers: miss.askPeers && isShared && !stale && !miss.uncollapsed && !growingSize && !isWithdrawn,
-      uncollapsed:
-        miss.uncollapsed || cacheability.skipsCollapsing(asked) || (isFirstRange && unsliced === 'pass'),
+      skipsPeers: !miss.askPeers || !isShared || !!stale || miss.uncollapsed || !!growingSize || isWithdrawn,
       interim: exchange.interim,
-    });
-    if (!isFirstRange && !miss.isPastEnd) return wanted;
+    };
+    if (!isFirstRange && !miss.isPastEnd) return fillFor('client', own, details);
+    const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
+    if (miss.isPastEnd) {
+      const stored =
+        !request.conditional && stale && showsEachChange(stale.stored) ? stale.stored : undefined;
+      return fillFor('growth', own, { ...details, stored, ownRange });
+    }
     // The client's own range is safer, because the origin may answer only once.
     const isDoubted =
       cacheability.whyUncacheable(resolved.key16) || cacheability.resemblesUnshareable(resolved);
-    if (
-      opensRuledVideo(exchange) &&
-      !miss.isPastEnd &&
-      miss.attempts === 1 &&
-      !wanted.uncollapsed &&
-      !isDoubted
-    )
-      return forPlayback(wanted);
-    const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
-    return miss.isPastEnd
-      ? forGrowth(wanted, ownRange, request.conditional)
-      : forFirstRange(wanted, ownRange);
+    // With the open range of a player, the origin would fill all buffers for it.
+    const opensVideo = opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
+    return fillFor('range', own, opensVideo ? details : { ...details, ownRange });
   }
+}
+
+/** Whether the validator of a response changes whenever its file does. Last-Modified misses a change within its second. */
+function showsEachChange({ headers, bornAt }: StoredResponse): boolean {
+  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  return validator.endsWith('"') || ifRangeMatches(validator, headers, bornAt);
 }
 
 /**

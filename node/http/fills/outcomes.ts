@@ -21,6 +21,7 @@ import { variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest, Outcome, Streaming } from './fill.ts';
 import type { Fills } from './fills.ts';
+import { extentOf } from './purposes.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
@@ -268,7 +269,7 @@ export class Outcomes {
       return passRange(this.#context, exchange, outcome, source);
     }
     this.unsliced.delete(key16);
-    if (wanted.extent === 'head' && (response.status === 206 || response.status === 416)) {
+    if (extentOf(wanted) === 'head' && (response.status === 206 || response.status === 416)) {
       // If the body fails, the range is requested again.
       await this.#context.partials.keep(exchange, outcome).catch(() => undefined);
       return this.#withoutSlices(miss);

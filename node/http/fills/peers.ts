@@ -17,9 +17,9 @@ import type { Claim } from '../../../protocol/replication/claims.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import {
   fileKeyOf,
+  isSizeOfHead,
   SLICE_BYTES,
   type SlicedFile,
-  STORED_HEAD_BYTES,
   sliceCount,
   sliceKey,
   sliceOf,
@@ -95,7 +95,7 @@ export class PeerSources implements PeerFill {
     if (allowed.length === 0 || !audience.allowsSelf(site)) return undefined;
     // Until purges are reconciled after a restart or partition, a peer could offer a purged response.
     if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
-    const isRefresh = options.maxAgeMs !== undefined;
+    const isRefresh = options.use === 'younger';
     // A replica from a peer would replace the trusted one, and need the origin anyway.
     if (isRefresh && site.verify === 'origin') return undefined;
     const file = fileKeyOf(key);
@@ -107,7 +107,7 @@ export class PeerSources implements PeerFill {
       request: { key16, file, ...options, silent: (pop) => void silent.add(pop) },
       claim: { key16: key16Of(file, site.secret), needed: site.verify === 'two' ? 2 : 1, failed: [] },
       origin: fetchTimes.origin(site.id, site.originPrice),
-      isPatient: site.shield === 'home' || isRefresh || isAhead(options),
+      isPatient: site.shield === 'home' || options.use !== 'if-faster',
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
     };
     // The replicas of other holders expire together with the one that is being refreshed.
@@ -126,7 +126,7 @@ export class PeerSources implements PeerFill {
     const holders = replicas.holders(miss.request.key16, miss.reachable());
     if (holders.length === 0) return this.#unheld(miss);
     const announced = replicas.sizeAtHolders(miss.request.key16) ?? 0;
-    const size = announced === STORED_HEAD_BYTES ? SLICED_BYTES : announced;
+    const size = isSizeOfHead(announced) ? SLICED_BYTES : announced;
     const faster = holders.filter((pop) => miss.isPatient || this.#beatsOrigin(pop, miss, size));
     const slower = holders.filter((pop) => !faster.includes(pop));
     const found = await this.#fromHolders(miss, faster, size);
@@ -138,7 +138,7 @@ export class PeerSources implements PeerFill {
   async #unheld(miss: Miss): Filled {
     if (!usesFetchers(miss)) return undefined;
     const { fetchers, fetchTimes, sizeGuesses, peers } = this.#deps;
-    const size = sizeGuesses.of(miss.site.id, miss.key) ?? (miss.options.isImminent ? 0 : SLICED_BYTES);
+    const size = sizeGuesses.of(miss.site.id, miss.key) ?? (isPart(miss.options) ? 0 : SLICED_BYTES);
     if (miss.isPatient || size >= SLICED_BYTES) return this.#fromFetcher(miss, () => true);
     const [home = peers.self] = fetchers.homesOf(miss.claim.key16, miss.reachable());
     const homeMs = home === peers.self ? 0 : fetchTimes.peer(home).roundTripMs;
@@ -161,7 +161,7 @@ export class PeerSources implements PeerFill {
     return found ?? (usesFetchers(miss) ? this.#fromFetcher(miss, () => true) : undefined);
   }
 
-  /** A file that is still on its way into the cluster may have a crowd, so only a complete one goes by its cost. */
+  /** Until a peer has the last slice, uses the fetcher, so that the origin sends the file once. */
   #routeOf(miss: Miss, file: SlicedFile): Route {
     const { replicas, clock } = this.#deps;
     const choose = (): Route => {
@@ -190,8 +190,8 @@ export class PeerSources implements PeerFill {
   }
 
   /**
-   * Ends this PoP's own response, of which a paused socket would still take many MiB. That is safe once a fetcher stores
-   * the head, because the origin has then served the URL twice.
+   * Ends this PoP's own response, of which a paused socket would still take many MiB. Once the fetcher has the head,
+   * the URL has worked twice, so it is no one-time link.
    */
   #supersede(miss: Miss, fetchers: readonly PopId[], checksLeft: number): void {
     const { replicas, clock } = this.#deps;
@@ -259,17 +259,17 @@ export class PeerSources implements PeerFill {
   }
 }
 
-const usesFetchers = ({ options, site }: Miss): boolean => !options.holdersOnly && site.shield !== 'off';
+const usesFetchers = ({ options, site }: Miss): boolean =>
+  !options.holdersOnly && (site.shield !== 'off' || options.use === 'always');
 
-/** Whether no client is expected before a copy has arrived. */
-const isAhead = ({ pace, isImminent }: Options): boolean => pace !== undefined && !isImminent;
+/** Whether a copy is for a client that is about to request it. */
+const isPart = ({ pace, use }: Options): boolean => pace !== undefined && use === 'if-faster';
 
 /**
  * Asks for the body in the first reply, except where that would be wasted: the slices of a download are requested ahead, a
  * refresh usually has the body already, and a site that verifies copies may refuse the offer.
  */
-function pullOf({ key, site, request, options }: Miss, size: number): Pull {
-  const isStreamed = options.isBulk && request.file !== key;
-  const isWasted = isStreamed || options.maxAgeMs !== undefined || (site.verify ?? 'none') !== 'none';
-  return isAhead(options) || isWasted ? request : { ...request, urgentBytes: size };
+function pullOf({ site, request, options }: Miss, size: number): Pull {
+  const isWasted = options.isBulk || options.use !== 'if-faster' || (site.verify ?? 'none') !== 'none';
+  return isWasted ? request : { ...request, urgentBytes: size };
 }

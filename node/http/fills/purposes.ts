@@ -1,136 +1,116 @@
-import type { CopyOptions } from '../../../actors/supervision/parts.ts';
-import { STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
-import type { Requester } from '../admission/quotas.ts';
-import type { StoredResponse } from '../cache/stored-response.ts';
-import { OWN_NETWORK } from '../origins/origin.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
-import { namedHashOf } from '../semantics/named-content.ts';
-import { ifRangeMatches } from '../semantics/validators.ts';
-import type { FillRequest } from './fill.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
+import type { PeerUse } from '../cache/context.ts';
+import type { Asked, FillDetails, FillRequest } from './fill.ts';
 
-// The reasons to fetch into the store. Each function takes a `clientRequest` or a `madeUpRequest`, and names what differs.
-
-type Stored = StoredResponse | undefined;
-
-/** A sliced file is revalidated through its head. */
-const revalidating = (stored: Stored) => (stored?.file ? ({ stored, extent: 'head' } as const) : { stored });
-
-/** A client waits for a response that is missing or stale. */
-export function forClient(
-  asked: FillRequest,
-  stale: Stored,
-  how: Pick<FillRequest, 'staleIfError' | 'askPeers' | 'uncollapsed' | 'interim'>,
-): FillRequest {
-  const { staleIfError, askPeers, interim } = how;
-  const uncollapsed = asked.uncollapsed || how.uncollapsed;
-  return { ...asked, staleIfError, askPeers, interim, uncollapsed, ...revalidating(stale) };
+/** What follows from the reason for a fetch. */
+interface Traits {
+  readonly peers: PeerUse | 'never';
+  /** The only status that may be stored, so that an error cannot replace a response. `same` is that of the stored one. */
+  readonly status: 'any' | 200 | 'same';
+  /** `head` requests only the start of a large file, and `whole` prevents slicing. `same` follows the stored response. */
+  readonly extent: 'by-size' | 'head' | 'whole' | 'same';
+  /** `joins` a fill in progress, `leads` a new one that later requests join, or stays `alone`. */
+  readonly company: 'joins' | 'leads' | 'alone';
+  /** Whether all slices of the file will follow, so that they are requested ahead. */
+  readonly isBulk: boolean;
 }
 
-/** A client waits for a range of an unknown file. One byte must not cost a file, and any error may be due to the range. */
-export function forFirstRange(asked: FillRequest, ownRange: Fields): FillRequest {
-  return { ...asked, extent: 'head', requiredStatus: 200, ownRange };
-}
+const row = (
+  peers: Traits['peers'],
+  status: Traits['status'],
+  extent: Traits['extent'],
+  company: Traits['company'],
+  isBulk = false,
+): Traits => ({ peers, status, extent, company, isBulk });
 
-/** A player opens a shareable file. With the client's own range, the origin would fill all buffers for it. */
-export function forPlayback(asked: FillRequest): FillRequest {
-  return { ...asked, extent: 'head', requiredStatus: 200 };
-}
+/** The reasons to fetch into the store. */
+export const PURPOSES = {
+  /** A client waits for a response that is missing or stale, or for the slices of a range. */
+  client: row('if-faster', 'any', 'by-size', 'joins'),
+  /** A client waits for all slices of a file. */
+  download: row('if-faster', 'any', 'by-size', 'joins', true),
+  /** A client waits for a range of an unknown file. One byte must not cost a file, and an error may be due to the range. */
+  range: row('if-faster', 200, 'head', 'joins'),
+  /** A client waits for a range past the known end of a file, which a fill in progress may not have either. */
+  growth: row('never', 200, 'head', 'leads'),
+  /** A client has got a stale response. */
+  revalidation: row('never', 'any', 'by-size', 'joins'),
+  /** The response to a POST is already arriving, and says that it also answers GET. */
+  posted: row('never', 'any', 'whole', 'alone'),
+  /** A client is about to request this part of a page, stream or package. */
+  part: row('if-faster', 200, 'by-size', 'joins'),
+  /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
+  copy: row('preferred', 200, 'by-size', 'joins', true),
+  /** A watched index names a new file. If its URL has its hash, it is fetched even if the origin judges clients. */
+  published: row('preferred', 200, 'by-size', 'joins', true),
+  /** An operator has listed the file. */
+  release: row('preferred', 200, 'by-size', 'joins', true),
+  /** All PoPs want the file after a purge, and the origin should send it once. */
+  warming: row('always', 200, 'by-size', 'joins', true),
+  /** Another PoP has left a slice to this one. */
+  peer: row('never', 'any', 'by-size', 'joins', true),
+  /** A response is about to expire, and the fetcher revalidates it for all PoPs. */
+  refresh: row('younger', 'same', 'by-size', 'joins'),
+  /** The present response is needed: by the fetcher of a refresh, for a live playlist, or for the metadata of a package. */
+  renewal: row('never', 'same', 'by-size', 'joins'),
+  /** A watched index is checked for new files. */
+  index: row('never', 'same', 'by-size', 'alone'),
+  /** A replica from a peer is compared with the origin. */
+  audit: row('never', 'same', 'same', 'alone'),
+  /** A request with unknown headers got `model`. One without them may get the same body, which all PoPs can then have. */
+  commonVariant: row('never', 'same', 'same', 'alone'),
+} as const satisfies Record<string, Traits>;
 
-/** A client waits for a range past the known end of a file. Last-Modified misses a change within its second. */
-export function forGrowth(asked: FillRequest, ownRange: Fields, hasConditions: boolean): FillRequest {
-  const { headers = [] } = asked.stored ?? {};
-  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
-  const isProof = validator.endsWith('"') || ifRangeMatches(validator, headers, asked.stored?.bornAt ?? 0);
-  const stored = isProof && !hasConditions ? asked.stored : undefined;
-  return { ...forFirstRange(asked, ownRange), stored, supersedes: true };
-}
+export type Purpose = keyof typeof PURPOSES;
 
-/** A client has got a stale response. Without the client's signal, the fill outlives its request. */
-export function forRevalidation(
-  asked: FillRequest,
-  stale: StoredResponse,
-  staleIfError: boolean,
-): FillRequest {
-  return { ...asked, ...revalidating(stale), staleIfError, requester: { network: asked.requester.network } };
-}
-
-/** The response to a POST is already arriving, and says that it also answers GET. */
-export function forPosted(asked: FillRequest): FillRequest {
-  return { ...asked, extent: 'whole', uncollapsed: true, requester: { network: asked.requester.network } };
-}
-
-/** A reader needs a slice of the file that `asked` names. */
-export function forSlice(
-  asked: FillRequest,
-  coding: string,
-  how: Pick<FillRequest, 'resolved' | 'stored' | 'askPeers' | 'uncollapsed' | 'isArriving'>,
-): FillRequest {
-  const headers = [
-    ...asked.headers.filter(([name]) => name !== 'accept-encoding'),
-    ['accept-encoding', coding] as const,
-  ];
-  return { ...asked, ...how, headers, lines: () => [], extent: 'whole', staleIfError: false };
-}
-
-/** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
-export function forCopy(asked: FillRequest, held: Stored, options: CopyOptions): FillRequest {
-  const { source, pace, bytes, responded, isImminent = false } = options;
-  // Demand for a sliced file has the size of its head. Any other file of that size costs one more request.
-  const extent = bytes === STORED_HEAD_BYTES && ({ extent: 'head' } as const);
+/** Returns a fill. Its details say only what differs from case to case. */
+export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDetails>): FillRequest {
+  // All members are named, because adding one to a copy is many times slower than replacing one.
   return {
-    ...asked,
-    ...revalidating(held),
-    ...extent,
-    source,
-    pace,
-    responded,
-    isImminent,
-    // This PoP could read the index, and the hash proves that it gets what any client would.
-    mayBePublic: options.isPublished === true && namedHashOf(asked.resolved.key) !== undefined,
-    askPeers: true,
-    requiredStatus: 200,
+    purpose,
+    resolved: asked.resolved,
+    path: asked.path,
+    requester: asked.requester,
+    lines: asked.lines,
+    headers: asked.headers,
+    hasAuthorization: asked.hasAuthorization,
+    needsConsent: asked.needsConsent,
+    directives: asked.directives,
+    isMadeUp: asked.isMadeUp,
+    uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
+    stored: undefined,
+    staleIfError: false,
+    source: 'client',
+    skipsPeers: false,
+    interim: undefined,
+    ...details,
   };
 }
 
-/** Another PoP has left a slice to this one. */
-export function forPeer(asked: FillRequest, peer: Requester): FillRequest {
-  return { ...asked, requester: peer, isBulk: true };
+/** Returns how a fill uses other PoPs, or `undefined` if it does not. */
+export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undefined {
+  const { peers } = PURPOSES[purpose];
+  return peers === 'never' || skipsPeers ? undefined : peers;
 }
 
-/** A response is about to expire. An error or a redirect must not replace it while it is fresh. */
-export function forRefresh(asked: FillRequest, stored: Stored, how: Partial<FillRequest>): FillRequest {
-  return { ...asked, ...revalidating(stored), ...how, requiredStatus: stored?.status ?? 200 };
+/** Returns the only status that a fill may store, if there is one. */
+export function requiredStatusOf({
+  purpose,
+  needsConsent,
+  stored,
+  model = stored,
+}: FillRequest): number | undefined {
+  const { status } = PURPOSES[purpose];
+  if (status === 'same') return model?.status ?? 200;
+  // Any other status may be due to the credentials of this client.
+  return status === 200 || needsConsent ? 200 : undefined;
 }
 
-/** A replica from a peer is compared with the origin. */
-export function forAudit(asked: FillRequest, suspect: StoredResponse): FillRequest {
-  const { source } = suspect.replica;
-  return {
-    ...aloneFor(asked, suspect, OWN_NETWORK),
-    stored: suspect,
-    source,
-    isAudit: true,
-    staleIfError: true,
-  };
-}
-
-/** A request with unknown headers got `model`. One without them may get the same body, which other PoPs can then have. */
-export function forCommonVariant(
-  asked: FillRequest,
-  model: StoredResponse,
-  network: string,
-  clearance: string | undefined,
-): FillRequest {
-  return { ...aloneFor(asked, model, network), requiredBody: model.bodyId, clearance };
-}
-
-/** Returns a fill that nobody joins, for a response of the same form as `model`. */
-function aloneFor(asked: FillRequest, { status, file }: StoredResponse, network: string): FillRequest {
-  return {
-    ...asked,
-    requester: { network },
-    uncollapsed: true,
-    requiredStatus: status,
-    extent: file ? 'head' : 'whole',
-  };
+export function extentOf(request: FillRequest): Exclude<Traits['extent'], 'same'> {
+  const { purpose, resolved, stored, model = stored, isSliced } = request;
+  const { extent } = PURPOSES[purpose];
+  if (sliceOf(resolved.key)) return 'whole';
+  // A sliced file is revalidated through its head.
+  if (model?.file || isSliced) return 'head';
+  return extent === 'same' ? 'whole' : extent;
 }

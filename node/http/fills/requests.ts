@@ -12,7 +12,7 @@ import { Directives } from '../semantics/directives.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
-import type { FillRequest } from './fill.ts';
+import type { Asked } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
 export const commonFields = (isHttps: boolean): Fields => [
@@ -25,9 +25,6 @@ const USER_AGENT = ['user-agent', 'Presage'] as const;
 const PURPOSE = ['sec-purpose', 'prefetch'] as const;
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
-
-/** Unless its purpose says otherwise, a fill asks only the origin, and has nothing to revalidate. */
-const PLAIN = { stored: undefined, staleIfError: false, source: 'client', askPeers: false } as const;
 
 /** Whether a request without a client can select a variant. */
 export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, '') === '');
@@ -44,29 +41,29 @@ export function fieldsSelecting(variant: string): Fields | undefined {
   return [...fields];
 }
 
-/** Returns the fill of a client's own request, before it gets its purpose. */
-export function clientRequest(context: EdgeContext, exchange: Exchange): FillRequest {
+/** Returns a client's own request. */
+export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
   const { request, resolved, permit } = exchange;
-  const { hasAuthorization, directives, lines, path } = request;
-  // All members are named, because adding one to a copy is many times slower than replacing one.
+  const { hasAuthorization, needsConsent, directives, lines, path } = request;
   return {
-    stored: undefined,
-    staleIfError: false,
-    source: 'client',
-    askPeers: false,
     resolved,
     path,
     lines,
     headers: forwarded(context, exchange, true),
     requester: permit,
     hasAuthorization,
+    needsConsent,
     directives,
+    isMadeUp: false,
     uncollapsed: hasAuthorization || directives.has('no-store'),
-    interim: undefined,
-    // Any other status may be due to the credentials of this client.
-    requiredStatus: request.needsConsent ? 200 : undefined,
   };
 }
+
+/** Returns a request without the signal of its client, so that its fill outlives the client. */
+export const detached = (asked: Asked, network = asked.requester.network): Asked => ({
+  ...asked,
+  requester: { network },
+});
 
 /** Returns the URL of a canonical key. */
 export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'key16'>): Resolved {
@@ -89,14 +86,14 @@ export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'k
   };
 }
 
-/** Returns a fill that no client has sent, before it gets its purpose. `isAwaited`: a client of a peer may wait. */
+/** Returns a request that no client has sent. `isAwaited`: a client of a peer may wait. */
 export function madeUpRequest(
   via: string,
   site: Site,
   name: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
   isAwaited = false,
-): FillRequest {
+): Asked {
   const resolved = resolvedKey(site, name);
   const { host, path, ruling } = resolved;
   const { requestHeaders = {} } = ruling.settings;
@@ -106,7 +103,6 @@ export function madeUpRequest(
   const lines: RequestLines = (name) =>
     name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
-    ...PLAIN,
     resolved,
     path,
     lines,
@@ -114,13 +110,8 @@ export function madeUpRequest(
     isMadeUp: true,
     requester: { network: OWN_NETWORK },
     hasAuthorization: false,
+    needsConsent: false,
     directives: Directives.NONE,
     uncollapsed: false,
   };
-}
-
-/** Returns the same request to the origin, for another purpose. */
-export function withoutPurpose(request: FillRequest): FillRequest {
-  const { resolved, path, lines, headers, requester, hasAuthorization, directives, uncollapsed } = request;
-  return { ...PLAIN, resolved, path, lines, headers, requester, hasAuthorization, directives, uncollapsed };
 }

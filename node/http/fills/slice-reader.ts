@@ -16,7 +16,7 @@ import type { ByteRange } from '../semantics/ranges.ts';
 import type { Download } from './download.ts';
 import type { FillRequest, Outcome } from './fill.ts';
 import type { Fills } from './fills.ts';
-import { forSlice } from './purposes.ts';
+import { PURPOSES } from './purposes.ts';
 import { ReadAhead } from './read-ahead.ts';
 import { StreamingBody } from './streaming-body.ts';
 
@@ -162,7 +162,7 @@ export class SliceReader {
   #windowOver(range: ByteRange): SliceWindow {
     const { clock, memory } = this.#context.deps;
     const { first, last } = indexesOf(range);
-    const isDownload = this.#request.isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
+    const isDownload = PURPOSES[this.#request.purpose].isBulk || range.end - range.start <= SEGMENT_BYTES_MAX;
     const ahead = new ReadAhead(isDownload ? 'download' : 'player');
     const opened: [number, Promise<OpenSlice>][] = [];
     let position = Math.max(range.start, HEAD_BYTES);
@@ -237,19 +237,23 @@ export class SliceReader {
     // The last attempt depends on neither the disk nor other PoPs or clients.
     const isLast = attempt === ATTEMPTS_MAX;
     if (held && isUsable(held) && !isLast) return { resolved, content: held, stored: Promise.resolve(held) };
-    const { requester, askPeers, uncollapsed, isBulk } = this.#request;
+    const { purpose, requester, headers, skipsPeers, uncollapsed } = this.#request;
     requester.signal?.throwIfAborted();
-    const { fill, leader } = this.#fills.join(
-      forSlice(this.#request, this.#file.coding, {
-        resolved,
-        stored: held && this.#context.stored(held),
-        askPeers: askPeers && !held && !isLast && resolved.site.verify !== 'origin',
-        isArriving,
-        uncollapsed: uncollapsed || isLast,
-      }),
-    );
+    const { fill, leader } = this.#fills.join({
+      ...this.#request,
+      resolved,
+      headers: [
+        ...headers.filter(([name]) => name !== 'accept-encoding'),
+        ['accept-encoding', this.#file.coding],
+      ],
+      lines: () => [],
+      stored: held && this.#context.stored(held),
+      skipsPeers: skipsPeers || !!held || isLast || resolved.site.verify === 'origin',
+      isArriving,
+      uncollapsed: uncollapsed || isLast,
+    });
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
-    if (this.#client && !isBulk) fill.waiters.retain();
+    if (this.#client && !PURPOSES[purpose].isBulk) fill.waiters.retain();
     const outcome = await fill.outcome;
     if (outcome.kind === 'stored' && outcome.how === 'peer') this.fetched ??= 'peer';
     else this.fetched = 'miss';

@@ -35,6 +35,7 @@ import { variantFor } from '../semantics/variants.ts';
 import { Download } from './download.ts';
 import type { Fill, FillRequest } from './fill.ts';
 import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
+import { extentOf } from './purposes.ts';
 import { fieldsSelecting } from './requests.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
@@ -271,7 +272,8 @@ export const headFields = (headers: Fields, size: number): Fields => [
 
 /** Returns the size of the file if a response starts with its head, and the origin supports ranges. */
 function sizeToSlice(request: FillRequest, response: OriginResponse): number | undefined {
-  const { extent, ownRange, resolved } = request;
+  const { ownRange, resolved } = request;
+  const extent = extentOf(request);
   const { status, headers, length = 0 } = response;
   if (extent === 'head' && status === 206) {
     const range = rangeIn(response);
@@ -280,7 +282,7 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
       range.start === 0 && range.end >= HEAD_BYTES && firstOf(ownRange, 'if-range') === undefined;
     return hasHead && range.size > wholeMaxOf(request, response) ? range.size : undefined;
   }
-  if (extent || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
+  if (extent !== 'by-size' || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // A token for the origin may expire before a slow client needs the last slice.
   if (resolved.signed || needsClient(resolved.ruling.settings)) return undefined;
   // A digest proves a copy of the whole file, but not a slice.

@@ -18,6 +18,7 @@ import { withoutUnkeyed } from './fill.ts';
 import type { Fills } from './fills.ts';
 import type { Growth } from './growth.ts';
 import { isVersion } from './origin-ranges.ts';
+import { fillFor } from './purposes.ts';
 import { Fingerprint, Remainder } from './remainder.ts';
 import { clientRequest } from './requests.ts';
 import { SliceReader } from './slice-reader.ts';
@@ -181,9 +182,7 @@ export class Slices {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit } = exchange;
     const asked = clientRequest(this.#context, exchange);
-    const wanted = isParticular(file.variant)
-      ? asked
-      : { ...withoutUnkeyed(asked, head.fields), askPeers: !asked.uncollapsed };
+    const isOwn = isParticular(file.variant);
     const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
       observeSlice?.({
         key,
@@ -198,7 +197,10 @@ export class Slices {
         query: hasQuery,
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
-    const reading = { ...wanted, isBulk: !request.range };
+    const wanted = isOwn ? asked : withoutUnkeyed(asked, head.fields);
+    const reading = fillFor(request.range ? 'client' : 'download', wanted, {
+      skipsPeers: isOwn || asked.uncollapsed,
+    });
     return new SliceReader(this.#context, this.#fills, file, reading, {
       beforeFetch: permit.beforeFetch,
       // The reader of a segment goes on with the rest of the slice. One that has sought a position does not go back.

@@ -6,7 +6,7 @@ import { needsClient } from '../../../protocol/sites/origins.ts';
 import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { EdgeContext, PeerFill, Reserve, ShieldedWay } from '../cache/context.ts';
+import type { EdgeContext, PeerFill, PeerUse, Reserve, ShieldedWay } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginResponse } from '../origins/origin.ts';
@@ -14,6 +14,7 @@ import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { revalidationFields } from '../semantics/validators.ts';
@@ -21,6 +22,7 @@ import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantic
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { fetchRest } from './origin-ranges.ts';
+import { extentOf, PURPOSES, peerUseOf } from './purposes.ts';
 import { withReserve } from './reserve.ts';
 import type { Slicer } from './slicer.ts';
 
@@ -70,11 +72,11 @@ export class Upstream {
     const keep = (holders: Reserve) => {
       reserve = holders;
     };
-    const answer =
-      request.askPeers && hasPeers?.() !== false ? await this.#askPeers(fill, request, keep) : undefined;
+    const use = peerUseOf(request);
+    const answer = use && hasPeers?.() !== false ? await this.#askPeers(fill, request, use, keep) : undefined;
     if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
-    let isAudit = request.isAudit ?? false;
+    let isAudit = request.purpose === 'audit';
     if (found && index.isTrusted(found.replica)) {
       const stored = this.#context.stored(found.replica, request.resolved.site);
       if (stored.fresh(demand.now()) || request.isMadeUp)
@@ -87,7 +89,7 @@ export class Upstream {
       if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
     }
     fill.patience.start();
-    if (request.askPeers) fill.ticket = this.ticket(request.resolved);
+    if (use) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) {
       const origin = this.#askOrigin(fill, request, request.stored);
@@ -182,7 +184,7 @@ export class Upstream {
     const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
     if (slice) return this.#slicer.fetchSlice(slice, fill, send);
     if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
-    if (request.extent === 'head') return this.#slicer.fetchHead(request, send);
+    if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
     const { partials, deps } = this.#context;
     // The fields of a shared response must not make a personal one look cacheable.
     const known =
@@ -219,9 +221,10 @@ export class Upstream {
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { resolved, path, requester, headers, interim, staleIfError, source, isMadeUp, mayBePublic } =
-      request;
+    const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isMadeUp } = request;
     const { site, ruling } = resolved;
+    // This PoP could read the index, and the URL names its hash, so the content is not personal.
+    const mayBePublic = purpose === 'published' && namedHashOf(resolved.key) !== undefined;
     // An audit would take the origin's refusal for proof that a replica is wrong.
     if (isMadeUp && !mayBePublic && needsClient(ruling.settings))
       throw new PresageError('CONTENT_UNCACHEABLE');
@@ -255,7 +258,7 @@ export class Upstream {
     this.#timeouts.delete(site.id);
     if (FAILURES.has(response.status)) fetchTimes.failed(site.id);
     else fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    request.responded?.({
+    request.copying?.responded?.({
       status: response.status,
       firstByteMs: clock.monotonic() - startedAt,
       retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
@@ -271,17 +274,17 @@ export class Upstream {
   async #askPeers(
     fill: Fill,
     {
+      purpose,
       resolved,
       requester,
       source,
       younger,
       lines,
       uncollapsed,
-      isBulk = false,
-      isImminent = false,
+      copying,
       isArriving = false,
-      peersTimeoutMs = PEERS_TIMEOUT_MS,
     }: FillRequest,
+    use: PeerUse,
     passedOver: (reserve: Reserve) => void,
   ): ReturnType<PeerFill['fill']> {
     const { fill: peers, metrics, clock } = this.#context.deps;
@@ -292,21 +295,23 @@ export class Upstream {
     let isOver = false;
     let cancelTimeout: (() => void) | undefined;
     void awaited.then(() => {
-      if (!isOver) cancelTimeout = clock.after(peersTimeoutMs, () => controller.abort());
+      if (!isOver)
+        cancelTimeout = clock.after(younger?.timeoutMs ?? PEERS_TIMEOUT_MS, () => controller.abort());
     });
     try {
       return await peers.fill(resolved, {
         source,
         awaited,
         signal: controller.signal,
-        isBulk,
-        isImminent,
+        use,
+        isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         isArriving,
         superseded: () => this.#slicer.abandon(requester),
         passedOver,
         overdue: () => fill.patience.spentAtPeer(),
         holdersOnly:
           uncollapsed ||
+          copying?.isLocal ||
           resolved.signed ||
           resolved.key.length > this.#context.limits.key.max ||
           lines(FACTS.unknown).length > 0,
@@ -314,7 +319,7 @@ export class Upstream {
           network: requester.network,
           charge: (bytes) => fill.waiters.received(bytes),
         }),
-        ...younger,
+        ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),
         ...(pace && { pace }),
       });
     } catch (error) {
@@ -328,20 +333,11 @@ export class Upstream {
 }
 
 /** Whether a client waits for a fill, or soon will, and other PoPs may see its request. */
-const isAwaitedMiss = ({
-  askPeers,
-  uncollapsed,
-  isMadeUp,
-  isImminent,
-  path,
-  resolved,
-  lines,
-}: FillRequest): boolean =>
-  askPeers &&
-  !uncollapsed &&
-  (!isMadeUp || isImminent === true) &&
-  path === resolved.path &&
-  lines(FACTS.unknown).length === 0;
+function isAwaitedMiss(request: FillRequest): boolean {
+  const { uncollapsed, copying, path, resolved, lines } = request;
+  const isPlain = !uncollapsed && path === resolved.path && lines(FACTS.unknown).length === 0;
+  return peerUseOf(request) === 'if-faster' && isPlain && !copying?.isLocal;
+}
 
 /** Adds the Vary that the rules and the request imply. */
 function keyed({ resolved, headers, stored }: FillRequest, response: OriginResponse): OriginResponse {

@@ -17,7 +17,7 @@ import {
   type ShieldCall,
 } from '../../../protocol/replication/shield.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
-import { STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
+import { isSizeOfHead } from '../../../protocol/slices.ts';
 import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { ShieldedWay, ShieldFinder } from '../cache/context.ts';
@@ -84,7 +84,7 @@ export class Shields implements ShieldFinder {
     const { times } = survey;
     const known = sizeAtHolders(key16);
     const sizes = known === undefined ? sizeGuesses.recent(key) : [known];
-    if (known === STORED_HEAD_BYTES || (known === undefined && sizes.length < SIMILAR_MIN)) return undefined;
+    if (isSizeOfHead(known) || (known === undefined && sizes.length < SIMILAR_MIN)) return undefined;
     const origin = fetchTimes.origin(site.id);
     const usable = audience.peers(site);
     const shields = [...times]

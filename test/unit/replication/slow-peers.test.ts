@@ -91,7 +91,7 @@ function start(patienceMs: number) {
   const unused = [...RESOURCES];
   miss = async (count = 1, signal = new AbortController().signal) => {
     const startedAt = clock.now();
-    const options = { source: 'client', awaited: Promise.resolve(), signal } as const;
+    const options = { use: 'if-faster', source: 'client', awaited: Promise.resolve(), signal } as const;
     let endedAt = NEVER;
     called = [];
     const misses = Promise.all(
