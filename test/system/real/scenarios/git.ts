@@ -51,11 +51,12 @@ export const git = program({
     }
 
     const kept = run.stage.folder('kept');
-    await run.step('first push', eve, () => push(1));
+    // A write through another PoP would purge the files once, between the two counted clones.
+    await run.step('first push', ann, () => push(1));
     await run.twice('clone', ann, () => clone());
     await run.step('clone', bob, () => clone(kept));
-    await run.step('second push', ann, () => push(2));
+    await run.step('second push', eve, () => push(2));
     await run.step('pull', bob, () => shell(kept, 'git pull').then(() => contents(kept)));
-    await run.step('new clone', eve, () => clone());
+    await run.step('new clone', ann, () => clone());
   },
 });
