@@ -1,5 +1,6 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import { memoized } from '../../protocol/memoized.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import { presetNames, presetText } from './presets.ts';
 import { readPreset } from './site-toml.ts';
 
@@ -8,9 +9,14 @@ const rulesOf = memoized((name) =>
   presetNames().includes(name) ? JSON.stringify(readPreset(name, presetText(name)).preset.rules) : '',
 );
 
-/** Names the sites for which a charter has copied other rules of a preset than this release has, each with the remedy. */
-export function* presetProblems(sites: readonly Pick<Site, 'id' | 'preset'>[]): Iterable<string> {
+/** Names the sites for which a charter has copied other rules of a preset than this release has. */
+export function* presetProblems(sites: readonly Pick<Site, 'id' | 'preset'>[]): Iterable<Problem> {
   for (const { id, preset } of sites)
     if (preset && !['', JSON.stringify(preset.rules)].includes(rulesOf(preset.name)))
-      yield `the preset ${preset.name} has been corrected since it was signed for the site ${id}: sign a higher version with \`presage keys charter\` of the newest release`;
+      yield problem(
+        'PRESET_OUTDATED',
+        `the preset ${preset.name} has been corrected since it was signed for the site ${id}`,
+        'sign a higher version with `presage keys charter` of the newest release',
+        id,
+      );
 }

@@ -6,6 +6,7 @@ import type { References } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
@@ -39,7 +40,7 @@ export interface AutomaticCertificates {
   /** Ends ordering for good. Call this before the listeners close, or an order in progress would count as failed. */
   stop(): void;
   /** Returns the problems for `status`. */
-  problems(): string[];
+  problems(): Problem[];
 }
 
 interface Needs {
@@ -144,16 +145,24 @@ export function acmeAuthority(deps: AcmeClientDeps): Authority {
   };
 }
 
-function listenerProblems({ edge }: Needs, { wanted }: Holdings): string[] {
+function listenerProblems({ edge }: Needs, { wanted }: Holdings): Problem[] {
   const { listeners, tls } = edge.listeners.plan;
   const hasHttps = listeners.some(({ secure }) => secure);
   if (wanted.size > 0 && listeners.length > 0 && !hasHttps)
     return [
-      'no listener uses the automatic certificates: add an https address to http.listen, and send SIGHUP',
+      problem(
+        'NO_HTTPS_LISTENER',
+        'no listener uses the automatic certificates',
+        'add an https address to http.listen, and send SIGHUP',
+      ),
     ];
   if (wanted.size === 0 && hasHttps && !tls)
     return [
-      'HTTPS has no certificate: set certificate = "auto" for a site that allows this PoP, or set http.tls',
+      problem(
+        'NO_HTTPS_CERTIFICATE',
+        'HTTPS has no certificate',
+        'set certificate = "auto" for a site that allows this PoP, or set http.tls',
+      ),
     ];
   return [];
 }

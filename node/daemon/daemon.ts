@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
+import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import type { Signal } from '../../forecasting/signals/signals.ts';
@@ -11,12 +12,14 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { lacksOf } from '../../protocol/problems.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
+import { Measurements } from '../monitor/measurements.ts';
 import { Monitor } from '../monitor/monitor.ts';
 import type { Parts as MonitorParts } from '../monitor/parts.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
@@ -48,8 +51,9 @@ import { explainListenError, isPortTaken } from './listen-error.ts';
 import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { checkCombinations, preflight } from './preflight.ts';
+import { findProblems } from './problems.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
-import { findProblems, type Phase, storingProblems, whyNotReady } from './readiness.ts';
+import { type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
@@ -133,7 +137,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
-  const siteProblems = followSites(explained, identity, pop.operator.charters, world, onClose);
+  const reloadProblems = followSites(explained, identity, pop.operator.charters, world, onClose);
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);
@@ -154,25 +158,17 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
+    measurements: new Measurements(metrics),
   };
   const addresses: { http?: string | undefined; dns?: string; rpc: string[] } = { rpc: [] };
   let phase: Phase = 'starting';
-  const unready = () => whyNotReady(parts, phase);
-  const health = () => ({
-    ready: unready() === undefined,
-    reason: unready(),
-    lacks: [
-      ...findProblems(parts, clock.now()),
-      ...siteProblems(),
-      ...origins.problems(pop.sites.all, identity.name),
-      ...storingProblems(pop, clock.monotonic()),
-      ...certificates.problems(),
-    ],
-    startedAt,
-    addresses,
-  });
+  const examined = { ...parts, clock, origins, reloadProblems };
+  const unready = () => whyNotReady(examined, phase);
+  const health = () => ({ ready: unready() === undefined, reason: unready(), startedAt, addresses });
+  const problems = (forecaster?: ForecasterStatus) => findProblems(examined, forecaster);
+  const methods = openMethods({ ...parts, ...world, health, problems }, onClose);
   const rpc = await createRpc(
-    { methods: openMethods({ ...parts, ...world, health }, onClose), events, metrics, log, health },
+    { methods, events, metrics, log, health: () => ({ ...health(), lacks: lacksOf(problems()) }) },
     { dataDir: config.dataDir, listen: config.rpc.listen, version: VERSION },
   );
   onClose('rpc', () => rpc.close());

@@ -2,6 +2,7 @@ import { isHttpChallengeName } from '../../protocol/certificates/challenges.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { declareLimit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { printProblem } from '../../protocol/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { type Config, type Explained, isDefault } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
@@ -135,7 +136,7 @@ async function waitForPeer({ config, network, peers, world }: DnsDeps): Promise<
 function reportZoneProblems({ world, zones }: Pick<DnsDeps, 'world' | 'zones'>): void {
   for (const problem of zones.problems) {
     world.metrics.count('errors_total', { code: 'CONFIG_INVALID' });
-    world.log.warn(`dns: ${problem}`);
+    world.log.warn(`dns: ${printProblem(problem)}`);
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import type { Tracer } from '../../protocol/ports/tracer.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';
@@ -17,8 +18,8 @@ const REPORTED_MS = 5 * 60_000;
 export interface Origins {
   readonly client: OriginClient;
   readonly health: OriginHealth;
-  /** Returns the problems of the PoP with this name, each with its remedy. */
-  problems(sites: readonly Site[], name: string): string[];
+  /** Returns the problems of the PoP with this name. */
+  problems(sites: readonly Site[], name: string): Problem[];
 }
 
 /** Opens the way to the origins. SIGHUP reloads their secrets. */
@@ -38,10 +39,17 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
     maxAgeMs: http.originMaxAge,
     connections: http.originConnections,
   };
-  const skipped = (origin: string): string[] => {
+  const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);
     return isSkipped && failure && world.clock.now() - failure.at < REPORTED_MS
-      ? [`origin ${origin} is skipped (${failure.reason}): check it with \`presage doctor\``]
+      ? [
+          problem(
+            'ORIGIN_SKIPPED',
+            `origin ${origin} is skipped (${failure.reason})`,
+            'check it with `presage doctor`',
+            origin,
+          ),
+        ]
       : [];
   };
   return {

@@ -1,5 +1,6 @@
 import { coded } from '../../protocol/errors.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import type { ActiveCharter } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { SITE_KEYS, standaloneCharter } from '../cluster/standalone.ts';
@@ -16,8 +17,8 @@ export function followSites(
   charters: ActiveCharter,
   { log, metrics }: Pick<World, 'log' | 'metrics'>,
   onClose: OnClose,
-): () => readonly string[] {
-  let problems: string[] = [];
+): () => readonly Problem[] {
+  let problems: Problem[] = [];
   const reload = () => {
     try {
       const { config, entries } = explainConfig(explained.sources);
@@ -34,9 +35,8 @@ export function followSites(
       const { code, message } = coded(error);
       metrics.count('errors_total', { code });
       log.error('sites could not be reloaded; keeping the previous ones', { error });
-      // A colon separates a problem from its remedy.
-      const reason = message.replace(/\n.*/s, '').replaceAll(': ', ', ');
-      problems = [`the configuration was refused (${reason}): correct it, and send SIGHUP again`];
+      const what = `the configuration was refused (${message.split('\n')[0]})`;
+      problems = [problem('CONFIGURATION_REFUSED', what, 'correct it, and send SIGHUP again')];
     }
   };
   if (!membership) {

@@ -1,6 +1,7 @@
 import { coded } from '../../protocol/errors.ts';
+import { readLack } from '../../protocol/legacy/problems.ts';
+import { PROBLEMS, problemCodeOf } from '../../protocol/problems.ts';
 import type { Config } from '../config/config.ts';
-import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
@@ -14,7 +15,13 @@ export interface DaemonReport extends Result<'peers'> {
 export async function queryDaemon(dataDir: string): Promise<DaemonReport | undefined> {
   const client = rpcClient(dataDir);
   try {
-    return { status: await client.call('status', {}), ...(await client.call('peers', {})) };
+    const status = await client.call('status', {});
+    // Until its restart, the daemon may run another release, without `problems` or with other codes.
+    const problems = (status.problems ?? status.lacks.map(readLack)).map((one) => ({
+      ...one,
+      code: problemCodeOf(one.code),
+    }));
+    return { status: { ...status, problems }, ...(await client.call('peers', {})) };
   } catch (error) {
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED'].includes(reasonOf(coded(error).cause ?? error)))
       return undefined;
@@ -33,8 +40,11 @@ export function checkDaemon(
       configured ? skipped(`no daemon responds in ${dataDir}`) : warning('no site is configured', remedy),
     ];
   }
-  const { name, version, ready, lacks } = daemon.status;
-  const findings = lacks.filter((lack) => !lack.includes(CANNOT_FOLLOW)).map(findingOf);
+  const { name, version, ready, problems } = daemon.status;
+  // The check of the peers names those that are left behind.
+  const findings = problems
+    .filter(({ code }) => !PROBLEMS[code].isUnlisted && code !== 'PEER_LEFT_BEHIND')
+    .map(findingOf);
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));
   return [

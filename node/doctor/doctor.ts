@@ -1,6 +1,7 @@
 import { Resolver } from 'node:dns/promises';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { coded } from '../../protocol/errors.ts';
+import { printProblem } from '../../protocol/problems.ts';
 import { loadCharter, loadMembership } from '../cluster/files.ts';
 import { previewCharter } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
@@ -94,5 +95,8 @@ async function checkZones(
   const zones = apexes.map((apex) => apex.replace(/\.$/, '')).filter((zone) => zone !== '');
   const lookup = { resolver, port: 53, pops: options.addresses };
   const delegations = await mapConcurrently(zones, (zone) => checkDelegation(zone, lookup));
-  return [...problems.map((problem) => warning(problem, 'Correct the zone file.')), ...delegations.flat()];
+  return [
+    ...problems.map((problem) => warning(printProblem(problem), 'Correct the zone file.')),
+    ...delegations.flat(),
+  ];
 }

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream';
+import type { Problem } from '../../protocol/problems.ts';
 
 /** The result of one test. Every problem has a remedy. */
 export interface Finding {
@@ -25,9 +26,5 @@ export function reasonOf(error: unknown): string {
 export const mapConcurrently = <T, R>(items: readonly T[], probe: (item: T) => Promise<R>): Promise<R[]> =>
   Readable.from(items).map(probe, { concurrency: 32 }).toArray();
 
-/** Converts a problem as `status` reports it, with its remedy after the last colon. */
-export function findingOf(lack: string): Finding {
-  const [, problem = lack, remedy = 'If this persists, read the log of the daemon.'] =
-    /^(.*): (.*)$/.exec(lack) ?? [];
-  return warning(problem, remedy);
-}
+export const findingOf = ({ what, remedy }: Problem): Finding =>
+  warning(what, remedy ?? 'If this persists, read the log of the daemon.');

@@ -1,11 +1,15 @@
 import * as v from 'valibot';
 import type { PopId } from '../../protocol/ids.ts';
+import { asReport1 } from '../../protocol/monitoring/messages.ts';
 import { type Bucket, TrafficHistory } from '../../protocol/monitoring/traffic-history.ts';
 import type { Database, Table, TableWrite } from '../../protocol/ports/database.ts';
 import { recordTable } from '../storage/record-table.ts';
 import { type SavedMember, savedMember } from './members.ts';
 
-const MEMBERS = recordTable('popStates', savedMember);
+const MEMBERS = recordTable('popStates', savedMember, (member) => ({
+  ...member,
+  report: member.report && asReport1(member.report),
+}));
 const TRAFFIC = recordTable(
   'traffic',
   v.object({ first: v.number(), names: v.array(v.string()), sums: v.array(v.number()) }),

@@ -1,12 +1,13 @@
 import * as v from 'valibot';
 import type { PopId } from '../../protocol/ids.ts';
-import { type PopReport, popReport } from '../../protocol/monitoring/messages.ts';
+import { type PopReport, popReport1 } from '../../protocol/monitoring/messages.ts';
 
 /** The state of a PoP that survives a restart of this one. Times are Unix ms. */
 export const savedMember = v.object({
   isUp: v.boolean(),
   since: v.number(),
-  report: v.optional(popReport),
+  /** Saved in version 1, which all releases read. The problems in a saved report are never shown. */
+  report: v.optional(popReport1),
   lastOutage: v.optional(v.object({ from: v.number(), to: v.number() })),
 });
 export type SavedMember = v.InferOutput<typeof savedMember>;

@@ -15,6 +15,7 @@ import type { EventHub } from '../rpc/events.ts';
 import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
 import type { Naming } from '../rpc/results/names.ts';
 import type { Store } from '../storage/storage.ts';
+import type { Measurements } from './measurements.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
 export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purgeLog'> {
@@ -25,6 +26,7 @@ export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purg
   readonly events: EventHub;
   readonly gossip: Gossip;
   readonly identity: Identity;
+  readonly measurements: Pick<Measurements, 'take'>;
   readonly metrics: MetricsRegistry;
   readonly network: Network | undefined;
   readonly operator: ClusterDocuments;

@@ -1,3 +1,4 @@
+import { PROBLEMS } from '../../protocol/problems.ts';
 import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { counted, decimal, span } from '../platform/terminal.ts';
 import type { Overview, Problem } from '../rpc/methods/overview.ts';
@@ -5,9 +6,6 @@ import type { PopState } from './pops.ts';
 import { listed } from './wording.ts';
 
 const MINUTE_MS = 60_000;
-/** Problems of `status` that follow from lost PoPs. They get no row of their own while a PoP is lost. */
-const NO_QUORUM = /decided nothing/;
-const NO_PEER = /no peer is connected|not reconciled/;
 
 /** Returns one row per cause, the most serious first. `self` is the name of this PoP. */
 export function clusterProblems(pops: readonly PopState[], self: string, now: number): Problem[] {
@@ -18,12 +16,12 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   );
   const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
   const causes = reported.filter(
-    ({ what }) =>
-      (lost.length === 0 || !(NO_QUORUM.test(what) || NO_PEER.test(what))) &&
-      !incompatible.some(({ name }) => what.startsWith(`${name} ${CANNOT_FOLLOW}`)),
+    ({ code, subject }) =>
+      !(PROBLEMS[code].followsLoss && lost.length > 0) &&
+      !(code === 'PEER_LEFT_BEHIND' && incompatible.some(({ name }) => name === subject)),
   );
   const awaited = new Set(running.flatMap(({ report }) => report?.awaited ?? []));
-  const quorum = reported.some(({ what }) => NO_QUORUM.test(what))
+  const quorum = reported.some(({ code }) => code === 'NO_QUORUM')
     ? ['Too few PoPs are left to agree on forecasts.']
     : [];
   const losses = lost.map((pop) =>
@@ -32,6 +30,7 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   return [
     ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
     ...incompatible.map(leftBehind),
+    // A row has one sentence, so PoPs share it only if all details are equal.
     ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): Problem => {
       const { what, since, effect, remedy } = group.reduce((a, b) => (b.since < a.since ? b : a));
       const names = group.map(({ name }) => name);

@@ -1,19 +1,30 @@
 import { DiskTrend } from '../../protocol/monitoring/disk-trend.ts';
 import {
-  AMOUNT_MAX,
   type Figures,
   figuresOf,
   type PopReport,
   ROWS_MAX,
   SENTENCE_MAX,
+  SUBJECT_MAX,
 } from '../../protocol/monitoring/messages.ts';
+import { PROBLEMS } from '../../protocol/problems.ts';
 import type { Result } from '../rpc/methods/methods.ts';
-import { type Condition, problemsOf, upcomingOf } from './findings.ts';
+import { upcomingOf } from './measurements.ts';
 import type { Parts } from './parts.ts';
+import { asSentence } from './wording.ts';
 
 type Needs = Pick<
   Parts,
-  'capacity' | 'clock' | 'metrics' | 'peers' | 'puller' | 'purgeLog' | 'status' | 'store' | 'traffic'
+  | 'capacity'
+  | 'clock'
+  | 'measurements'
+  | 'metrics'
+  | 'peers'
+  | 'puller'
+  | 'purgeLog'
+  | 'status'
+  | 'store'
+  | 'traffic'
 >;
 
 const cut = (text: string): string => text.slice(0, SENTENCE_MAX);
@@ -32,9 +43,13 @@ export class Reporter {
   }
 
   async next(bursts: PopReport['bursts']): Promise<PopReport> {
-    const { capacity, peers, puller, store } = this.#parts;
+    const { capacity, clock, measurements, peers, puller, store } = this.#parts;
+    const measured = await measurements.take();
     const status = await this.#parts.status();
-    const condition = await this.#condition(status);
+    const { freeBytes } = measured;
+    const growth =
+      freeBytes === null ? 0 : this.#disk.add(clock.monotonic(), freeBytes, status.storage.diskBytes);
+    this.#problems = reportedProblems(status, this.#problems);
     const { copies } = store.replicas.catalogue.worth;
     const roundTrips = peers.connected().flatMap((pop) => peers.roundTripMs(pop) ?? []);
     return {
@@ -44,13 +59,13 @@ export class Reporter {
       load: Math.min(1, capacity.busy),
       diskBytes: status.storage.diskBytes,
       diskBudget: status.storage.diskBudget,
-      freeBytes: condition.freeBytes,
+      freeBytes,
       nearestMs: roundTrips.length > 0 ? Math.min(...roundTrips) : null,
       copiedBytes: status.mirror.pulledBytes,
       usedBytes: copies.reduce((sum, { usedBytes }) => sum + usedBytes, 0),
       awaited: await this.#awaited(),
-      problems: this.#datedProblems(condition),
-      upcoming: upcomingOf(condition)
+      problems: this.#problems,
+      upcoming: upcomingOf(measured, status, growth)
         .slice(0, ROWS_MAX)
         .map((event) => ({ ...event, what: cut(event.what) })),
       bursts,
@@ -87,46 +102,22 @@ export class Reporter {
     const seconds = Math.max(1, this.#previous.at - before.at) / 1000;
     return figuresOf((name) => (totals[name] - before.totals[name]) / seconds);
   }
+}
 
-  async #condition({ name, now, ready, lacks, storage }: Result<'status'>): Promise<Condition> {
-    const { metrics, clock } = this.#parts;
-    const [[free], certificates, origins] = await Promise.all([
-      metrics.series('filesystem_avail_bytes'),
-      metrics.series('certificate_expiry_timestamp_seconds'),
-      metrics.series('origin_down_since_timestamp_seconds'),
-    ]);
+/** Returns the first problems of a PoP, as its peers get them. One that was in the `previous` report keeps its start. */
+export function reportedProblems(
+  { problems, ready, now }: Pick<Result<'status'>, 'problems' | 'ready' | 'now'>,
+  previous: PopReport['problems'],
+): PopReport['problems'] {
+  return problems.slice(0, ROWS_MAX).map(({ code, what, remedy, ...problem }) => {
+    const subject = problem.subject.slice(0, SUBJECT_MAX);
     return {
-      name,
-      now,
-      ready,
-      lacks,
-      // Some network file systems report exabytes.
-      freeBytes: free ? Math.min(AMOUNT_MAX, free.value) : null,
-      growth: free ? this.#disk.add(clock.monotonic(), free.value, storage.diskBytes) : 0,
-      // Automatic certificates need nobody until an order fails, and `lacks` shows that.
-      certificates: certificates
-        .filter(({ labels }) => labels.kind !== 'auto')
-        .map(({ labels, value }) => ({
-          isTls: labels.kind === 'tls',
-          name: labels.name,
-          expiry: Math.round(1000 * value),
-        })),
-      downSites: origins.filter(({ value }) => value > 0).map(({ labels }) => labels.site),
+      code,
+      subject,
+      what: cut(what),
+      effect: PROBLEMS[code].effect ?? (ready ? 'Clients are still served.' : 'Not ready for new clients.'),
+      remedy: cut(asSentence(remedy ?? 'if this lasts, run `presage doctor` there')),
+      since: previous.find((one) => one.code === code && one.subject === subject)?.since ?? now,
     };
-  }
-
-  #datedProblems(condition: Condition): PopReport['problems'] {
-    // A count in the text may change while the problem lasts.
-    const kindOf = (what: string) => cut(what).replace(/\b\d+\b/g, '');
-    const starts = new Map(this.#problems.map(({ what, since }) => [kindOf(what), since]));
-    this.#problems = problemsOf(condition)
-      .slice(0, ROWS_MAX)
-      .map(({ what, effect, remedy }) => ({
-        what: cut(what),
-        effect,
-        remedy: cut(remedy),
-        since: starts.get(kindOf(what)) ?? condition.now,
-      }));
-    return this.#problems;
-  }
+  });
 }

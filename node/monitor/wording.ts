@@ -10,7 +10,8 @@ export function listed(names: readonly string[]): string {
   );
 }
 
-export const asSentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+export const asSentence = (text: string): string =>
+  `${text.charAt(0).toUpperCase()}${text.slice(1)}${text.endsWith('.') ? '' : '.'}`;
 
 /** Returns the last segment of a resource's path, or the whole key if that is empty. */
 export const fileName = (key: string): string => key.split('?')[0]?.split('/').at(-1) || key;

@@ -3,7 +3,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Network } from './network.ts';
 import { missingProtocols, takesPurges } from './protocols.ts';
 
-/** Part of every sentence that reports such a PoP. `doctor` and the dashboard replace these with their own rows. */
+/** Part of every sentence that reports such a PoP. */
 export const CANNOT_FOLLOW = 'cannot follow the cluster';
 
 export interface IncompatibilityNeeds {

@@ -1,6 +1,7 @@
 import type { CertificateState } from '../../actors/certificates/keeper.ts';
 import type { Fault, Reason } from '../../protocol/certificates/schedule.ts';
 import { ERRORS } from '../../protocol/errors.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -20,21 +21,32 @@ function timeLeft(ms: number): string {
     : `has ${Math.floor(ms / DAY_MS)} days left`;
 }
 
-/** `doctor` and the dashboard split a problem at its colon. */
-const explained = (problem: string, { code, detail }: Fault, pop?: string): string =>
-  `${problem} (${pop ? `at ${pop}, ` : ''}${detail.replace(/ ?:+ /g, ', ')}): ${ERRORS[code][1].replaceAll(': ', ', ')}`;
+const explained = (what: string, { detail }: Fault, pop?: string): string =>
+  `${what} (${pop ? `at ${pop}, ` : ''}${detail})`;
 
-/** Returns the problems of automatic certificates for `status`, each as "problem: remedy". */
-export function* certificateProblems(states: readonly CertificateState[], now: number): Iterable<string> {
+const remedyOf = ({ code }: Fault): string => ERRORS[code][1];
+
+/** Returns the problems of automatic certificates. */
+export function* certificateProblems(states: readonly CertificateState[], now: number): Iterable<Problem> {
   for (const { site, held, due, fault, unrevoked } of states) {
     const certificate = `the certificate of site ${site}`;
     const left = held && timeLeft(held.notAfter - now);
     if (due && fault) {
       const state = left ? `${certificate} ${left} and` : certificate;
-      yield explained(`${state} could not be ${NEEDS[due.reason]}`, fault, fault.pop);
+      const what = explained(`${state} could not be ${NEEDS[due.reason]}`, fault, fault.pop);
+      yield problem('CERTIFICATE_ORDER_FAILED', what, remedyOf(fault), site);
     } else if (!held || held.notAfter <= now) {
-      yield `${certificate} ${left ?? 'has not been issued yet'}: wait for the order, or run \`presage certificate renew ${site}\``;
+      const remedy = `wait for the order, or run \`presage certificate renew ${site}\``;
+      yield problem(
+        'CERTIFICATE_AWAITED',
+        `${certificate} ${left ?? 'has not been issued yet'}`,
+        remedy,
+        site,
+      );
     }
-    if (unrevoked) yield explained(`an exposed certificate of site ${site} could not be revoked`, unrevoked);
+    if (unrevoked) {
+      const what = explained(`an exposed certificate of site ${site} could not be revoked`, unrevoked);
+      yield problem('CERTIFICATE_UNREVOKED', what, remedyOf(unrevoked), site);
+    }
   }
 }

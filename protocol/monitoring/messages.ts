@@ -1,14 +1,18 @@
 import * as v from 'valibot';
 import { isKey16, type Key16 } from '../ids.ts';
+import { readProblem1, writeProblem1 } from '../legacy/problems.ts';
 import { COPY_KINDS, type CopyKind } from '../placement/copies.ts';
 import { gossipTopic } from '../ports/gossip.ts';
 import { streamProtocol } from '../ports/streams.ts';
+import { problemCodeOf } from '../problems.ts';
 import { type Codec, decode, encode } from '../wire/codec.ts';
 import { popId, rows, text, uint } from '../wire/schemas.ts';
 
 /** Maximum number of rows in each list of a message, and of characters in a sentence. */
 export const ROWS_MAX = 10;
 export const SENTENCE_MAX = 300;
+/** Maximum length of the subject of a problem, characters. */
+export const SUBJECT_MAX = 100;
 /** Maximum of all amounts and times. It keeps sums finite and dates valid. */
 export const AMOUNT_MAX = 8e15;
 
@@ -34,6 +38,10 @@ export type Figures = Record<(typeof FIGURES)[number], number>;
 export const figuresOf = (value: (name: keyof Figures, index: number) => number): Figures =>
   Object.fromEntries(FIGURES.map((name, index) => [name, value(name, index)])) as Figures;
 
+/** A PoP shows a problem whose code its release lacks as `OTHER`, so a new code needs no new version. */
+const problemCode = v.pipe(text(32), v.transform(problemCodeOf));
+const problem1 = v.object({ what: sentence, effect: sentence, remedy: sentence, since: whole });
+
 /** The state of a PoP, for operators. Nothing else depends on it. Times are real time, Unix ms. */
 export const popReport = v.object({
   version: text(64),
@@ -49,7 +57,7 @@ export const popReport = v.object({
   usedBytes: amount,
   /** PoPs that have not acknowledged the last purge of this PoP. */
   awaited: rows(popId, ROWS_MAX),
-  problems: rows(v.object({ what: sentence, effect: sentence, remedy: sentence, since: whole }), ROWS_MAX),
+  problems: rows(v.object({ code: problemCode, subject: text(SUBJECT_MAX), ...problem1.entries }), ROWS_MAX),
   upcoming: rows(v.object({ at: whole, what: sentence, detail: sentence }), ROWS_MAX),
   /** Recent bursts at this PoP, with the requests in their first second. */
   bursts: rows(v.object({ key16, at: whole, count: whole }), ROWS_MAX),
@@ -65,6 +73,27 @@ export const popReport = v.object({
   ),
 });
 export type PopReport = v.InferOutput<typeof popReport>;
+
+/** Reads a report of version 1, whose problems have no codes. */
+export const popReport1 = v.pipe(
+  v.object({ ...popReport.entries, problems: rows(problem1, ROWS_MAX) }),
+  v.transform(
+    (report): PopReport => ({
+      ...report,
+      problems: report.problems.map((one) => ({ ...readProblem1(one.what), ...one })),
+    }),
+  ),
+);
+
+export const asReport1 = (report: PopReport): v.InferInput<typeof popReport1> => ({
+  ...report,
+  problems: report.problems.map(({ effect, remedy, since, ...problem }) => ({
+    what: writeProblem1(problem),
+    effect,
+    remedy,
+    since,
+  })),
+});
 
 /** The kinds of copies in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
 const FIRST_KINDS = v.picklist(['companions', 'demand', 'announcement', 'burst', 'parts', 'segments']);
@@ -105,11 +134,18 @@ const mapCodec = <T>(name: string, schema: v.GenericSchema<unknown, T>, maxBytes
   decode: (bytes) => decode(bytes, { name, schema, maxBytes, elements: 2_000 }),
 });
 
-export const REPORT_TOPIC = gossipTopic({
+const REPORT_TOPIC_1 = gossipTopic<PopReport>({
   name: 'report',
   id: 'report/1',
   flood: false,
-  message: mapCodec('report', popReport, 64 * 1024),
+  message: { ...mapCodec('report', popReport1, 64 * 1024), encode: (report) => encode(asReport1(report)) },
+});
+
+export const REPORT_TOPIC = gossipTopic({
+  ...REPORT_TOPIC_1,
+  id: 'report/2',
+  message: mapCodec('report', popReport, 72 * 1024),
+  older: [REPORT_TOPIC_1],
 });
 
 const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });

@@ -7,6 +7,7 @@ import { type JsonSchema, jsonSchema } from '../../node/rpc/openrpc.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import { LIMITS } from '../../protocol/ports/limits.ts';
 import { METRICS } from '../../protocol/ports/metrics.ts';
+import { PROBLEMS } from '../../protocol/problems.ts';
 import { frontExamples } from './front-examples.ts';
 
 /** The reference pages in `docs/`, generated from the tables in the code. `npm run docs` writes them. */
@@ -98,6 +99,15 @@ const ERRORS_INTRO = `# Errors
 
 Every expected error has a code. You find it in error messages of the command line, in logs, in \`data.code\` of
 [RPC](rpc.md) errors, and as a label of several [metrics](metrics.md).
+`;
+
+const PROBLEMS_INTRO = `# Problems
+
+A problem is something that is wrong with a PoP now. \`presage status --json\` lists each in \`problems\`, with its code, its
+subject and a remedy. Programs should test the code, because the sentences may change.
+
+The [dashboard](dashboard.md) and \`presage overview\` show the problems of all PoPs. The column "status" says whether
+\`presage status\` prints a problem too. The column "not ready" has the reason that [probes](maintenance.md) then give.
 `;
 
 type Cells = readonly string[];
@@ -225,6 +235,21 @@ const errorsPage = (): string =>
     ),
   );
 
+const problemsPage = (): string =>
+  page(
+    PROBLEMS_INTRO,
+    table(
+      ['code', 'meaning', 'subject', 'status', 'not ready'],
+      Object.entries(PROBLEMS).map(([name, { meaning, subject = '', isUnlisted, unready = '' }]) => [
+        code(name),
+        meaning,
+        subject,
+        isUnlisted ? 'no' : 'yes',
+        unready,
+      ]),
+    ),
+  );
+
 /** Creates all reference pages, by path in the repository. */
 export const referencePages = (): Readonly<Record<string, string>> => ({
   'docs/configuration.md': configurationPage(),
@@ -232,6 +257,7 @@ export const referencePages = (): Readonly<Record<string, string>> => ({
   'docs/metrics.md': metricsPage(),
   'docs/limits.md': limitsPage(),
   'docs/errors.md': errorsPage(),
+  'docs/problems.md': problemsPage(),
   ...frontExamples(),
 });
 

@@ -2,6 +2,7 @@ import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import { type Problem, problem } from '../../../protocol/problems.ts';
 import type { Config } from '../../config/config.ts';
 import { nameBytes } from '../records/name.ts';
 import { parseZoneFile } from './file.ts';
@@ -21,7 +22,7 @@ export class ZoneList {
   readonly #charter: () => Pick<Charter, 'sites'>;
   #zones: readonly ZoneConfig[] = [];
   #apexes: readonly string[] = [];
-  #problems: readonly string[] = [];
+  #problems: readonly Problem[] = [];
 
   private constructor(config: Pick<Config, 'dns'>, charter: () => Pick<Charter, 'sites'>) {
     this.#config = config;
@@ -44,7 +45,7 @@ export class ZoneList {
   }
 
   /** The refused files and the warnings of the last reload, each with file, line and reason. */
-  get problems(): readonly string[] {
+  get problems(): readonly Problem[] {
     return this.#problems;
   }
 
@@ -68,7 +69,7 @@ export class ZoneList {
 export async function readZones(
   directory: string,
   previous: readonly ZoneConfig[],
-): Promise<{ zones: ZoneConfig[]; problems: string[] }> {
+): Promise<{ zones: ZoneConfig[]; problems: Problem[] }> {
   const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return [];
     throw new PresageError('CONFIG_INVALID', `zone files: cannot read ${directory}`, { directory }, error);
@@ -77,12 +78,13 @@ export async function readZones(
   if (files.length > MAX_FILES) throw new PresageError('CONFIG_INVALID', `more than ${MAX_FILES} zone files`);
   const served = new Map(previous.map(({ name, records }) => [name, records]));
   const zones = new Map<string, ZoneConfig>();
-  const problems: string[] = [];
+  const problems: Problem[] = [];
   let room = MAX_RECORDS;
   for (const file of files) {
     const path = join(directory, file);
     const name = absolute(file.slice(0, -SUFFIX.length));
-    const report = (problem: string) => void problems.push(`zone file ${path}: ${problem}`);
+    const report = (what: string, remedy: string | null = null) =>
+      void problems.push(problem('ZONE_FILE', `zone file ${path}: ${what}`, remedy, file));
     if (!isZoneName(name) || zones.has(name)) {
       report('ignored, because its name is invalid or is that of another file');
       continue;
@@ -90,7 +92,8 @@ export async function readZones(
     const records = await readRecords(path, name, room, report).catch((error: Error) => {
       const kept = served.get(name);
       report(
-        `${error.message}. The zone ${kept ? 'keeps its previous records' : 'is not served'}: correct the file and send SIGHUP`,
+        `${error.message}. The zone ${kept ? 'keeps its previous records' : 'is not served'}`,
+        'correct the file and send SIGHUP',
       );
       return kept;
     });

@@ -2,6 +2,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { OriginAuth } from '../../../protocol/charter/origin-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
+import { type Problem, printProblem, problem } from '../../../protocol/problems.ts';
 import type { Route } from '../../../protocol/sites/origins.ts';
 import type { Config } from '../../config/config.ts';
 
@@ -20,13 +21,23 @@ type SecretName = Required<Pick<OriginAuth, 'kind' | 'secret'>>;
 export const secretsDirectory = ({ secrets }: Config): string | undefined =>
   secrets.directory ?? (process.env.CREDENTIALS_DIRECTORY || undefined);
 
+/** Fails a request because of a problem with a secret. */
+class SecretError extends PresageError {
+  readonly problem: Problem;
+
+  constructor(cause: Problem) {
+    super('ORIGIN_SECRET', printProblem(cause), { proxyStatus: 'proxy_configuration_error' });
+    this.problem = cause;
+  }
+}
+
 /** The credentials for origins, each in a file of one directory. No message contains a value. */
 export class Secrets {
   readonly #directory: string | undefined;
   /** Files that could not be read have no entry, so that they take effect as soon as they appear. */
   readonly #values = new Map<string, string>();
   /** Why an origin has last refused a secret. */
-  readonly #refusals = new Map<string, string>();
+  readonly #refusals = new Map<string, Problem>();
 
   constructor(directory: string | undefined) {
     this.#directory = directory;
@@ -42,42 +53,44 @@ export class Secrets {
   valueOf({ kind, secret }: SecretName): string {
     const value = this.#values.get(secret) ?? this.#read(secret);
     const [form, description] = FORMS[kind];
-    if (!form.test(value)) throw unusable(secret, `is malformed: write one line with ${description}`);
+    if (!form.test(value)) throw unusable(secret, 'is malformed', `write one line with ${description}`);
     this.#values.set(secret, value);
     return value;
   }
 
   /** Records that an origin has refused a secret, and returns the error. `reason` must not quote the response. */
   refused(secret: string, reason: string): PresageError {
-    const message = `the origin refuses the secret "${secret}" (${reason}): correct its file, and send SIGHUP`;
-    this.#refusals.set(secret, message);
-    return new PresageError('ORIGIN_SECRET', message, { proxyStatus: 'proxy_configuration_error' });
+    const what = `the origin refuses the secret "${secret}" (${reason})`;
+    const refusal = problem('SECRET_REFUSED', what, 'correct its file, and send SIGHUP', secret);
+    this.#refusals.set(secret, refusal);
+    return new SecretError(refusal);
   }
 
   accepted(secret: string): void {
     this.#refusals.delete(secret);
   }
 
-  /** Returns what is wrong with the secrets of these routes. Each text ends with a colon and the remedy. */
-  problemsOf(routes: readonly Route[]): string[] {
+  /** Returns what is wrong with the secrets of these routes. */
+  problemsOf(routes: readonly Route[]): Problem[] {
     const problems = routes.flatMap(({ originAuth: { kind, secret } = {} }) =>
       kind && secret ? (this.#problemOf({ kind, secret }) ?? []) : [],
     );
-    return [...new Set(problems)];
+    return [...new Map(problems.map((one) => [printProblem(one), one])).values()];
   }
 
-  #problemOf(name: SecretName): string | undefined {
+  #problemOf(name: SecretName): Problem | undefined {
     try {
       this.valueOf(name);
       return this.#refusals.get(name.secret);
     } catch (error) {
-      return (error as PresageError).message;
+      if (error instanceof SecretError) return error.problem;
+      throw error;
     }
   }
 
   #read(secret: string): string {
     if (this.#directory === undefined)
-      throw unusable(secret, 'is missing: set secrets.directory to the directory with its file');
+      throw unusable(secret, 'is missing', 'set secrets.directory to the directory with its file');
     const file = join(this.#directory, secret);
     try {
       const stats = statSync(file);
@@ -86,13 +99,11 @@ export class Secrets {
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       throw code === 'ENOENT'
-        ? unusable(secret, `is missing: write it to ${file}`)
-        : unusable(secret, `cannot be read (${code}): let the daemon's user read ${file}`);
+        ? unusable(secret, 'is missing', `write it to ${file}`)
+        : unusable(secret, `cannot be read (${code})`, `let the daemon's user read ${file}`);
     }
   }
 }
 
-const unusable = (secret: string, why: string): PresageError =>
-  new PresageError('ORIGIN_SECRET', `the secret "${secret}" ${why}`, {
-    proxyStatus: 'proxy_configuration_error',
-  });
+const unusable = (secret: string, state: string, remedy: string): SecretError =>
+  new SecretError(problem('SECRET_UNUSABLE', `the secret "${secret}" ${state}`, remedy, secret));

@@ -5,10 +5,10 @@ import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
 import type { Clock, DemandClock } from '../../../protocol/ports/clock.ts';
+import { lacksOf, type Problem, problemCodeOf } from '../../../protocol/problems.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Config } from '../../config/config.ts';
-import type { ZoneList } from '../../dns/zones/list.ts';
 import type { Edge } from '../../http/edge.ts';
 import type { Network } from '../../network/network.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
@@ -27,7 +27,7 @@ import {
 import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
-import { auditProblems, auditRows, audits, auditsOf } from '../results/audits.ts';
+import { auditRows, audits, auditsOf } from '../results/audits.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
@@ -83,6 +83,17 @@ const addresses = v.object({
   rpc: list(v.string(), 'Socket and loopback URL of this RPC'),
 });
 
+const problem = v.object({
+  code: v.pipe(
+    v.string(),
+    v.description('Kind of the problem; see docs/problems.md'),
+    v.transform(problemCodeOf),
+  ),
+  subject: text('The site, PoP, origin, secret or file that it concerns; may be empty'),
+  what: text('The problem; its wording may change'),
+  remedy: nullable(text('Advice for the operator')),
+});
+
 const result = v.object({
   name: text('Name of this PoP'),
   pop: text('Peer id'),
@@ -96,6 +107,7 @@ const result = v.object({
   ready: boolean('Whether this PoP should get new clients'),
   drain: drainState,
   lacks: list(v.string(), 'Problems, each with its remedy'),
+  problems: list(problem, 'The same as data, and those that only `overview` prints'),
   startedAt: instant('When the daemon started'),
   now: instant('Real time'),
   demandNow: instant('Demand time'),
@@ -161,8 +173,6 @@ type Status = v.InferOutput<typeof result>;
 /** Health of the daemon process. */
 export interface Health {
   readonly ready: boolean;
-  /** Problems, each with its remedy. */
-  readonly lacks: readonly string[];
   /** Unix ms. */
   readonly startedAt: number;
   readonly addresses: {
@@ -186,8 +196,8 @@ interface Needs extends DrainNeeds {
   readonly store: Store;
   readonly traffic: Omit<Status['requests'], 'perSecond'> & { rate(nowMs: number): number };
   readonly trainer: Pick<NetworkTrainer, 'status'>;
-  readonly zones: Pick<ZoneList, 'problems'>;
   health(): Health;
+  problems(forecaster: ForecasterStatus): Problem[];
 }
 
 export const status = method({
@@ -205,18 +215,15 @@ export const status = method({
       metrics.errors(),
       daemon.edge.listeners.threads?.(),
     ]);
-    const { ready, lacks, startedAt, addresses: opened } = daemon.health();
+    const { ready, startedAt, addresses: opened } = daemon.health();
+    const problems = daemon.problems(forecaster);
     return {
       ...identityOf(daemon),
       mode: modeOf(network, forecaster),
       ready,
       drain: drainStateOf(daemon, daemon.identity.self),
-      lacks: [
-        ...lacks,
-        ...agreementProblems(forecaster),
-        ...auditProblems(auditsOf(store)),
-        ...daemon.zones.problems,
-      ],
+      lacks: lacksOf(problems),
+      problems,
       startedAt,
       now: Math.floor(clock.now()),
       demandNow: Math.floor(demand.now()),
@@ -257,7 +264,7 @@ export const status = method({
   },
 
   print(found, isVerbose) {
-    const problems = found.lacks.map((problem) => `problem: ${printable(problem)}`);
+    const problems = found.lacks.map((lack) => `problem: ${printable(lack)}`);
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
     const rows = [...identityRows(found), ...activityRows(found)];
     const isDetail = (name: string) =>
@@ -357,27 +364,6 @@ function agreementOf(
     resources,
     stateBytes,
   };
-}
-
-/** Reasons why this PoP does not plan from the cluster's decisions, each with its remedy. */
-function agreementProblems({ agreement: state, planned }: ForecasterStatus): string[] {
-  if (!state) return [];
-  const problems: string[] = [];
-  if (state.diverged) {
-    problems.push(
-      'this PoP computed another state than the cluster and stopped voting: run the same version on all PoPs, ' +
-        'then give this one a new key, a new certificate and an empty data directory',
-    );
-  } else if (state.decision?.passive) {
-    problems.push('this version does not support the rules of the cluster: upgrade Presage');
-  } else if (state.degraded) {
-    problems.push(
-      'the cluster has decided nothing for three epochs: too few members are connected, see `presage peers`',
-    );
-  }
-  if (planned.charterDiffers)
-    problems.push('this PoP does not have the decided charter yet: it will request it from its peers');
-  return problems;
 }
 
 /** Rows that only `--verbose` shows. */

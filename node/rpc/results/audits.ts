@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { type Problem, problem } from '../../../protocol/problems.ts';
 import type { Store } from '../../storage/storage.ts';
 import { boolean, count, list, nullable, text } from './fields.ts';
 
@@ -27,14 +28,16 @@ export const auditsOf = (store: Pick<Store, 'audits' | 'trust'>): Audits =>
   }));
 
 /** Problems omit the URL, because they also reach PoPs that its site excludes. */
-export const auditProblems = (signers: Audits): string[] =>
+export const auditProblems = (signers: Audits): Problem[] =>
   signers
     .filter(({ forged, revoked }) => forged > 0 && !revoked)
     .map(({ name, reliesOn }) => {
       const excuse = reliesOn.length > 0 ? ` and claims to have it from ${reliesOn.join(', ')}` : '';
-      return (
-        `${name} has signed a body that the origin did not send${excuse}: unless the origin uses one ETag for ` +
-        `different bodies, revoke the PoP and run \`presage purge --fetched-by ${name}\``
+      return problem(
+        'BODY_FORGED',
+        `${name} has signed a body that the origin did not send${excuse}`,
+        `unless the origin uses one ETag for different bodies, revoke the PoP and run \`presage purge --fetched-by ${name}\``,
+        name,
       );
     });
 

@@ -3,6 +3,7 @@ import { auditProblems, auditsOf } from '../../../node/rpc/results/audits.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import { fetcherTag } from '../../../protocol/invalidation/scopes.ts';
 import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
+import { printProblem } from '../../../protocol/problems.ts';
 import { changed, FORGED, type Forge, signedBy, withBody } from '../../sim/cluster/forger.ts';
 import { key16In } from '../../sim/cluster/operator.ts';
 import { bodyOf } from '../../sim/world/origin.ts';
@@ -185,7 +186,7 @@ describe('Audits', () => {
     expect((await cluster.get(VICTIM)).body).toBe('v1');
     const audits = auditsOf(cluster.running(VICTIM).store);
     expect(audits).toMatchObject([{ name: 'pop-0', forged: 1, key: cluster.resource.key }]);
-    expect(auditProblems(audits)).toEqual([expect.stringContaining('--fetched-by pop-0')]);
+    expect(auditProblems(audits).map(printProblem)).toEqual([expect.stringContaining('--fetched-by pop-0')]);
   });
 
   it('draw no conclusion from the response to a conditional range request', async () => {

@@ -32,6 +32,7 @@ const status: Result<'status'> = {
   ready: false,
   drain: DRAIN,
   lacks: ['no origin: set `origin`'],
+  problems: [{ code: 'NO_SITE', subject: '', what: 'no origin', remedy: 'set `origin`' }],
   startedAt: T - 90_061_000,
   now: T,
   demandNow: T + 5000,

@@ -21,6 +21,7 @@ import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Table } from '../../../protocol/ports/database.ts';
 import { type CallHandler, type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
+import { printProblem } from '../../../protocol/problems.ts';
 import { Issuer } from '../../acme/issuer.ts';
 import { genesis, operator } from '../../property/decision/cluster.ts';
 import { VirtualClock } from '../../sim/world/clock.ts';
@@ -120,7 +121,8 @@ export class Cluster {
   }
 
   held = (pop: TestPop): SiteCertificate | undefined => pop.process?.holdings.of(SITE).current;
-  problems = (pop: TestPop): string[] => [...certificateProblems(pop.process!.states(), this.now)];
+  problems = (pop: TestPop): string[] =>
+    [...certificateProblems(pop.process!.states(), this.now)].map(printProblem);
 
   /** Returns the distinct ids of the certificates that the running PoPs have. */
   ids(pops = this.pops): (string | undefined)[] {

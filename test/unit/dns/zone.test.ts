@@ -10,6 +10,7 @@ import { readZones } from '../../../node/dns/zones/list.ts';
 import { type ZoneConfig, Zones, zonesOfCharter } from '../../../node/dns/zones/zone.ts';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
+import { printProblem } from '../../../protocol/problems.ts';
 import { createWorld } from './world.ts';
 
 const origin = nameBytes('example.com.');
@@ -245,7 +246,7 @@ describe('readZones', () => {
     writeFileSync(join(dir, 'bad.cdn.example.zone'), '@ A 192.0.2.1\n@ A 192.0.2\n');
     writeFileSync(join(dir, 'x..y.zone'), '');
     const { zones, problems } = await readZones(dir, []);
-    expect(problems).toEqual([
+    expect(problems.map(printProblem)).toEqual([
       expect.stringMatching(/bad\.cdn\.example\.zone: line 2: .*not an IPv4 address.*not served/),
       expect.stringMatching(/x\.\.y\.zone: ignored/),
     ]);

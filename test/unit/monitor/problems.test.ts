@@ -1,26 +1,32 @@
+import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
-import { type Condition, problemsOf, upcomingOf } from '../../../node/monitor/findings.ts';
+import type { Config } from '../../../node/config/config.ts';
+import { checkDaemon, type DaemonReport } from '../../../node/doctor/daemon.ts';
+import { type Measured, measuredProblems, upcomingOf } from '../../../node/monitor/measurements.ts';
 import { Members } from '../../../node/monitor/members.ts';
 import type { PopState } from '../../../node/monitor/pops.ts';
 import { clusterProblems, headlineOf } from '../../../node/monitor/problems.ts';
+import { reportedProblems } from '../../../node/monitor/reporter.ts';
 import { risingResources } from '../../../node/monitor/resources.ts';
+import { VERSION } from '../../../node/platform/version.ts';
 import type { Key16, PopId } from '../../../protocol/ids.ts';
+import { readLack } from '../../../protocol/legacy/problems.ts';
 import { figuresOf, type PopReport, REPORT_TOPIC } from '../../../protocol/monitoring/messages.ts';
+import { versionsOf } from '../../../protocol/ports/versions.ts';
+import { lacksOf, PROBLEM_CODES, type Problem, problem } from '../../../protocol/problems.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 
 const DAY = 86_400_000;
-const WELL: Condition = {
-  name: 'a',
-  now: 0,
-  ready: true,
-  lacks: [],
-  freeBytes: 1e12,
-  growth: 0,
-  certificates: [],
-  downSites: [],
-};
+const WELL: Measured = { freeBytes: 1e12, certificates: [], downSites: [] };
+const NO_QUORUM = problem('NO_QUORUM', 'the cluster has decided nothing for three epochs', 'see peers');
+const LEFT_BEHIND = problem(
+  'PEER_LEFT_BEHIND',
+  'c cannot follow the cluster, because of this',
+  'upgrade it',
+  'c',
+);
 
-const report = (condition: Partial<Condition> = {}, since = 0): PopReport => ({
+const report = (found: Iterable<Problem> = [], now = 0, previous: PopReport['problems'] = []): PopReport => ({
   version: '1',
   startedAt: 0,
   rates: figuresOf(() => 0.5),
@@ -35,7 +41,7 @@ const report = (condition: Partial<Condition> = {}, since = 0): PopReport => ({
   upcoming: [],
   bursts: [],
   transfers: [],
-  problems: problemsOf({ ...WELL, ...condition }).map((problem) => ({ ...problem, since })),
+  problems: reportedProblems({ problems: [...found], ready: true, now }, previous),
 });
 const pop = (name: string, state: Partial<PopState> = {}): PopState => ({
   id: name as PopId,
@@ -55,9 +61,7 @@ const problems = (...pops: PopState[]) => clusterProblems(pops, 'a', 0);
 
 describe('Problems of the cluster', () => {
   it('have one row for a PoP that cannot follow, however many PoPs report it', () => {
-    const reporting = {
-      report: report({ lacks: ['c cannot follow the cluster, because of this: upgrade it'] }),
-    };
+    const reporting = { report: report([LEFT_BEHIND]) };
     const rows = problems(
       pop('a', reporting),
       pop('b', reporting),
@@ -74,14 +78,14 @@ describe('Problems of the cluster', () => {
 
   it('share a row if several PoPs have them, since the earliest', () => {
     const down = (name: string, since: number) =>
-      pop(name, { report: report({ downSites: ['www'] }, since) });
+      pop(name, { report: report(measuredProblems({ ...WELL, downSites: ['www'] }, 0), since) });
     expect(problems(down('a', 7), down('b', 5), pop('c'))).toMatchObject([
       { what: 'a and b: the origin of www does not respond', since: 5 },
     ]);
   });
 
   it('show a missing quorum as the effect of a lost PoP', () => {
-    const degraded = pop('a', { report: report({ lacks: ['the cluster has decided nothing: see peers'] }) });
+    const degraded = pop('a', { report: report([NO_QUORUM]) });
     expect(problems(degraded)).toMatchObject([{ severity: 'warning', remedy: 'See peers.' }]);
     expect(problems(degraded, lost('b'))).toMatchObject([
       { effect: 'Clients in eu go to a and wait 9 ms longer. Too few PoPs are left to agree on forecasts.' },
@@ -95,12 +99,93 @@ describe('Problems of the cluster', () => {
 
   it('include a full file system and certificates that are about to expire', () => {
     const certificates = [1, 9, 99].map((days) => ({ isTls: true, name: `d${days}`, expiry: days * DAY }));
-    const condition = { ...WELL, certificates, freeBytes: 3_000, growth: 1_000 / DAY };
-    expect(problemsOf(condition).map(({ what }) => what)).toEqual([
+    const measured = { ...WELL, certificates, freeBytes: 3_000 };
+    expect([...measuredProblems(measured, 0)].map(({ what }) => what)).toEqual([
       'the file system is full',
       'the TLS certificate of d1 expires within two days',
     ]);
-    expect(upcomingOf(condition).map(({ at }) => at / DAY)).toEqual([1, 3, 9]);
+    expect(upcomingOf(measured, { name: 'a', now: 0 }, 1_000 / DAY).map(({ at }) => at / DAY)).toEqual([
+      1, 3, 9,
+    ]);
+  });
+});
+
+describe('Rewording a problem', () => {
+  const reword = (one: Problem, what: string): Problem => ({ ...one, what, remedy: 'first: wait' });
+
+  describe.each(versionsOf(REPORT_TOPIC))('in $id', ({ message }) => {
+    /** Returns the rows without the reported sentences: in a healthy cluster, with a lost PoP, and with an old one. */
+    const rowsFor = (one: Problem) =>
+      [pop('c'), lost('c'), pop('c', { incompatibility: 'it is old' })].map((third) => {
+        const received = { report: message.decode(message.encode(report([one]))) };
+        const rows = problems(pop('a', received), pop('b', received), third);
+        return rows.map(({ severity, pops, effect }) => ({ severity, pops, effect }));
+      });
+
+    it.each(PROBLEM_CODES)('changes no row of the dashboard for %s', (code) => {
+      const usual =
+        [NO_QUORUM, LEFT_BEHIND].find((one) => one.code === code) ?? problem(code, 'trouble', null);
+      for (const what of ['x: y', 'the file "no peer is connected" says that c has decided nothing'])
+        expect(rowsFor(reword(usual, what))).toEqual(rowsFor(usual));
+    });
+
+    it('still lets the loss of a PoP explain it', () => {
+      const explained = PROBLEM_CODES.filter((code) => rowsFor(problem(code, 'x', null))[1]?.length === 1);
+      expect(explained).toEqual(['NO_PEER', 'PURGES_AWAITED', 'PURGES_UNRECONCILED', 'NO_QUORUM']);
+    });
+  });
+
+  it('keeps its start, which another subject does not inherit', () => {
+    const skipped = (name: string) => problem('PEER_SKIPPED', `${name} is slow`, null, name);
+    const first = report([skipped('pop-1')], 5);
+    const next = report([reword(skipped('pop-1'), 'it fails'), skipped('pop-2')], 9, first.problems);
+    expect(next.problems.map(({ since }) => since)).toEqual([5, 9]);
+  });
+
+  it('changes no finding of `doctor` but its sentences', () => {
+    const reworded = [
+      reword(LEFT_BEHIND, 'c is old'),
+      reword(NO_QUORUM, 'note: a cannot follow the cluster'),
+    ];
+    const status = { name: 'a', version: VERSION, ready: true, problems: reworded };
+    expect(checkDaemon({ status } as DaemonReport, {} as Config).slice(1)).toEqual([
+      { status: 'warning', message: 'note: a cannot follow the cluster', remedy: 'first: wait' },
+    ]);
+  });
+});
+
+describe('Problems for older releases', () => {
+  const [, { message } = REPORT_TOPIC] = versionsOf(REPORT_TOPIC);
+  const row = (what: string) => ({
+    what,
+    effect: 'Clients are still served.',
+    remedy: 'See peers.',
+    since: 0,
+  });
+
+  it('are sent with their sentences and without codes', () => {
+    expect(unpack(message.encode(report([NO_QUORUM]))).problems).toEqual([row(NO_QUORUM.what)]);
+  });
+
+  it.each([
+    ['the cluster has decided nothing for three epochs', 'NO_QUORUM', ''],
+    ['no peer is connected', 'NO_PEER', ''],
+    ['purges are not reconciled with any peer yet', 'PURGES_UNRECONCILED', ''],
+    ['fra-1 cannot follow the cluster, because it is old', 'PEER_LEFT_BEHIND', 'fra-1'],
+    ['no site', 'OTHER', ''],
+  ])('are recognized in "%s"', (what, code, subject) => {
+    const received = message.decode(encode({ ...report(), problems: [row(what)] }));
+    expect(received.problems).toEqual([{ ...row(what), code, subject }]);
+    expect(readLack(`${what}: wait`)).toEqual({ code, subject, what, remedy: 'wait' });
+  });
+
+  it('keep their lines in `lacks`', () => {
+    const lacks = lacksOf([
+      problem('FILE_SYSTEM_FULL', 'the file system is full', 'free it'),
+      problem('FRONT_FAILING', 'the front fails (PURGE: 403)', 'check it'),
+      problem('ZONE_FILE', 'zone file a: line 2: ignored', null),
+    ]);
+    expect(lacks).toEqual(['the front fails (PURGE, 403): check it', 'zone file a: line 2: ignored']);
   });
 });
 
@@ -124,6 +209,13 @@ describe('Reports', () => {
   const decode = (change: object) => REPORT_TOPIC.message.decode(encode({ ...report(), ...change }));
 
   it('may contain fields of a newer version', () => expect(decode({ future: 1 })).toEqual(report()));
+
+  it('may contain problems of a newer version', () => {
+    const [known] = report([NO_QUORUM]).problems;
+    expect(decode({ problems: [{ ...known, code: 'constructor' }] }).problems).toEqual([
+      { ...known, code: 'OTHER' },
+    ]);
+  });
 
   it.each([
     { rates: figuresOf(() => Number.NaN) },

@@ -4,6 +4,7 @@ import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { printDuration } from '../../../node/config/units.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
+import { printProblem } from '../../../protocol/problems.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import { isWatched } from '../../../protocol/sites/watching.ts';
@@ -102,7 +103,7 @@ describe('Presets', () => {
       ...current,
       preset: { name, rules: [{ name: 'a', lifetime: '1h' }] },
     });
-    expect([...presetProblems([current, signed('later'), signed('static')])]).toEqual([
+    expect([...presetProblems([current, signed('later'), signed('static')])].map(printProblem)).toEqual([
       expect.stringContaining('the preset static has been corrected'),
     ]);
   });

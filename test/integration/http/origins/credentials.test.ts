@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { printProblem } from '../../../../protocol/problems.ts';
 import { routesOf } from '../../../../protocol/sites/origins.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, replying, server } from './rig.ts';
@@ -8,7 +9,7 @@ describe('A secret', () => {
     const origin = await server(replying(200));
     const auth = 'originAuth = { kind = "header", name = "x-key", secret = "key" }';
     const edge = await edgeFor(`origin = "${origin.url}"\n${auth}`);
-    const problems = () => edge.secrets.problemsOf(routesOf(edge.site));
+    const problems = () => edge.secrets.problemsOf(routesOf(edge.site)).map(printProblem);
     expect(await edge.get('/')).toMatchObject({
       status: 502,
       text: expect.stringContaining('ORIGIN_SECRET'),
@@ -130,7 +131,7 @@ describe('A registry with tokens', () => {
   it('reports a wrong password without showing it', async () => {
     const { edge, pull } = await registry(LISTED, 'user:wrong');
     expect(await pull('a')).toBe(502);
-    expect(edge.secrets.problemsOf(routesOf(edge.site))).toEqual([
+    expect(edge.secrets.problemsOf(routesOf(edge.site)).map(printProblem)).toEqual([
       'the origin refuses the secret "login" (status 401 of the token service): correct its file, and send SIGHUP',
     ]);
   });

@@ -1,0 +1,244 @@
+import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
+import { whyLittleIsStored } from '../../protocol/advice/advice.ts';
+import { REASONS } from '../../protocol/advice/reasons.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
+import { PROBLEM_CODES, type Problem, problem } from '../../protocol/problems.ts';
+import type { Identity } from '../cluster/identity.ts';
+import { presetProblems } from '../cluster/outdated-presets.ts';
+import type { Config } from '../config/config.ts';
+import { type Measurements, measuredProblems } from '../monitor/measurements.ts';
+import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts';
+import type { Memory } from '../platform/memory.ts';
+import { auditProblems, auditsOf } from '../rpc/results/audits.ts';
+import type { AutomaticCertificates } from './certificates.ts';
+import type { Origins } from './origins.ts';
+import type { Pop } from './pop.ts';
+
+/** The parts of a daemon that can have a problem. */
+export interface Examined
+  extends Pick<
+    Pop,
+    'fronts' | 'nameOf' | 'network' | 'operator' | 'peers' | 'puller' | 'sites' | 'store' | 'waits' | 'zones'
+  > {
+  readonly certificates: Pick<AutomaticCertificates, 'problems'>;
+  readonly clock: Clock;
+  readonly config: Config;
+  readonly identity: Identity;
+  readonly measurements: Pick<Measurements, 'latest'>;
+  readonly memory: Memory;
+  readonly origins: Pick<Origins, 'problems'>;
+  reloadProblems(): readonly Problem[];
+}
+
+/**
+ * Returns all that is wrong with this PoP, in the order of `PROBLEMS`. Waits for nothing, so it works while an actor or
+ * the disk hangs. The problems of the agreement need the reply of the `forecaster`.
+ */
+export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Problem[] {
+  return [
+    ...blockingProblems(pop),
+    ...measuredProblems(pop.measurements.latest, pop.clock.now()),
+    ...resourceProblems(pop),
+    ...documentProblems(pop),
+    ...versionProblems(pop),
+    ...peerProblems(pop),
+    ...siteProblems(pop),
+    ...presetProblems(pop.operator.charters.current().sites),
+    ...auditProblems(auditsOf(pop.store)),
+    ...(forecaster ? agreementProblems(forecaster) : []),
+    ...pop.reloadProblems(),
+    ...pop.origins.problems(pop.sites.all, pop.identity.name),
+    ...pop.certificates.problems(),
+    ...pop.zones.problems,
+  ].sort((a, b) => PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code));
+}
+
+/**
+ * Yields the problems whose kind has `unready`. Every probe runs this, so it must be cheap. A problem with which the PoP
+ * still serves correctly does not belong here: a lost quorum affects all PoPs, and a load balancer would remove them all.
+ */
+export function* blockingProblems({
+  operator,
+  store: { notices },
+  fronts,
+  config,
+}: Examined): Iterable<Problem> {
+  if (operator.charters.current().sites.length === 0) {
+    const remedy = 'start with --origin URL, add [[sites]] to the configuration, or give a charter';
+    yield problem('NO_SITE', 'no site', remedy);
+  }
+  if (!notices.caughtUp) yield problem('PURGES_AWAITED', UNRECONCILED, null);
+  if (notices.writeFailure) {
+    const what = `purges and votes cannot be written (${notices.writeFailure})`;
+    yield problem('PURGES_UNWRITABLE', what, diskRemedy(notices.writeFailure, config));
+  }
+  if (fronts.own?.isReset === false) yield problem('FRONT_NOT_CLEARED', 'the front is not cleared yet', null);
+}
+
+const UNRECONCILED = 'purges are not reconciled with any peer yet';
+
+const diskOf = ({ dataDir }: Config): string => `the disk of ${dataDir}`;
+
+const diskRemedy = (code: string, config: Config): string =>
+  code === 'STORE_FULL'
+    ? `free space on ${diskOf(config)}`
+    : `check that ${diskOf(config)} works and is writable`;
+
+function* resourceProblems({ store: { notices, replicas }, config, memory }: Examined): Iterable<Problem> {
+  if (replicas.writeFailure) {
+    const what = `responses cannot be written (${replicas.writeFailure})`;
+    yield problem('RESPONSES_UNWRITABLE', what, diskRemedy(replicas.writeFailure, config));
+  }
+  if (notices.damaged)
+    yield problem(
+      'PURGES_LOST',
+      'purges were lost on a damaged disk, so all responses are revalidated for now',
+      `check ${diskOf(config)}`,
+    );
+  else if (notices.wasDamaged)
+    yield problem(
+      'PURGES_RESTORED',
+      'purges were lost on a damaged disk and have been restored or replaced',
+      `check ${diskOf(config)}, then restart this PoP to clear this message`,
+    );
+  if (memory.spareBytes <= 0)
+    yield problem(
+      'MEMORY_SHORT',
+      'memory is short, so requests may be rejected',
+      'raise memory.total, or lower storage.memory',
+    );
+}
+
+function* documentProblems({ operator: { founders, charters } }: Examined): Iterable<Problem> {
+  if (!founders.cluster())
+    yield problem(
+      'NO_FOUNDERS',
+      'no list of founders, so the PoPs cannot agree',
+      'sign one with `presage keys founders`',
+    );
+  if (founders.disputed)
+    yield problem(
+      'FOUNDERS_DISPUTED',
+      'a peer has a different list of founders',
+      'install the same list on all founders, and none on PoPs that joined later',
+    );
+  if (charters.needsRestart)
+    yield problem('RESTART_NEEDED', 'the epoch or horizon in the charter has changed', 'restart this PoP');
+  const missing = charters.missingVersion();
+  const unreadable = charters.unreadable();
+  if (unreadable) yield problem('CHARTER_UNREADABLE', unreadable, 'upgrade Presage');
+  else if (missing !== undefined) {
+    const what = `version ${missing} of the charter was decided, but no peer has sent it yet`;
+    yield problem('CHARTER_MISSING', what, null);
+  }
+}
+
+/** Yields the problems of a cluster whose PoPs run different versions of Presage. */
+function* versionProblems(pop: Examined): Iterable<Problem> {
+  const { network, operator } = pop;
+  const name = (peer: PopId) => pop.nameOf(peer) ?? peer;
+  for (const peer of network?.known() ?? []) {
+    const reason = incompatibilityOf(pop, peer);
+    if (reason)
+      yield problem(
+        'PEER_LEFT_BEHIND',
+        `${name(peer)} ${CANNOT_FOLLOW}, because ${reason}`,
+        `upgrade the older PoP; until then, DNS leaves ${name(peer)} out`,
+        name(peer),
+      );
+  }
+  const withheld = operator.withheldCharter();
+  if (!withheld) return;
+  const { version, features, lacking, unknown } = withheld;
+  const waits = `version ${version} of the charter waits, because it uses ${features.join(', ')}`;
+  const otherwise = 'or sign a higher version without that';
+  if (lacking.length > 0)
+    yield problem(
+      'CHARTER_WITHHELD',
+      `${waits}, which ${lacking.map(name).join(', ')} cannot read`,
+      `upgrade every such PoP, ${otherwise}`,
+    );
+  if (unknown.length > 0)
+    yield problem(
+      'CHARTER_READERS_UNKNOWN',
+      `${waits}, and the release of ${unknown.map(name).join(', ')} is unknown`,
+      `start or revoke every such PoP, ${otherwise}`,
+    );
+}
+
+function* peerProblems(pop: Examined): Iterable<Problem> {
+  const { clock, config, identity, network, peers, puller, store, nameOf } = pop;
+  const isLinked = network?.known().some((peer) => network.isLinked(peer));
+  if (identity.membership && config.p2p.bootstrap.length > 0 && !isLinked)
+    yield problem(
+      'NO_PEER',
+      'no peer is connected',
+      'check p2p.bootstrap and that its addresses are reachable',
+    );
+  if (identity.membership && store.notices.caughtUp && !store.notices.reconciled)
+    yield problem('PURGES_UNRECONCILED', UNRECONCILED, null);
+  for (const peer of peers.connected()) {
+    const skipped = puller.watchdog.skipped(peer);
+    if (skipped.length === 0) continue;
+    const name = nameOf(peer) ?? peer;
+    const what = `peer ${name} is skipped because its ${skipped.join(' and ')} are slow or fail`;
+    yield problem('PEER_SKIPPED', what, 'run `presage status` there', name);
+  }
+  for (const issuer of store.purges.overBudget(clock.now())) {
+    const name = issuer && (nameOf(issuer) ?? issuer);
+    yield problem(
+      'PURGE_BUDGET_EXCEEDED',
+      `${name || 'a PoP without a valid certificate'} exceeds its purge budget`,
+      'see `presage purges`, and revoke the PoP if the purges are not yours',
+      name,
+    );
+  }
+}
+
+function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iterable<Problem> {
+  const failure = own?.leases.failure ?? own?.checkFailure ?? own?.logFailure;
+  if (failure)
+    yield problem(
+      'FRONT_FAILING',
+      `the front does not work correctly (${failure})`,
+      'run `presage front check`',
+    );
+  for (const { id } of sites.all) {
+    const record = waits.read(id, clock.monotonic());
+    const reason = record && whyLittleIsStored(record);
+    if (!reason) continue;
+    // Without figures, PoPs share a row of the dashboard.
+    const what = `most requests for the site ${id} wait for the origin, because ${REASONS[reason].why}`;
+    yield problem('LITTLE_STORED', what, 'run `presage advise`', id);
+  }
+}
+
+/** Yields the reasons why this PoP does not plan from the cluster's decisions. */
+function* agreementProblems({ agreement: state, planned }: ForecasterStatus): Iterable<Problem> {
+  if (!state) return;
+  if (state.diverged)
+    yield problem(
+      'STATE_DIVERGED',
+      'this PoP computed another state than the cluster and stopped voting',
+      'run the same version on all PoPs, then give this one a new key, a new certificate and an empty data directory',
+    );
+  else if (state.decision?.passive)
+    yield problem(
+      'RULES_UNSUPPORTED',
+      'this version does not support the rules of the cluster',
+      'upgrade Presage',
+    );
+  else if (state.degraded)
+    yield problem(
+      'NO_QUORUM',
+      'the cluster has decided nothing for three epochs',
+      'too few members are connected, see `presage peers`',
+    );
+  if (planned.charterDiffers)
+    yield problem(
+      'CHARTER_DIFFERS',
+      'this PoP does not have the decided charter yet',
+      'it will request it from its peers',
+    );
+}

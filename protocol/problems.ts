@@ -1,0 +1,134 @@
+/** What follows from a problem. Logic reads these, and never its sentences. */
+export interface ProblemKind {
+  readonly meaning: string;
+  /** What `subject` names, if a PoP can have the problem several times. */
+  readonly subject?: string;
+  /** The reason that probes give if the problem keeps the PoP from being ready. Anyone may read it. */
+  readonly unready?: string;
+  /** What clients notice. By default, the dashboard says whether the PoP is ready. */
+  readonly effect?: string;
+  /** Whether a lost PoP explains it. The dashboard then shows only the loss. */
+  readonly followsLoss?: true;
+  /** Whether `lacks` omits it, as the releases did. `doctor` then does too. */
+  readonly isUnlisted?: true;
+  /** Whether its line in `lacks` has no colon but the one before the remedy, as in the releases. */
+  readonly hasOneColon?: true;
+}
+
+const KINDS = {
+  ORIGIN_DOWN: {
+    meaning: 'The origin of a site does not respond.',
+    subject: 'site',
+    effect: 'Requests fail unless a PoP has a response that may still be served.',
+    isUnlisted: true,
+  },
+  FILE_SYSTEM_FULL: {
+    meaning: 'The file system of the data directory is full.',
+    effect: 'Little or nothing can be stored, so more clients wait for other PoPs or the origin.',
+    isUnlisted: true,
+  },
+  POP_CERTIFICATE_EXPIRES: {
+    meaning: 'The certificate of this PoP expires within two days, or has expired.',
+    effect: 'Other PoPs refuse to connect once it has expired.',
+    isUnlisted: true,
+  },
+  TLS_CERTIFICATE_EXPIRES: {
+    meaning: 'A certificate of `http.tls` expires within two days, or has expired.',
+    subject: 'host name',
+    effect: 'Clients refuse to connect once it has expired.',
+    isUnlisted: true,
+  },
+  PURGES_UNWRITABLE: { meaning: 'Purges and votes cannot be written.', unready: 'purges cannot be written' },
+  RESPONSES_UNWRITABLE: { meaning: 'Responses cannot be written.' },
+  PURGES_LOST: { meaning: 'Purges were lost on a damaged disk.' },
+  PURGES_RESTORED: { meaning: 'Lost purges have been restored or replaced.' },
+  NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
+  FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
+  RESTART_NEEDED: { meaning: 'The charter has a change that needs a restart.' },
+  CHARTER_UNREADABLE: { meaning: 'The decided charter needs a newer release.' },
+  CHARTER_MISSING: { meaning: 'No peer has sent the decided charter yet.' },
+  NO_SITE: { meaning: 'No site is configured.', unready: 'no site' },
+  NO_PEER: { meaning: 'No peer is connected.', followsLoss: true },
+  PURGES_AWAITED: {
+    meaning: 'This PoP has not received the purges of a peer since its start.',
+    unready: 'purges are not reconciled',
+    followsLoss: true,
+  },
+  PURGES_UNRECONCILED: { meaning: 'This PoP no longer compares its purges with a peer.', followsLoss: true },
+  MEMORY_SHORT: { meaning: 'Memory is short.' },
+  PEER_LEFT_BEHIND: { meaning: 'The release of a peer cannot follow the cluster.', subject: 'PoP' },
+  CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
+  CHARTER_READERS_UNKNOWN: { meaning: 'A new charter waits for PoPs whose release is unknown.' },
+  PRESET_OUTDATED: { meaning: 'A preset has been corrected since it was signed.', subject: 'site' },
+  FRONT_FAILING: { meaning: 'The front does not work correctly.', hasOneColon: true },
+  FRONT_NOT_CLEARED: {
+    meaning: 'The front has not been cleared since the start.',
+    unready: 'the front is not cleared',
+    isUnlisted: true,
+  },
+  PEER_SKIPPED: { meaning: 'A peer is slow or fails.', subject: 'PoP' },
+  PURGE_BUDGET_EXCEEDED: { meaning: 'A PoP issues too many purges.', subject: 'PoP' },
+  CONFIGURATION_REFUSED: { meaning: 'The last reload of the sites has failed.', hasOneColon: true },
+  SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
+  SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
+  ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },
+  LITTLE_STORED: { meaning: 'Most requests for a site wait for the origin.', subject: 'site' },
+  CERTIFICATE_ORDER_FAILED: {
+    meaning: 'An automatic certificate could not be ordered.',
+    subject: 'site',
+    hasOneColon: true,
+  },
+  CERTIFICATE_AWAITED: { meaning: 'An automatic certificate is missing or has expired.', subject: 'site' },
+  CERTIFICATE_UNREVOKED: {
+    meaning: 'An exposed certificate could not be revoked.',
+    subject: 'site',
+    hasOneColon: true,
+  },
+  NO_HTTPS_LISTENER: { meaning: 'No listener uses the automatic certificates.' },
+  NO_HTTPS_CERTIFICATE: { meaning: 'An HTTPS listener has no certificate.' },
+  STATE_DIVERGED: { meaning: 'This PoP has computed another state than the cluster.' },
+  RULES_UNSUPPORTED: { meaning: 'The rules of the agreement need a newer release.' },
+  NO_QUORUM: { meaning: 'The cluster has decided nothing for three epochs.', followsLoss: true },
+  CHARTER_DIFFERS: { meaning: 'This PoP plans with another charter than the decided one.' },
+  BODY_FORGED: { meaning: 'A peer has signed a body that the origin did not send.', subject: 'PoP' },
+  ZONE_FILE: { meaning: 'A zone file is refused, or has a warning.', subject: 'file' },
+  OTHER: { meaning: 'A problem that another release reports.' },
+} satisfies Record<string, ProblemKind>;
+
+export type ProblemCode = keyof typeof KINDS;
+
+/** All kinds of problems of a PoP, in the order in which it lists them. `docs/problems.md` is generated from this table. */
+export const PROBLEMS: Readonly<Record<ProblemCode, ProblemKind>> = KINDS;
+export const PROBLEM_CODES = Object.keys(KINDS) as ProblemCode[];
+
+/** Reads a code from another release. */
+export const problemCodeOf = (name: string): ProblemCode =>
+  PROBLEM_CODES.find((code) => code === name) ?? 'OTHER';
+
+/** Something that is wrong with a PoP. It keeps its code and subject while it lasts; its sentences may change. */
+export interface Problem {
+  readonly code: ProblemCode;
+  /** Empty if its kind has none. */
+  readonly subject: string;
+  /** Omits the name of the PoP, so that PoPs share a row of the dashboard, and URLs, because all peers receive it. */
+  readonly what: string;
+  /** Null if the operator can only wait, or if `what` says it all. */
+  readonly remedy: string | null;
+}
+
+export const problem = (code: ProblemCode, what: string, remedy: string | null, subject = ''): Problem => ({
+  code,
+  subject,
+  what,
+  remedy,
+});
+
+/** Returns a problem as one line, "what: remedy". */
+export function printProblem({ code, what, remedy }: Problem): string {
+  const parts = remedy === null ? [what] : [what, remedy];
+  return parts.map((part) => (PROBLEMS[code].hasOneColon ? part.replace(/ ?:+ /g, ', ') : part)).join(': ');
+}
+
+/** Returns the field `lacks` of `status` and `/readyz`. */
+export const lacksOf = (problems: readonly Problem[]): string[] =>
+  problems.filter(({ code }) => !PROBLEMS[code].isUnlisted).map(printProblem);
