@@ -1,7 +1,8 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
-import { isDistress, OriginPace } from '../../protocol/placement/origin-pace.ts';
+import { isDistress } from '../../protocol/origin-statuses.ts';
+import { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { Replica } from '../../protocol/replica.ts';

@@ -5,7 +5,7 @@ import type { Holdings } from '../../actors/certificates/holdings.ts';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import type { CopierStatus } from '../../actors/placement/copier.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
-import { routesOf } from '../../protocol/sites/origins.ts';
+import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
@@ -51,7 +51,7 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: Or
   metrics.sample('origin_down_since_timestamp_seconds', () =>
     operator.charters.current().sites.map((site) => ({
       labels: { site: site.id },
-      value: (origins.downSince(routesOf(site)[0].origin) ?? 0) / 1000,
+      value: (origins.downSince(mainOriginsOf(site)) ?? 0) / 1000,
     })),
   );
   metrics.sample('forecast_error_ratio', async () => {

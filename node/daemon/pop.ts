@@ -25,6 +25,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import { Drains } from '../../protocol/routing/drains.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { Audience } from '../../protocol/sites/audience.ts';
+import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import { Names, resourceHosts } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
@@ -450,6 +451,10 @@ function createEdge(
   const { origin, memory, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
+  fetchTimes.isFailing = (id) => {
+    const site = sites.ofId(id);
+    return site !== undefined && (origin.conditionOf?.(mainOriginsOf(site)) ?? 'well') !== 'well';
+  };
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   return new Edge(edgeOptions(config, name), {
     index,

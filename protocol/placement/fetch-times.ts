@@ -12,8 +12,7 @@ const PEER_MS = 50;
 const ORIGIN_MS = 200;
 /** Time per byte at 200 Mbit/s, ms. Faster sources count as equal, because few clients could tell them apart. */
 const BYTE_MS_MIN = 1 / 25_000;
-/** Failures in a row after which an origin counts as taking `FAILING_MS`, until it responds again. */
-const FAILURES_MAX = 2;
+/** Time that a failing origin is assumed to take, ms. */
 const FAILING_MS = 10_000;
 const SOURCES_MAX = 4_096;
 
@@ -30,8 +29,9 @@ interface SourceTimes {
 export class FetchTimes {
   /** Returns the measured round trip to another PoP, ms. */
   roundTripTo: (pop: PopId) => number | undefined = () => undefined;
+  /** Whether the origins of a site fail at present. */
+  isFailing: (site: SiteId) => boolean = () => false;
   readonly #sources = new BoundedMap<PopId | SiteId, SourceTimes>(SOURCES_MAX);
-  readonly #failures = new BoundedMap<PopId | SiteId, number>(SOURCES_MAX);
 
   of(source: PopId | SiteId): SourceTimes {
     return this.#sources.get(source) ?? {};
@@ -54,7 +54,7 @@ export class FetchTimes {
 
   origin(site: SiteId | undefined, price = 0): Source {
     const { firstByteMs = ORIGIN_MS, roundTripMs = firstByteMs, byteMs = 0 } = site ? this.of(site) : {};
-    const isFailing = site !== undefined && (this.#failures.get(site) ?? 0) >= FAILURES_MAX;
+    const isFailing = site !== undefined && this.isFailing(site);
     return {
       kind: 'origin',
       firstByteMs: isFailing ? Math.max(FAILING_MS, firstByteMs) : firstByteMs,
@@ -66,13 +66,7 @@ export class FetchTimes {
 
   /** Records the time from a request to the first byte of the response, ms. */
   firstByte(source: PopId | SiteId, ms: number): void {
-    this.#failures.delete(source);
     this.#record(source, 'firstByteMs', ms);
-  }
-
-  /** Records that an origin has not responded, or with an error of its own. */
-  failed(site: SiteId): void {
-    this.#failures.set(site, (this.#failures.get(site) ?? 0) + 1);
   }
 
   /** Records the time from the first byte of a peer's body to the last one, ms. */

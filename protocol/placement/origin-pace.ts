@@ -11,9 +11,6 @@ const SLOW_MIN_MS = 250;
 /** Returns the most concurrent requests of one among `pops` PoPs. */
 export const concurrencyOf = (pops: number): number => Math.min(POP_MAX, Math.ceil(CLUSTER_MAX / pops));
 
-/** Whether a status says that the origin is not well, rather than something about the URL. */
-export const isDistress = (status: number): boolean => status >= 500 || status === 429 || status === 408;
-
 /**
  * Decides how many requests warming may send to an origin, which has often just been restarted. It starts with one, adds
  * more while responses are prompt, and returns to one, with pauses, when they are slow or fail. Times are monotonic ms.

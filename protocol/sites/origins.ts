@@ -28,6 +28,19 @@ export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>):
   return [{ ...general, rule: SITE_RULE }, ...others];
 }
 
+/** Returns the origins of a URL with these settings, in order of preference. */
+export const originsOf = (site: Pick<Site, 'origin'>, { origin }: Settings): readonly string[] =>
+  origin ?? [site.origin];
+
+const mainOrigins = new WeakMap<object, readonly string[]>();
+
+/** Returns the origins of the URLs for which no rule names others. Memoized. */
+export function mainOriginsOf(site: Parameters<typeof routesOf>[0]): readonly string[] {
+  const origins = mainOrigins.get(site) ?? routesOf(site)[0].origin;
+  mainOrigins.set(site, origins);
+  return origins;
+}
+
 function overlaid(base: Route, over: Settings & { rule: string }): Route {
   const { rule, origin = base.origin, originHost = base.originHost, originTls, originAuth } = over;
   return {

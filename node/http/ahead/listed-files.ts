@@ -4,6 +4,7 @@ import { createBrotliDecompress, createUnzip } from 'node:zlib';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
+import { isDistress } from '../../../protocol/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { type Failure, failure } from '../../../protocol/release/progress.ts';
 import { algorithmOf, type ListedFile } from '../../../protocol/release/release.ts';
@@ -16,8 +17,8 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup, Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { fillFor } from '../fills/purposes.ts';
 import { commonFields, madeUpRequest } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
@@ -227,7 +228,7 @@ async function hashesOf(pieces: AsyncIterable<Uint8Array>, algorithm: string): P
 /** Explains a response that was not stored, or that is not the file. */
 export function failureOf(status: number, why: Uncacheable): Failure {
   if (status === 404 || status === 410) return failure('not-found', `status ${status}`);
-  if (status >= 500 || status === 408 || status === 429) return failure('unavailable', `status ${status}`);
+  if (isDistress(status)) return failure('unavailable', `status ${status}`);
   if (status !== 200 && status !== 206) return failure('status', `status ${status}`);
   if (why === 'overload') return failure('unavailable', 'the disk is too slow');
   if (why === 'size') return failure('too-large');

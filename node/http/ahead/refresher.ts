@@ -7,8 +7,8 @@ import { hostName } from '../../../protocol/sites/key.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { FillDetails } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { fillFor } from '../fills/purposes.ts';
 import { fieldsSelecting, isSelectable, madeUpRequest } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 

@@ -12,7 +12,7 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
-import { fillFor } from './purposes.ts';
+import { fillFor } from './fill-request.ts';
 import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */

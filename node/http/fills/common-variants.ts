@@ -7,7 +7,7 @@ import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest } from './fill.ts';
-import { fillFor } from './purposes.ts';
+import { fillFor } from './fill-request.ts';
 import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
 
 const TRIED_MAX = 16_384;

@@ -1,8 +1,8 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { BriefMap } from '../../../protocol/brief-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import { isDistress } from '../../../protocol/placement/origin-pace.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { isDistress, isServerError } from '../../../protocol/origin-statuses.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
@@ -21,12 +21,13 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
+import { fillFor, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Patience } from './patience.ts';
-import { fillFor, PURPOSES, requiredStatusOf } from './purposes.ts';
+import { PURPOSES } from './purposes.ts';
 import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slicer.ts';
-import { FAILURES, Upstream } from './upstream.ts';
+import { Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 
 /** Maximum number of resources whose Vary names are remembered. */
@@ -59,11 +60,6 @@ export class Fills {
   /** Whether the last storable response for this resource had a Vary header. */
   varies(key16: Key16): boolean {
     return (this.#varyNames.get(key16)?.length ?? 0) > 0;
-  }
-
-  /** See `Upstream.hangs`. */
-  hangs(site: SiteId): boolean {
-    return this.#upstream.hangs(site);
   }
 
   /** Whether a request would probably join a fill instead of starting one. */
@@ -235,7 +231,7 @@ export class Fills {
     const { key16 } = resolved;
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
-    if (request.staleIfError && FAILURES.has(status)) {
+    if (request.staleIfError && isServerError(status)) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,

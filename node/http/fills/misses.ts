@@ -1,5 +1,5 @@
 import { PresageError } from '../../../protocol/errors.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import { originsOf } from '../../../protocol/sites/origins.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
@@ -17,10 +17,10 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest } from './fill.ts';
+import { fillFor } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { fillFor } from './purposes.ts';
 import { clientRequest, detached } from './requests.ts';
 import { UnsharedReads } from './unshared-reads.ts';
 
@@ -37,8 +37,8 @@ export class Misses {
   readonly #lookup: Lookup;
   readonly #fills: Fills;
   readonly #outcomes: Outcomes;
-  /** Sites whose hanging origin is being tested. */
-  readonly #tested = new Set<SiteId>();
+  /** The first of each list of hanging origins that is being tested. */
+  readonly #tested = new Set<string>();
 
   constructor(context: EdgeContext, cache: Cache, lookup: Lookup, fills: Fills) {
     this.#context = context;
@@ -55,7 +55,7 @@ export class Misses {
 
   /** `isDelayed` is set once the request has waited for the miss rate of its network. Throws `HTTP_*` or `ORIGIN_*`. */
   async fetch(exchange: Exchange, { why, stale }: Found, isDelayed = false): Promise<Reply> {
-    const { request, resolved } = exchange;
+    const { request } = exchange;
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError(
         'ORIGIN_TIMEOUT',
@@ -63,8 +63,8 @@ export class Misses {
       );
       return failureReply(error, this.#context.pop, 'request', 'only-if-cached');
     }
-    if (stale && this.#fills.hangs(resolved.site.id) && this.#allowsStale(stale))
-      return orElse(this.#whileOriginHangs(exchange, stale), () => this.fetch(exchange, { why }, isDelayed));
+    const meanwhile = stale && this.#whileOriginHangs(exchange, stale);
+    if (meanwhile) return orElse(meanwhile, () => this.fetch(exchange, { why }, isDelayed));
     if (this.unshared.applies(exchange, stale !== undefined)) return this.unshared.forward(exchange, why);
     if (!canFill(request, stale)) return forwardRead(this.#context, exchange, { why }, stale?.stored);
     return this.#try({ exchange, why, stale, isDelayed, attempts: 0, askPeers: true, uncollapsed: false });
@@ -87,9 +87,13 @@ export class Misses {
     return this.#try({ exchange, why, stale, ...how });
   }
 
-  /** Serves a stale response at once, because a fetch would probably time out. One request at a time tests the origin. */
-  #whileOriginHangs(exchange: Exchange, stale: Selected): Reply {
-    const { id } = exchange.resolved.site;
+  /** Serves a stale response at once if a fetch would probably time out. One request at a time tests the origin. */
+  #whileOriginHangs(exchange: Exchange, stale: Selected): Reply | undefined {
+    const { site, ruling } = exchange.resolved;
+    const origins = originsOf(site, ruling.settings);
+    if (this.#context.deps.origin.conditionOf?.(origins) !== 'hanging' || !this.#allowsStale(stale))
+      return undefined;
+    const [id = ''] = origins;
     if (!this.#tested.has(id)) {
       this.#tested.add(id);
       void this.revalidate(exchange, stale).then(() => this.#tested.delete(id));

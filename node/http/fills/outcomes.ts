@@ -20,8 +20,8 @@ import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest, Outcome, Streaming } from './fill.ts';
+import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
-import { extentOf } from './purposes.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */

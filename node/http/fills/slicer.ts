@@ -34,8 +34,8 @@ import { ifRangeMatches } from '../semantics/validators.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { Download } from './download.ts';
 import type { Fill, FillRequest } from './fill.ts';
+import { extentOf } from './fill-request.ts';
 import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
-import { extentOf } from './purposes.ts';
 import { fieldsSelecting } from './requests.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */

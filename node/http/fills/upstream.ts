@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
-import { coded, codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import { isServerError } from '../../../protocol/origin-statuses.ts';
 import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
@@ -21,8 +21,9 @@ import { revalidationFields } from '../semantics/validators.ts';
 import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
+import { extentOf, peerUseOf } from './fill-request.ts';
 import { fetchRest } from './origin-ranges.ts';
-import { extentOf, PURPOSES, peerUseOf } from './purposes.ts';
+import { PURPOSES } from './purposes.ts';
 import { withReserve } from './reserve.ts';
 import type { Slicer } from './slicer.ts';
 
@@ -32,10 +33,6 @@ const REPEATS_MAX = 2;
 const PEERS_TIMEOUT_MS = 10_000;
 /** Silence of a shield after which the rest of a body is requested from the origin, real ms. */
 const STALL_MS = 3_000;
-/** Timeouts in a row after which an origin is taken to hang. */
-const TIMEOUTS_MAX = 2;
-/** Origin statuses that count as errors for stale-if-error (RFC 5861 §4). */
-export const FAILURES = new Set([500, 502, 503, 504]);
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
 type Obtained =
@@ -46,8 +43,6 @@ export class Upstream {
   readonly #context: EdgeContext;
   readonly #slicer: Slicer;
   readonly #auditor: Auditor;
-  /** Timeouts since the last response of each site's origin. */
-  readonly #timeouts = new Map<SiteId, number>();
 
   constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor) {
     this.#context = context;
@@ -58,11 +53,6 @@ export class Upstream {
   /** Records the purges that are applied now, and the rules that shape the request. */
   ticket({ key, key16, site, ruling }: Resolved): FetchTicket {
     return this.#context.deps.index.begin(key, key16, site.id, ruling.recipe);
-  }
-
-  /** Whether the last requests to the origin of a site have timed out. */
-  hangs(site: SiteId): boolean {
-    return (this.#timeouts.get(site) ?? 0) >= TIMEOUTS_MAX;
   }
 
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
@@ -108,7 +98,7 @@ export class Upstream {
     return withReserve<Obtained>(clock, {
       origin,
       afterMs,
-      isFailure: (obtained) => obtained.kind !== 'stored' && FAILURES.has(obtained.fetched.response.status),
+      isFailure: (obtained) => obtained.kind !== 'stored' && isServerError(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {
         const found = await pull(signal).catch(() => undefined);
@@ -233,31 +223,21 @@ export class Upstream {
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
-    let response: OriginResponse;
-    try {
-      response = await origin.fetch({
-        site,
-        host: ruled.host,
-        settings: ruling.settings,
-        path: ruled.path,
-        headers: ruled.headers,
-        method,
-        fills: sliceOf(resolved.key) ? 'slice' : 'resource',
-        network: requester.network,
-        isDispensable: staleIfError || source !== 'client',
-        signal: waiters.signal,
-        queued: (claim) => waiters.queued(claim),
-        interim,
-      });
-    } catch (error) {
-      if (codeOf(error) === 'ORIGIN_TIMEOUT')
-        this.#timeouts.set(site.id, (this.#timeouts.get(site.id) ?? 0) + 1);
-      if (codeOf(error) !== 'CANCELLED') fetchTimes.failed(site.id);
-      throw error;
-    }
-    this.#timeouts.delete(site.id);
-    if (FAILURES.has(response.status)) fetchTimes.failed(site.id);
-    else fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+    const response = await origin.fetch({
+      site,
+      host: ruled.host,
+      settings: ruling.settings,
+      path: ruled.path,
+      headers: ruled.headers,
+      method,
+      fills: sliceOf(resolved.key) ? 'slice' : 'resource',
+      network: requester.network,
+      isDispensable: staleIfError || source !== 'client',
+      signal: waiters.signal,
+      queued: (claim) => waiters.queued(claim),
+      interim,
+    });
+    if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
     request.copying?.responded?.({
       status: response.status,
       firstByteMs: clock.monotonic() - startedAt,

@@ -1,6 +1,7 @@
 import { type OriginTls, OWN_HOST } from '../../../protocol/charter/origin-settings.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { memoized } from '../../../protocol/memoized.ts';
+import { originsOf } from '../../../protocol/sites/origins.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { OriginRequest, OriginResponse } from './origin.ts';
 
@@ -37,7 +38,7 @@ export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginRes
 
 export function routed(request: OriginRequest): Routed {
   const { site, host, path, settings = rulingOf(site, host, path).settings } = request;
-  return { settings, origins: settings.origin ?? [site.origin], ...request };
+  return { settings, origins: originsOf(site, settings), ...request };
 }
 
 const partsOf = memoized((origin) => {

@@ -34,6 +34,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
     fetch: (request) => fetch(routed(request)),
+    conditionOf: (origins) => health.conditionOf(origins),
     share(counts) {
       connections.share(counts);
       return tracer === NO_TRACER ? options : undefined;

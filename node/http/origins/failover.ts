@@ -2,11 +2,12 @@ import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
+import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { attemptAt, isRepeatable, type Routed, type Send } from './attempt.ts';
 import { discard } from './bodies.ts';
-import { UNAVAILABLE, wasUnsent } from './failures.ts';
+import { wasUnsent } from './failures.ts';
 import type { OriginHealth } from './health.ts';
 import type { OriginResponse } from './origin.ts';
 

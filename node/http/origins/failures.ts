@@ -13,9 +13,6 @@ const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: st
   ENETUNREACH: ['ORIGIN_UNREACHABLE', 'destination_ip_unroutable'],
 };
 
-/** Statuses with which a server says that it cannot serve any request at present. */
-export const UNAVAILABLE: ReadonlySet<number> = new Set([502, 503, 504]);
-
 const unsent = new WeakSet<PresageError>();
 
 /** Converts the failure of an origin request. `data.proxyStatus` is the error type of RFC 9209. */

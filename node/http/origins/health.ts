@@ -1,16 +1,18 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, type PresageError } from '../../../protocol/errors.ts';
+import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
-import { UNAVAILABLE } from './failures.ts';
-import type { OriginRequest, OriginResponse } from './origin.ts';
+import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 
 const ORIGINS_MAX = 4_096;
 /** Limit on new outages of one origin, so that an origin that fails every other request cannot flood the log. */
 const OUTAGES = { perSecond: 1 / 60, burst: 5 };
 /** Silence after which a cancelled request counts as a timeout, real ms. Clients may leave before any timeout. */
 const SILENT_MS = 10_000;
+/** Failures in a row after which clients get replicas and stale responses first. Unlike skipping, that risks nothing. */
+const DOUBTED_AFTER = 2;
 /** Weight of a new measurement, as in TCP (RFC 6298). */
 const GAIN = 1 / 8;
 const UNREACHABLE = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS']);
@@ -58,6 +60,17 @@ export class OriginHealth {
   of(origin: string): Health {
     const { failures, hangs, failure, outage, responseMs } = this.#stateOf(origin);
     return { isSkipped: failures >= FAILURES_MAX, hangs, failure, downSince: outage?.since, responseMs };
+  }
+
+  /** Judges a list of origins, of which one that works is enough. */
+  conditionOf(origins: readonly string[]): Condition {
+    let hangs = true;
+    for (const origin of origins) {
+      const state = this.#origins.get(origin);
+      if (!state || state.failures < DOUBTED_AFTER) return 'well';
+      hangs &&= state.hangs;
+    }
+    return hangs ? 'hanging' : 'failing';
   }
 
   /** Returns since when all origins of a list are unreachable, Unix ms. */

@@ -65,12 +65,17 @@ export interface OriginResponse {
   readonly receivedAt: number;
 }
 
+/** How the last requests to some origins have ended. A further one to `hanging` origins would probably time out. */
+export type Condition = 'well' | 'failing' | 'hanging';
+
 /**
  * Sends requests to origins; `client.ts` lists the steps. `fetch` throws `ORIGIN_*`, `CANCELLED`, or `HTTP_FORBIDDEN` for
  * a request that must not get the credentials of this PoP.
  */
 export interface OriginClient {
   fetch(request: OriginRequest): Promise<OriginResponse>;
+  /** See `OriginHealth.conditionOf`. If absent, all origins count as well. */
+  conditionOf?(origins: readonly string[]): Condition;
   /**
    * Shares the limit of connections with clients in other threads, and returns their options. Returns `undefined` if all
    * requests must come from this one, because they are traced.

@@ -1,6 +1,7 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type PopId, type SiteId } from '../../../protocol/ids.ts';
+import { isServerError } from '../../../protocol/origin-statuses.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
@@ -99,7 +100,7 @@ class Carrier {
         network: from,
         signal,
       });
-      if (response.status < 500) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+      if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
       return response;
     };
     return new CarriedResponse(fetch, clock, 2 * fetchTimes.origin(site.id).roundTripMs + PAUSE_MS, closed);

@@ -1,5 +1,6 @@
 import { coded } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { isServerError } from '../../../protocol/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
@@ -75,7 +76,7 @@ export class Passes {
       const asked = originRequest(this.#context, exchange, action !== undefined);
       const response = await this.#origin.fetch(action ? asked : { interim, ...asked });
       const { status, length = 0, receivedAt } = response;
-      if (status >= 500) this.#beWary();
+      if (isServerError(status)) this.#relayToMainThread();
       if (action) return passedReply(this.#context, exchange, response, { why, action });
       const { site, ruling, key, key16 } = resolved;
       const detail = whyNotStored(
@@ -92,12 +93,12 @@ export class Passes {
       );
     } catch (failure) {
       const error = coded(failure);
-      if (error.code !== 'CANCELLED') this.#beWary();
+      if (error.code !== 'CANCELLED') this.#relayToMainThread();
       return failureReply(error, pop, why);
     }
   }
 
-  #beWary(): void {
+  #relayToMainThread(): void {
     this.#waryUntil = this.#deps.clock.monotonic() + WARY_MS;
   }
 }

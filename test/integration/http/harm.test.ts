@@ -344,6 +344,19 @@ describe('Unchanged', () => {
 });
 
 describe('Reached', () => {
+  it('revalidates the pages of a healthy origin while the origin of a rule hangs', async () => {
+    const images = await startOrigin(() => undefined);
+    const rules = [{ name: 'images', path: ['/images/*'], origin: images.url, originTimeout: '100ms' }];
+    await begin(sends(FRESH, 'old'), { site: { rules } });
+    await get('/a');
+    await stored(1);
+    under.demand.push(61_000);
+    for (const name of ['a', 'b', 'c']) expect(await get(`/images/${name}.png`)).toContain('504');
+    origin.handler = sends(FRESH, 'new');
+    expect(await get('/a')).toContain('new');
+    await images.close();
+  });
+
   it('serves stale responses without waiting while the origin hangs, and notices when it is back', async () => {
     await begin(sends(FRESH, 'old'), { originOptions: { responseTimeoutMs: 300 } });
     await get('/a');

@@ -1,5 +1,7 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { routed } from '../../../node/http/origins/attempt.ts';
+import { OriginHealth } from '../../../node/http/origins/health.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
 import { PresageError } from '../../../protocol/errors.ts';
@@ -7,6 +9,7 @@ import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { sliceCount, sliceKey } from '../../../protocol/slices.ts';
+import { silentLog } from '../../step-clock.ts';
 
 /** One resource as its origin has it. */
 export interface OriginResource {
@@ -148,3 +151,13 @@ export class VirtualOrigin {
 }
 
 const pause = (clock: Clock, ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
+
+/** Gives a simulated client the product's judge of origins. */
+export function judged(client: OriginClient, clock: Clock): OriginClient {
+  const health = new OriginHealth({ clock, log: silentLog });
+  return {
+    fetch: (request) => health.watch(routed(request).origins[0]!, request, () => client.fetch(request)),
+    conditionOf: (origins) => health.conditionOf(origins),
+    close: () => client.close(),
+  };
+}

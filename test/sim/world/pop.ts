@@ -20,7 +20,7 @@ import { type DiskConditions, VirtualDatabase } from './database.ts';
 import { VirtualDisk } from './disk.ts';
 import { RecentLog, SimulatedMetrics } from './metrics.ts';
 import type { ClusterNetwork, Tampering } from './network.ts';
-import type { VirtualOrigin } from './origin.ts';
+import { judged, type VirtualOrigin } from './origin.ts';
 import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
 import { virtualTransfers } from './transfers.ts';
 
@@ -186,7 +186,7 @@ export class SimulatedPop {
           return blobs;
         },
         openDisk: async (name) => (name === 'witness' ? this.witness : this.disk).open(disk),
-        origin: origin.client(clock),
+        origin: judged(origin.client(clock), clock),
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {

@@ -1,0 +1,56 @@
+import { sliceOf } from '../../../protocol/slices.ts';
+import type { PeerUse } from '../cache/context.ts';
+import type { Asked, FillDetails, FillRequest } from './fill.ts';
+import { PURPOSES, type Purpose, type Traits } from './purposes.ts';
+
+/** Returns a fill. Its details say only what differs from case to case. */
+export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDetails>): FillRequest {
+  // All members are named, because adding one to a copy is many times slower than replacing one.
+  return {
+    purpose,
+    resolved: asked.resolved,
+    path: asked.path,
+    requester: asked.requester,
+    lines: asked.lines,
+    headers: asked.headers,
+    hasAuthorization: asked.hasAuthorization,
+    needsConsent: asked.needsConsent,
+    directives: asked.directives,
+    isMadeUp: asked.isMadeUp,
+    uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
+    stored: undefined,
+    staleIfError: false,
+    source: 'client',
+    skipsPeers: false,
+    interim: undefined,
+    ...details,
+  };
+}
+
+/** Returns how a fill uses other PoPs, or `undefined` if it does not. */
+export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undefined {
+  const { peers } = PURPOSES[purpose];
+  return peers === 'never' || skipsPeers ? undefined : peers;
+}
+
+/** Returns the only status that a fill may store, if there is one. */
+export function requiredStatusOf({
+  purpose,
+  needsConsent,
+  stored,
+  model = stored,
+}: FillRequest): number | undefined {
+  const { status } = PURPOSES[purpose];
+  if (status === 'same') return model?.status ?? 200;
+  // Any other status may be due to the credentials of this client.
+  return status === 200 || needsConsent ? 200 : undefined;
+}
+
+export function extentOf(request: FillRequest): Exclude<Traits['extent'], 'same'> {
+  const { purpose, resolved, stored, model = stored, isSliced } = request;
+  const { extent } = PURPOSES[purpose];
+  if (sliceOf(resolved.key)) return 'whole';
+  // A sliced file is revalidated through its head.
+  if (model?.file || isSliced) return 'head';
+  return extent === 'same' ? 'whole' : extent;
+}
