@@ -29,7 +29,7 @@ import { DoubtedResponses } from './fills/doubted-responses.ts';
 import type { Uncacheable } from './fills/fill.ts';
 import { Fills } from './fills/fills.ts';
 import { Misses } from './fills/misses.ts';
-import { Slices } from './fills/slices.ts';
+import { Slices } from './fills/slices/slices.ts';
 import { type ListenerGroup, Listeners } from './listeners/listeners.ts';
 import { type FindEncoded, MemoryHits } from './memory-hits.ts';
 import type { HttpRequest, HttpResponse } from './messages/messages.ts';

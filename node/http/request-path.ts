@@ -8,7 +8,7 @@ import { fixedReply } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { DoubtedResponses } from './fills/doubted-responses.ts';
 import type { Misses } from './fills/misses.ts';
-import type { Slices } from './fills/slices.ts';
+import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
 import { PreparedResponse } from './messages/prepared-response.ts';

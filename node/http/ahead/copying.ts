@@ -12,7 +12,7 @@ import type { Asked, FillRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { commonFields, fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
-import { SliceReader } from '../fills/slice-reader.ts';
+import { SliceReader } from '../fills/slices/slice-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Prefetcher } from './prefetcher.ts';

@@ -20,7 +20,7 @@ import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { commonFields, madeUpRequest } from '../fills/requests.ts';
-import { SliceReader } from '../fills/slice-reader.ts';
+import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';

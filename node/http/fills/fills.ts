@@ -26,7 +26,7 @@ import { FillWriter } from './fill-writer.ts';
 import { Patience } from './patience.ts';
 import { PURPOSES } from './purposes.ts';
 import { clientRequest, detached } from './requests.ts';
-import { headFields, Slicer } from './slicer.ts';
+import { headFields, Slicer } from './slices/slicer.ts';
 import { Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 

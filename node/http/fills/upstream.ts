@@ -22,10 +22,10 @@ import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantic
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { extentOf, peerUseOf } from './fill-request.ts';
-import { fetchRest } from './origin-ranges.ts';
 import { PURPOSES } from './purposes.ts';
 import { withReserve } from './reserve.ts';
-import type { Slicer } from './slicer.ts';
+import { fetchRest } from './slices/origin-ranges.ts';
+import type { Slicer } from './slices/slicer.ts';
 
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
 const REPEATS_MAX = 2;

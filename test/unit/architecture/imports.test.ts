@@ -67,7 +67,8 @@ const FOLDERS = [
   'node/http/delivery',
   'node/http/proxy',
   'node/http/fills',
-  'node/http/shield',
+  'node/http/cluster/shield',
+  'node/http/cluster',
   'node/http/ahead',
   'node/http/watching',
   'node/http',
@@ -104,6 +105,9 @@ const FOLDERS = [
   'node',
 ];
 
+/** Returns the entry of `FOLDERS` for a file. Fills cut slices and slices start fills, so the two are one layer. */
+const folderOf = (path: string): string => dirname(path).replace(/(?<=\/fills)\/slices$/, '');
+
 /** Folders above this one in `FOLDERS` are pure: no socket, disk, clock, timer or unseeded randomness. */
 const FIRST_IMPURE = 'actors/kernel';
 
@@ -114,7 +118,7 @@ const TIMED_BY_CLOCK = [
   'node/http/semantics/',
   'node/http/proxy/',
   'node/http/fills/',
-  'node/http/shield/',
+  'node/http/cluster/',
   'node/http/ahead/',
   'node/release/',
 ];
@@ -173,7 +177,7 @@ const importsByPath = new Map(sources.map((source) => [source.path, ownImports(s
 
 describe('Source folders', () => {
   it('are all listed in FOLDERS', () => {
-    const folders = new Set(sources.map(({ path }) => dirname(path)));
+    const folders = new Set(sources.map(({ path }) => folderOf(path)));
     expect([...folders].filter((folder) => !FOLDERS.includes(folder))).toEqual([]);
     expect(FOLDERS.filter((folder) => !folders.has(folder))).toEqual([]);
   });
@@ -181,7 +185,7 @@ describe('Source folders', () => {
   it('import only folders above them in FOLDERS', () => {
     const wrong = sources.flatMap((source) =>
       ownImports(source)
-        .filter((target) => FOLDERS.indexOf(dirname(target)) > FOLDERS.indexOf(dirname(source.path)))
+        .filter((target) => FOLDERS.indexOf(folderOf(target)) > FOLDERS.indexOf(folderOf(source.path)))
         .map((target) => `${source.path} → ${target}`),
     );
     expect(wrong).toEqual([]);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { ReadAhead } from '../../../node/http/fills/read-ahead.ts';
+import { ReadAhead } from '../../../node/http/fills/slices/read-ahead.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 
 /** Returns the distance in slices after a reader has taken these ms for one slice each. A fetch takes 100 ms. */

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { type PeerFillDeps, PeerSources } from '../../../node/http/fills/peers.ts';
+import { type PeerFillDeps, PeerSources } from '../../../node/http/cluster/peers.ts';
 import { Fetchers } from '../../../node/replication/fetchers.ts';
 import { Puller, type PullerDeps } from '../../../node/replication/puller.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';

@@ -1,13 +1,13 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { codeOf } from '../../../protocol/errors.ts';
-import type { Key16, PopId, SiteId } from '../../../protocol/ids.ts';
-import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import { fastestShield, isNear, type Shield } from '../../../protocol/placement/miss-cost.ts';
-import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
-import type { Streams } from '../../../protocol/ports/streams.ts';
-import type { World } from '../../../protocol/ports/world.ts';
-import { OCCUPIED_MS } from '../../../protocol/replication/inline-bodies.ts';
+import { BoundedMap } from '../../../../protocol/bounded-map.ts';
+import type { Site } from '../../../../protocol/charter/charter.ts';
+import { codeOf } from '../../../../protocol/errors.ts';
+import type { Key16, PopId, SiteId } from '../../../../protocol/ids.ts';
+import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
+import { fastestShield, isNear, type Shield } from '../../../../protocol/placement/miss-cost.ts';
+import type { SizeGuesses } from '../../../../protocol/placement/size-guesses.ts';
+import type { Streams } from '../../../../protocol/ports/streams.ts';
+import type { World } from '../../../../protocol/ports/world.ts';
+import { OCCUPIED_MS } from '../../../../protocol/replication/inline-bodies.ts';
 import {
   ORIGIN_TIME_PROTOCOL,
   type OriginTime,
@@ -15,13 +15,13 @@ import {
   SHIELD_PIECE_BYTES,
   SHIELD_PROTOCOL,
   type ShieldCall,
-} from '../../../protocol/replication/shield.ts';
-import type { Audience } from '../../../protocol/sites/audience.ts';
-import { isSizeOfHead } from '../../../protocol/slices.ts';
-import { areStorable } from '../../../protocol/wire/http-metadata.ts';
-import type { Resolved } from '../admission/request.ts';
-import type { ShieldedWay, ShieldFinder } from '../cache/context.ts';
-import type { Fields } from '../semantics/fields.ts';
+} from '../../../../protocol/replication/shield.ts';
+import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { isSizeOfHead } from '../../../../protocol/slices.ts';
+import { areStorable } from '../../../../protocol/wire/http-metadata.ts';
+import type { Resolved } from '../../admission/request.ts';
+import type { ShieldedWay, ShieldFinder } from '../../cache/context.ts';
+import type { Fields } from '../../semantics/fields.ts';
 import { mayBeShielded, usesShields } from './eligibility.ts';
 import { fetchThrough } from './shielded-response.ts';
 

@@ -1,8 +1,8 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { KEY_MAX } from '../../../protocol/replication/messages.ts';
-import type { Resolved } from '../admission/request.ts';
-import type { Fields } from '../semantics/fields.ts';
-import { ADDRESS_FIELD, isDropped, NARROWING } from '../semantics/request-fields.ts';
+import type { Site } from '../../../../protocol/charter/charter.ts';
+import { KEY_MAX } from '../../../../protocol/replication/messages.ts';
+import type { Resolved } from '../../admission/request.ts';
+import type { Fields } from '../../semantics/fields.ts';
+import { ADDRESS_FIELD, isDropped, NARROWING } from '../../semantics/request-fields.ts';
 
 /** Fields that the client's PoP adds. A client's own are dropped. */
 const ADDED = new Set(['via', ADDRESS_FIELD, 'x-forwarded-host', 'x-forwarded-proto']);

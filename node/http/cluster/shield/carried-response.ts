@@ -1,13 +1,13 @@
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { codeOf, PresageError } from '../../../../protocol/errors.ts';
+import type { Clock } from '../../../../protocol/ports/clock.ts';
 import {
   SHIELD_HOLD_MS,
   SHIELD_PIECE_BYTES,
   type ShieldedHead,
   type ShieldedPiece,
-} from '../../../protocol/replication/shield.ts';
-import { Cancellation, type Signal } from '../messages/cancellation.ts';
-import type { OriginResponse } from '../origins/origin.ts';
+} from '../../../../protocol/replication/shield.ts';
+import { Cancellation, type Signal } from '../../messages/cancellation.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
 
 /** Time without a call after which a response is given up, real ms. Its client may read slowly. */
 const IDLE_MS = 120_000;

@@ -1,13 +1,13 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { coded } from '../../../protocol/errors.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
-import { statedDigest } from '../../../protocol/provenance/comparison.ts';
-import { commonVariant } from '../../../protocol/replica.ts';
-import { needsClient } from '../../../protocol/sites/origins.ts';
+import { BoundedMap } from '../../../../protocol/bounded-map.ts';
+import { coded } from '../../../../protocol/errors.ts';
+import { PIECE_BYTES } from '../../../../protocol/ports/blobs.ts';
+import { declareLimit, type Limit } from '../../../../protocol/ports/metrics.ts';
+import { statedDigest } from '../../../../protocol/provenance/comparison.ts';
+import { commonVariant } from '../../../../protocol/replica.ts';
+import { needsClient } from '../../../../protocol/sites/origins.ts';
 import {
   fileOfHead,
   HEAD_BYTES,
@@ -19,24 +19,24 @@ import {
   STORED_HEAD_BYTES,
   sliceCount,
   sliceKey,
-} from '../../../protocol/slices.ts';
-import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
-import type { Requester } from '../admission/quotas.ts';
-import type { EdgeContext } from '../cache/context.ts';
-import type { Fetched } from '../cache/stored-response.ts';
-import { formatOf } from '../formats/formats.ts';
-import type { OriginResponse } from '../origins/origin.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
-import { namedHashOf } from '../semantics/named-content.ts';
-import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
-import { termsOf, whyNotStored } from '../semantics/terms.ts';
-import { ifRangeMatches } from '../semantics/validators.ts';
-import { variantFor } from '../semantics/variants.ts';
+} from '../../../../protocol/slices.ts';
+import { type Claim, FairQueue } from '../../../platform/fair-queue.ts';
+import type { Requester } from '../../admission/quotas.ts';
+import type { EdgeContext } from '../../cache/context.ts';
+import type { Fetched } from '../../cache/stored-response.ts';
+import { formatOf } from '../../formats/formats.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { namedHashOf } from '../../semantics/named-content.ts';
+import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
+import { termsOf, whyNotStored } from '../../semantics/terms.ts';
+import { ifRangeMatches } from '../../semantics/validators.ts';
+import { variantFor } from '../../semantics/variants.ts';
+import type { Fill, FillRequest } from '../fill.ts';
+import { extentOf } from '../fill-request.ts';
+import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
-import type { Fill, FillRequest } from './fill.ts';
-import { extentOf } from './fill-request.ts';
 import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
-import { fieldsSelecting } from './requests.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;

@@ -1,24 +1,24 @@
 import { buffer } from 'node:stream/consumers';
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import { type Key16, key16Of } from '../../../protocol/ids.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { coded, PresageError } from '../../../../protocol/errors.ts';
+import { type Key16, key16Of } from '../../../../protocol/ids.ts';
+import type { Replica } from '../../../../protocol/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,
   SLICE_BYTES,
   type SlicedFile,
   sliceKey,
-} from '../../../protocol/slices.ts';
-import type { Requester } from '../admission/quotas.ts';
-import type { Resolved } from '../admission/request.ts';
-import type { EdgeContext } from '../cache/context.ts';
-import type { ByteRange } from '../semantics/ranges.ts';
+} from '../../../../protocol/slices.ts';
+import type { Requester } from '../../admission/quotas.ts';
+import type { Resolved } from '../../admission/request.ts';
+import type { EdgeContext } from '../../cache/context.ts';
+import type { ByteRange } from '../../semantics/ranges.ts';
+import type { FillRequest, Outcome } from '../fill.ts';
+import type { Fills } from '../fills.ts';
+import { PURPOSES } from '../purposes.ts';
+import { StreamingBody } from '../streaming-body.ts';
 import type { Download } from './download.ts';
-import type { FillRequest, Outcome } from './fill.ts';
-import type { Fills } from './fills.ts';
-import { PURPOSES } from './purposes.ts';
 import { ReadAhead } from './read-ahead.ts';
-import { StreamingBody } from './streaming-body.ts';
 
 /** Length up to which a range is probably read to its end, like a segment of a stream. */
 const SEGMENT_BYTES_MAX = 2 * SLICE_BYTES;

@@ -1,13 +1,13 @@
 import { createCipheriv, randomBytes } from 'node:crypto';
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import type { SlicedFile } from '../../../protocol/slices.ts';
-import type { Exchange } from '../admission/exchange.ts';
-import type { EdgeContext } from '../cache/context.ts';
-import type { OriginResponse } from '../origins/origin.ts';
-import { originRequest } from '../proxy/origin-request.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
-import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
-import { NARROWING } from '../semantics/request-fields.ts';
+import { coded, PresageError } from '../../../../protocol/errors.ts';
+import type { SlicedFile } from '../../../../protocol/slices.ts';
+import type { Exchange } from '../../admission/exchange.ts';
+import type { EdgeContext } from '../../cache/context.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
+import { originRequest } from '../../proxy/origin-request.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
+import { NARROWING } from '../../semantics/request-fields.ts';
 import type { Download } from './download.ts';
 import { isVersion, rangeField, refusalOf } from './origin-ranges.ts';
 

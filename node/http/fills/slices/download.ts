@@ -1,11 +1,11 @@
 import { Readable } from 'node:stream';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { SLICE_BYTES } from '../../../protocol/slices.ts';
-import type { Requester } from '../admission/quotas.ts';
-import type { Fetched } from '../cache/stored-response.ts';
-import type { Signal } from '../messages/cancellation.ts';
-import type { ByteRange } from '../semantics/ranges.ts';
+import { PresageError } from '../../../../protocol/errors.ts';
+import type { Clock } from '../../../../protocol/ports/clock.ts';
+import { SLICE_BYTES } from '../../../../protocol/slices.ts';
+import type { Requester } from '../../admission/quotas.ts';
+import type { Fetched } from '../../cache/stored-response.ts';
+import type { Signal } from '../../messages/cancellation.ts';
+import type { ByteRange } from '../../semantics/ranges.ts';
 
 /** Time without readers after which a download is paused, real ms. */
 const IDLE_MS = 2_000;

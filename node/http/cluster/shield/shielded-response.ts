@@ -1,16 +1,16 @@
 import { Readable } from 'node:stream';
-import { coded, isErrorCode, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { coded, isErrorCode, PresageError } from '../../../../protocol/errors.ts';
+import type { Clock } from '../../../../protocol/ports/clock.ts';
 import {
   SHIELD_PIECE_BYTES,
   type ShieldCall,
   type ShieldedPiece,
   type ShieldedRequest,
-} from '../../../protocol/replication/shield.ts';
-import type { Signal } from '../messages/cancellation.ts';
-import { WholeBody } from '../messages/origin-body.ts';
-import type { OriginResponse } from '../origins/origin.ts';
-import type { Fields } from '../semantics/fields.ts';
+} from '../../../../protocol/replication/shield.ts';
+import type { Signal } from '../../messages/cancellation.ts';
+import { WholeBody } from '../../messages/origin-body.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
+import type { Fields } from '../../semantics/fields.ts';
 
 /** One request at a shield. */
 export interface ShieldLink {

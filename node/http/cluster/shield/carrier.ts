@@ -1,10 +1,10 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { key16Of, type PopId, type SiteId } from '../../../protocol/ids.ts';
-import { isServerError } from '../../../protocol/origin-statuses.ts';
-import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { Site } from '../../../../protocol/charter/charter.ts';
+import { PresageError } from '../../../../protocol/errors.ts';
+import { key16Of, type PopId, type SiteId } from '../../../../protocol/ids.ts';
+import { isServerError } from '../../../../protocol/origin-statuses.ts';
+import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
+import type { Clock } from '../../../../protocol/ports/clock.ts';
+import type { Streams } from '../../../../protocol/ports/streams.ts';
 import {
   ORIGIN_TIME_PROTOCOL,
   type OriginTime,
@@ -12,16 +12,16 @@ import {
   type ShieldCall,
   type ShieldedPiece,
   type ShieldedRequest,
-} from '../../../protocol/replication/shield.ts';
-import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import type { Audience } from '../../../protocol/sites/audience.ts';
-import { isCanonicalKey } from '../../../protocol/sites/key.ts';
-import { keyingOf } from '../../../protocol/sites/keying.ts';
-import type { Sites } from '../../../protocol/sites/sites.ts';
-import { resolvedKey } from '../fills/requests.ts';
-import type { Signal } from '../messages/cancellation.ts';
-import type { OriginClient, OriginResponse } from '../origins/origin.ts';
-import { underRules } from '../proxy/origin-request.ts';
+} from '../../../../protocol/replication/shield.ts';
+import { isNeverCached } from '../../../../protocol/sites/actions.ts';
+import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { isCanonicalKey } from '../../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../../protocol/sites/keying.ts';
+import type { Sites } from '../../../../protocol/sites/sites.ts';
+import { resolvedKey } from '../../fills/requests.ts';
+import type { Signal } from '../../messages/cancellation.ts';
+import type { OriginClient, OriginResponse } from '../../origins/origin.ts';
+import { underRules } from '../../proxy/origin-request.ts';
 import { CarriedResponse } from './carried-response.ts';
 import { mayBeShielded, usesShields } from './eligibility.ts';
 

@@ -1,13 +1,13 @@
 import { Readable } from 'node:stream';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { SlicedFile } from '../../../protocol/slices.ts';
-import type { Fragment } from '../cache/partial-responses.ts';
-import type { Fetched } from '../cache/stored-response.ts';
-import type { OriginResponse } from '../origins/origin.ts';
-import { retryDelayMs } from '../semantics/date.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
-import { type ByteRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
-import { freshenedFields, ifRangeMatches } from '../semantics/validators.ts';
+import { PresageError } from '../../../../protocol/errors.ts';
+import type { SlicedFile } from '../../../../protocol/slices.ts';
+import type { Fragment } from '../../cache/partial-responses.ts';
+import type { Fetched } from '../../cache/stored-response.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
+import { retryDelayMs } from '../../semantics/date.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { type ByteRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
+import { freshenedFields, ifRangeMatches } from '../../semantics/validators.ts';
 
 /** Sends the request of a fill to the origin, with additional fields. */
 export type Send = (fields: Fields) => Promise<Fetched>;
