@@ -59,10 +59,11 @@ export class Reader {
       localAddress: this.#address,
     });
     // `http` joins the lines with a comma. The comma in a date is followed by a blank.
-    for (const [, name = '', value = ''] of response.headers['set-cookie']?.matchAll(
-      /(?:^|,)([^ =]+)=([^;,]*)/g,
-    ) ?? [])
-      this.cookies.set(name, value);
+    for (const line of response.headers['set-cookie']?.split(/,(?! )/) ?? []) {
+      const [, name = '', value = ''] = /^([^=]+)=([^;]*)/.exec(line) ?? [];
+      if (/; max-age=0/i.test(line)) this.cookies.delete(name);
+      else this.cookies.set(name, value);
+    }
     return response;
   }
 }
