@@ -1,10 +1,8 @@
 import type { Tariff } from '../../protocol/charter/hours.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
-import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
-import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
+import type { Key16 } from '../../protocol/ids.ts';
+import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import type {
   CopyRequest,
   Forecast,
@@ -19,11 +17,7 @@ import type { Replica } from '../../protocol/replica.ts';
 import { PartBudgets } from '../../protocol/replication/part-budgets.ts';
 import { fileOfHead } from '../../protocol/slices.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
-import { CopyQueue, type CopyQueueDeps, type CopyResult } from './copy-queue.ts';
-import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
-import { PurgeWarming } from './purge-warming.ts';
-import type { SiteProgress } from './site-warming.ts';
-import type { WarmingDeps } from './warming.ts';
+import { CopyQueue, type CopyQueueDeps, type CopyResult, type Fetch } from './copy-queue.ts';
 
 export type CopierMessage =
   /** Requests of clients at this PoP. */
@@ -45,10 +39,13 @@ export type CopierMessage =
   | { readonly type: 'rising'; readonly rising: Omit<ReportedDemand, 'requests'> }
   /** A client received content that refers to these resources. */
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
-  /** These purges have taken effect. */
-  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
-  /** This PoP has started for the first time. */
-  | { readonly type: 'joined'; readonly hold: ClientHold }
+  /** Makes a copy that the warmer has chosen. When `ended` is called, the same resource can be ordered again. */
+  | {
+      readonly type: 'warm';
+      readonly order: WarmOrder;
+      readonly fetch: Fetch;
+      ended(result: CopyResult): void;
+    }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
   /** Takes bandwidth for a release. The reply is 0, or the ms to wait before the next attempt. */
@@ -58,41 +55,24 @@ export type CopierMessage =
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  | CopierMessage
-  | { readonly type: 'save' }
-  | { readonly type: 'report' }
-  | { readonly type: 'tariff' }
-  | { readonly type: 'finished'; readonly request: CopyRequest; readonly replica: Replica | undefined };
+  CopierMessage | { readonly type: 'save' } | { readonly type: 'report' } | { readonly type: 'tariff' };
 
 export interface CopierStatus {
   readonly active: number;
   readonly result: CopyResult | undefined;
-  readonly join: JoinProgress | undefined;
-  readonly purges: readonly SiteProgress[];
 }
 
-export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'finished'> {
+export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'pipe' | 'finished'> {
   readonly worth: ReplicaWorth;
   readonly peers: Peers;
   readonly demand: DemandClock;
-  readonly warming: Omit<WarmingDeps, 'clock' | 'log' | 'queue' | 'settled'>;
-  /** Whether a site allows a PoP. */
-  allows(site: SiteId, pop: PopId): boolean;
   /** Saves the worth of replicas. */
   save(): Promise<void>;
   copied(request: CopyRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
-  /** Whether this PoP takes demand for a site: allowed by the site, not drained, and not overloaded. */
-  isTarget(site: SiteId): boolean;
-  /** See `Site.prefetch`. */
-  prefetches(site: SiteId): boolean;
-  /** See `Site.originPrice`. */
-  originPriceOf(site: SiteId): number;
   /** Returns the current tariff of this PoP's region. */
   tariff(): Tariff;
 }
 
-/** Shortest time between two requests of a PoP for the demand, real ms. */
-const DEMAND_MS = 2_000;
 /** Interval between two snapshots of the demand, real ms. A crash loses the requests since the last one. */
 const SAVE_MS = 5 * 60_000;
 /** Interval at which the metrics of copies are updated, real ms. */
@@ -112,33 +92,19 @@ class Copier implements Behavior<Message> {
   readonly #metrics: Metrics;
   readonly #clock: Clock;
   readonly #partBudgets = new PartBudgets();
-  readonly #warming: WarmingDeps;
-  readonly #purges: PurgeWarming;
-  #join: JoinWarming | undefined;
-  /** When each PoP may ask for the demand again, monotonic ms. */
-  readonly #nextDemandAt = new Map<PopId, number>();
 
-  constructor(deps: CopierDeps, { clock, log, metrics, every, send, serve }: ActorContext<Message>) {
+  constructor(deps: CopierDeps, { clock, metrics, every, pipe }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
     this.#clock = clock;
-    deps.worth.isTarget = (site) => deps.isTarget(site);
-    deps.worth.prefetches = (site) => deps.prefetches(site);
-    deps.worth.originPriceOf = (site) => deps.originPriceOf(site);
     // The queue does not survive a restart, so earlier orders would stay open forever.
     deps.worth.cancelOrders();
     this.#queue = new CopyQueue({
       ...deps,
       clock,
       metrics,
-      finished: (request, replica) => send({ type: 'finished', request, replica }),
-    });
-    const settled = () => serve(() => undefined).catch(() => undefined);
-    this.#warming = { ...deps.warming, clock, log, queue: this.#queue, settled };
-    this.#purges = new PurgeWarming(this.#warming);
-    deps.warming.streams.handle(DEMAND_PROTOCOL, async (from) => {
-      this.#admit(from);
-      return serve(() => deps.worth.warming.demand((site) => deps.allows(site, from), deps.demand.now()));
+      pipe,
+      finished: (request, replica) => this.#finished(request, replica),
     });
     every(SAVE_MS, { type: 'save' });
     every(REPORT_MS, { type: 'report' });
@@ -178,20 +144,17 @@ class Copier implements Behavior<Message> {
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;
-      case 'purged':
-        this.#purges.purged(message.purges);
+      case 'warm': {
+        const request = worth.warm(message.order, demand.now());
+        if (request) this.#queue.run(request, message.fetch, message.ended);
+        else message.ended('left-to-client');
         return;
-      case 'joined':
-        this.#join = new JoinWarming(this.#warming, message.hold);
-        return;
+      }
       case 'client-load':
         this.#queue.yieldTo(message.share);
         return;
       case 'take':
         return message.reply.ok(this.#queue.take(message.bytes));
-      case 'finished':
-        this.#finished(message.request, message.replica);
-        return;
       case 'save':
         return this.#deps.save();
       case 'report':
@@ -203,7 +166,7 @@ class Copier implements Behavior<Message> {
       case 'status': {
         const { active } = this.#queue;
         const result = message.key16 && this.#queue.resultOf(message.key16);
-        message.reply.ok({ active, result, join: this.#join?.progress, purges: this.#purges.progress });
+        message.reply.ok({ active, result });
       }
     }
   }
@@ -215,16 +178,7 @@ class Copier implements Behavior<Message> {
   }
 
   release(): void {
-    this.#purges.close();
-    this.#join?.close();
     this.#queue.clear();
-  }
-
-  /** Throws `PEER_BUSY` if a PoP asks for the demand again too soon, because the reply takes a pass over all resources. */
-  #admit(pop: PopId): void {
-    const now = this.#clock.monotonic();
-    if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
-    this.#nextDemandAt.set(pop, now + DEMAND_MS);
   }
 
   #applyTariff(): void {

@@ -9,6 +9,7 @@ import type { Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { Bandwidth } from '../../protocol/replication/bandwidth.ts';
 import { INLINE_BYTES } from '../../protocol/replication/messages.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
+import type { ActorContext } from '../kernel/actor.ts';
 
 /** How a copy ended, as `explain` and `mirror_outcomes_total` show it. */
 export type CopyResult =
@@ -21,9 +22,9 @@ export type CopyResult =
 
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
-type Fetch = (pace: Pace) => Promise<Replica | CopyResult>;
+export type Fetch = (pace: Pace) => Promise<Replica | CopyResult>;
 
-export interface CopyQueueDeps {
+export interface CopyQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly events: Events;
@@ -63,6 +64,7 @@ export const sourceOf = ({ kind }: Pick<CopyRequest, 'kind'>): 'plan' | 'specula
 /** Makes the copies that were requested, the most valuable first, within the bandwidth that clients leave. */
 export class CopyQueue {
   readonly #deps: CopyQueueDeps;
+  /** The fetches in progress use it without a message, because they must outlive a restart of the copier. */
   readonly #bandwidth: Bandwidth;
   readonly #waiting = new Map<Key16, CopyRequest>();
   readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
@@ -120,14 +122,20 @@ export class CopyQueue {
   }
 
   /** Makes a copy at once, for callers that have a queue of their own. It shares the bandwidth and the records. */
-  async run(request: CopyRequest, fetch: Fetch): Promise<CopyResult> {
+  run(request: CopyRequest, fetch: Fetch, ended?: (result: CopyResult) => void): void {
+    const { metrics, pipe } = this.#deps;
     this.#active += 1;
-    try {
-      return await this.#copy(request, fetch);
-    } finally {
+    const copying = fetch((bytes) => this.#pace(bytes)).catch((error: unknown): CopyResult => {
+      if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
+      metrics.count('pull_failures_total', { code: codeOf(error) });
+      return 'failed';
+    });
+    pipe(copying, (copied) => {
       this.#active -= 1;
+      const result = this.#record(request, copied);
+      ended?.(result);
       this.#advance();
-    }
+    });
   }
 
   #advance(): void {
@@ -136,7 +144,7 @@ export class CopyQueue {
       const isSmall = next !== undefined && next.size <= INLINE_BYTES;
       if (!next || this.#active >= (isSmall ? ACTIVE_SMALL_MAX : ACTIVE_MAX)) return;
       this.#waiting.delete(next.key16);
-      void this.run(next, (pace) => this.#fetch(next, pace));
+      this.run(next, (pace) => this.#fetch(next, pace));
     }
   }
 
@@ -147,15 +155,10 @@ export class CopyQueue {
     return best;
   }
 
-  async #copy(request: CopyRequest, fetch: Fetch): Promise<CopyResult> {
+  #record(request: CopyRequest, copied: Replica | CopyResult): CopyResult {
     const { clock, metrics, events, finished } = this.#deps;
     const { key16 } = request;
     const source = sourceOf(request);
-    const copied = await fetch((bytes) => this.#pace(bytes)).catch((error: unknown): CopyResult => {
-      if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
-      metrics.count('pull_failures_total', { code: codeOf(error) });
-      return 'failed';
-    });
     const outcome = typeof copied === 'string' ? copied : 'mirrored';
     this.#results.set(key16, outcome);
     metrics.count('mirror_outcomes_total', { outcome, source });

@@ -1,5 +1,4 @@
-import { codeOf } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
+import type { Key16, PopId } from '../../protocol/ids.ts';
 import {
   DEMAND_PROTOCOL,
   type LearnedDemand,
@@ -7,6 +6,8 @@ import {
 } from '../../protocol/placement/demand-transfer.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, type Steps, wait } from '../kernel/steps.ts';
 import {
   copyFromPeers,
   holdersOf,
@@ -38,6 +39,8 @@ export interface ClientHold {
   end(): void;
 }
 
+type Context = Pick<ActorContext<never>, 'clock' | 'log' | 'pipe'>;
+
 export interface JoinProgress extends Progress {
   readonly state: 'learning' | 'copying' | 'done';
   readonly clientsAt: number | undefined;
@@ -46,24 +49,24 @@ export interface JoinProgress extends Progress {
 /** Lets a new PoP learn the demand of the cluster, and fills it from its peers before DNS sends it clients. */
 export class JoinWarming {
   readonly #deps: WarmingDeps;
+  readonly #context: Context;
   readonly #hold: ClientHold;
   readonly #asked = new Set<PopId>();
   /** Undefined unless the cluster has demand from before this PoP. */
   #state: JoinProgress['state'] | undefined;
   #progress = NO_PROGRESS;
-  #isClosed = false;
+  /** The resources that this warming has put in `ReplicaWarming.queued`. */
+  readonly #queued = new Set<Key16>();
   readonly #unwatch: () => void;
 
-  constructor(deps: WarmingDeps, hold: ClientHold) {
+  constructor(deps: WarmingDeps, context: Context, hold: ClientHold) {
+    this.#context = context;
     this.#deps = deps;
     this.#hold = hold;
     const connected = Promise.withResolvers<void>();
     this.#unwatch = deps.peers.watch((_, up) => up && connected.resolve());
     if (deps.peers.connected().length > 0) connected.resolve();
-    void connected.promise
-      .then(() => this.#warm())
-      .catch((error: unknown) => deps.log.warn('this new PoP could not be warmed', { code: codeOf(error) }))
-      .finally(() => this.close());
+    context.pipe(begin(context, this.#warm(connected.promise)), () => this.close());
   }
 
   get progress(): JoinProgress | undefined {
@@ -71,43 +74,49 @@ export class JoinWarming {
   }
 
   close(): void {
-    this.#isClosed = true;
+    for (const key16 of this.#queued) this.#dequeue(key16);
     this.#state &&= 'done';
     this.#unwatch();
     this.#hold.end();
   }
 
-  async #warm(): Promise<void> {
-    const { clock, demand, log, peers, replicas } = this.#deps;
+  *#warm(connected: Promise<void>): Steps {
+    const { demand, peers, replicas } = this.#deps;
+    const { clock, log } = this.#context;
     const { warming } = replicas.catalogue.worth;
+    yield* wait(connected);
     // The peers of a new cluster know no demand, and those of an older release cannot tell it.
-    const first = await this.#ask();
-    if (this.#isClosed || first.every(({ resources }) => resources.length === 0)) return;
+    const first = yield* this.#ask();
+    if (first.every(({ resources }) => resources.length === 0)) return;
     this.#state = 'learning';
     this.#hold.begin();
-    await sleep(clock, GATHER_MS);
-    const wanted = medianDemand([...first, ...(await this.#ask())]);
-    await this.#catchUp();
-    if (this.#isClosed) return;
+    yield* sleep(clock, GATHER_MS);
+    const wanted = medianDemand([...first, ...(yield* this.#ask())]);
+    yield* this.#catchUp();
     warming.learn(wanted, peers.connected().length + 1, demand.now());
     const offered = wanted.resources.filter(({ key16 }) => holdersOf(this.#deps, key16).length > 0);
     const orders = warming.choose('join', new Map(offered.map(({ key16 }) => [key16, 0])), demand.now());
     this.#state = 'copying';
     this.#progress = withChosen(NO_PROGRESS, orders);
     log.info('warming this new PoP from its peers', { files: orders.length, bytes: this.#progress.bytes });
-    for (const { key16 } of orders) warming.queued.add(key16);
+    for (const { key16 } of orders) {
+      this.#queued.add(key16);
+      warming.queued.add(key16);
+    }
     let left = orders;
     for (let round = 1; left.length > 0; round += 1) {
-      if (round > 1 && !this.#isClosed) await sleep(clock, RETRY_MS);
+      if (round > 1) yield* sleep(clock, RETRY_MS);
       const waiting = left.values();
-      const copies = Array.from({ length: PULLS_MAX }, () => this.#copy(waiting, round < ROUNDS_MAX));
-      left = (await Promise.all(copies)).flat();
+      const copies = Array.from({ length: PULLS_MAX }, () =>
+        begin(this.#context, this.#copy(waiting, round < ROUNDS_MAX)),
+      );
+      left = (yield* wait(Promise.all(copies))).flat();
     }
-    if (!this.#isClosed) log.info('this new PoP is warm');
+    log.info('this new PoP is warm');
   }
 
   /** Asks the nearest peers that have not been asked yet. */
-  async #ask(): Promise<LearnedDemand[]> {
+  *#ask(): Steps<LearnedDemand[]> {
     const { peers, streams } = this.#deps;
     const roundTripOf = (pop: PopId) => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
     const chosen = peers
@@ -118,29 +127,33 @@ export class JoinWarming {
     for (const pop of chosen) this.#asked.add(pop);
     const options = { deadlineMs: CALL_DEADLINE_MS };
     const calls = chosen.map((pop) => streams.call(pop, DEMAND_PROTOCOL, null, options).catch(() => []));
-    return (await Promise.all(calls)).flat();
+    return (yield* wait(Promise.all(calls))).flat();
   }
 
   /** Waits until this PoP knows who stores what, and the purges without which it would refuse their replicas. */
-  async #catchUp(): Promise<void> {
-    const { clock, peers, replicas, isReconciled } = this.#deps;
+  *#catchUp(): Steps {
+    const { peers, replicas, isReconciled } = this.#deps;
+    const { clock } = this.#context;
     const isListed = (pop: PopId) => replicas.catalogue.peers.first(pop).kind === 'log';
     const until = clock.monotonic() + CATCH_UP_MS;
     const isCaughtUp = () => isReconciled() && peers.connected().every(isListed);
-    while (!this.#isClosed && !isCaughtUp() && clock.monotonic() < until) await sleep(clock, CHECK_MS);
+    while (!isCaughtUp() && clock.monotonic() < until) yield* sleep(clock, CHECK_MS);
   }
 
   /** Takes one order after the other from `waiting`, which several calls share. Returns those to repeat. */
-  async #copy(waiting: Iterable<WarmOrder>, mayRepeat: boolean): Promise<WarmOrder[]> {
+  *#copy(waiting: Iterable<WarmOrder>, mayRepeat: boolean): Steps<WarmOrder[]> {
     const failed: WarmOrder[] = [];
     const { catalogue } = this.#deps.replicas;
     for (const order of waiting) {
-      catalogue.worth.warming.queued.delete(order.key16);
-      if (this.#isClosed) continue;
-      const result = catalogue.has(order.key16) ? undefined : await copyFromPeers(this.#deps, order);
+      this.#dequeue(order.key16);
+      const result = catalogue.has(order.key16) ? undefined : yield* wait(copyFromPeers(this.#deps, order));
       if (result === 'failed' && mayRepeat) failed.push(order);
       else this.#progress = withDone(this.#progress, order);
     }
     return failed;
+  }
+
+  #dequeue(key16: Key16): void {
+    if (this.#queued.delete(key16)) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
   }
 }

@@ -13,7 +13,9 @@ import {
   sliceKey,
   sliceOf,
 } from '../../protocol/slices.ts';
-import { type Loss, type SiteProgress, SiteWarming } from './site-warming.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, type Steps, wait } from '../kernel/steps.ts';
+import { type Loss, type SiteProgress, SiteWarming, type SiteWarmingMessage } from './site-warming.ts';
 import { sleep, type WarmingDeps } from './warming.ts';
 
 /** Maximum number of resources that wait for the choice, and for their turn. */
@@ -25,21 +27,36 @@ const REST_FACTOR = 20;
 /** Number of resources that a search examines before it lets clients be served. */
 const SEARCH_STEP = 4_096;
 
+export type PurgeWarmingMessage =
+  /** Purges have taken these replicas. The list grows until the message is handled, because a purge may take all. */
+  | { readonly type: 'lost'; readonly losses: Loss[] }
+  /** The purges of one change have had time to arrive. */
+  | { readonly type: 'choose' }
+  | SiteWarmingMessage;
+
+type Context = Pick<ActorContext<PurgeWarmingMessage>, 'clock' | 'log' | 'pipe' | 'schedule' | 'send'>;
+
 /** Learns what purges take from this PoP, and chooses what is fetched again before clients request it. */
 export class PurgeWarming {
   readonly #deps: WarmingDeps;
+  readonly #context: Context;
   readonly #sites = new Map<SiteId, SiteWarming>();
   readonly #hashes = new WeakMap<Site, string>();
   #losses = new Map<Key16, Loss>();
-  #cancelChoice: (() => void) | undefined;
   /** Resources whose replicas on disk may be purged; `all` after a purge by prefix or surrogate key. */
   #suspects: Set<Key16> | 'all' = new Set();
   #isSearching = false;
-  #isClosed = false;
 
-  constructor(deps: WarmingDeps) {
+  constructor(deps: WarmingDeps, context: Context) {
     this.#deps = deps;
-    deps.replicas.catalogue.onPurged = (replica) => this.#lost(replica);
+    this.#context = context;
+    const { catalogue } = deps.replicas;
+    const losses: Loss[] = [];
+    catalogue.onPurged = (replica) => {
+      const isKnown = catalogue.worth.warming.purged(replica.key16, deps.demand.now());
+      const loss = isKnown && losses.length < WAITING_MAX && lossOf(deps, replica);
+      if (loss && losses.push(loss) === 1) context.send({ type: 'lost', losses });
+    };
   }
 
   /** The sites that are being warmed. */
@@ -59,13 +76,17 @@ export class PurgeWarming {
         this.#suspects = key16 && this.#suspects.size < WAITING_MAX ? this.#suspects.add(key16) : 'all';
       }
     }
-    if (!this.#isSearching) void this.#searchDisk();
+    if (!this.#isSearching) void begin(this.#context, this.#searchDisk());
+  }
+
+  receive(message: PurgeWarmingMessage): void {
+    if (message.type === 'lost') for (const loss of message.losses.splice(0)) this.#lost(loss);
+    else if (message.type === 'choose') this.#choose();
+    else this.#sites.get(message.site)?.receive(message);
   }
 
   close(): void {
-    this.#isClosed = true;
     this.#deps.replicas.catalogue.onPurged = () => undefined;
-    this.#cancelChoice?.();
     this.#takeLosses();
     for (const site of this.#sites.values()) site.close();
   }
@@ -77,47 +98,40 @@ export class PurgeWarming {
   }
 
   /** Finds the purged replicas that are worth warming, but are not in memory. */
-  async #searchDisk(): Promise<void> {
-    const { clock, demand, replicas, log } = this.#deps;
+  *#searchDisk(): Steps {
+    const { demand, replicas } = this.#deps;
+    const { clock, log } = this.#context;
     const { catalogue } = replicas;
     const { warming } = catalogue.worth;
     this.#isSearching = true;
-    while (!this.#isClosed && (this.#suspects === 'all' || this.#suspects.size > 0)) {
+    while (this.#suspects === 'all' || this.#suspects.size > 0) {
       const startedAt = clock.monotonic();
       const keys = this.#suspects === 'all' ? warming.tracked() : [...this.#suspects];
       this.#suspects = new Set();
       for (const [index, key16] of keys.entries()) {
-        if (index % SEARCH_STEP === SEARCH_STEP - 1) await sleep(clock, 0);
-        if (this.#isClosed) return;
+        if (index % SEARCH_STEP === SEARCH_STEP - 1) yield* sleep(clock, 0);
         if (catalogue.get(key16).length > 0 || !catalogue.has(key16)) continue;
         if (!warming.isLikely(key16, demand.now())) continue;
-        await replicas
-          .sweep(key16)
-          .catch((error: unknown) => log.debug('a purged response was not read', { code: codeOf(error) }));
+        try {
+          yield* wait(replicas.sweep(key16));
+        } catch (error) {
+          log.debug('a purged response was not read', { code: codeOf(error) });
+        }
       }
-      await sleep(clock, REST_FACTOR * (clock.monotonic() - startedAt));
+      yield* sleep(clock, REST_FACTOR * (clock.monotonic() - startedAt));
     }
     this.#isSearching = false;
   }
 
-  #lost(replica: Replica): void {
-    const { clock, demand, replicas, copying, warmedSite } = this.#deps;
-    const { worth } = replicas.catalogue;
-    const { key, key16, variant, status } = replica;
-    const isKnown = worth.warming.purged(key16, demand.now());
-    const site = warmedSite(replica.site);
-    // The slices of the next version have other keys. They come with their head.
-    if (!isKnown || !site || sliceOf(key) || this.#losses.size >= WAITING_MAX) return;
-    const file = fileOfHead(replica);
-    const lifetimeMs = status === 200 || file ? copying.repeatableMs(site, replica) : 0;
-    if (lifetimeMs === 0) return;
-    if (lifetimeMs < SHORT_LIFETIME_MS && !worth.isExpectedWithin(key16, lifetimeMs, demand.now())) return;
+  #lost(loss: Loss): void {
+    const { queued } = this.#deps.replicas.catalogue.worth.warming;
+    const { key16 } = loss;
     const earlier = this.#losses.get(key16);
-    if (!earlier && worth.warming.queued.has(key16)) return;
-    const variants = [...new Set([...(earlier?.variants ?? []), variant])];
-    this.#losses.set(key16, { key, key16, site: site.id, variants, file });
-    worth.warming.queued.add(key16);
-    this.#cancelChoice ??= clock.after(SETTLE_MS, () => this.#choose());
+    if (this.#losses.size >= WAITING_MAX || (!earlier && queued.has(key16))) return;
+    if (this.#losses.size === 0) this.#context.schedule(SETTLE_MS, { type: 'choose' });
+    const variants = [...new Set([...(earlier?.variants ?? []), ...loss.variants])];
+    this.#losses.set(key16, { ...loss, variants });
+    queued.add(key16);
   }
 
   #takeLosses(): Map<Key16, Loss> {
@@ -131,7 +145,6 @@ export class PurgeWarming {
     const { demand, replicas } = this.#deps;
     const { warming } = replicas.catalogue.worth;
     const losses = this.#takeLosses();
-    this.#cancelChoice = undefined;
     const candidates = [...losses.values()].map((loss) => [loss.key16, this.#extentOf(loss)] as const);
     const chosen = warming
       .choose('purge', new Map(candidates), demand.now())
@@ -139,7 +152,7 @@ export class PurgeWarming {
       .map((order) => [order, losses.get(order.key16)!] as const);
     for (const [id, site] of this.#sites) if (site.isDone) this.#sites.delete(id);
     for (const [id, ofSite] of Map.groupBy(chosen, ([, loss]) => loss.site)) {
-      const site = this.#sites.get(id) ?? new SiteWarming(id, this.#deps);
+      const site = this.#sites.get(id) ?? new SiteWarming(id, this.#deps, this.#context);
       this.#sites.set(id, site);
       site.add(ofSite);
     }
@@ -159,4 +172,19 @@ export class PurgeWarming {
     while (slices < sliceCount(file) && isLikely(slices)) slices += 1;
     return Math.max(STORED_HEAD_BYTES, slices * SLICE_BYTES);
   }
+}
+
+/** Returns undefined if a purged replica is left to the clients. */
+function lossOf({ demand, replicas, copying, warmedSite }: WarmingDeps, replica: Replica): Loss | undefined {
+  const { key, key16, variant, status } = replica;
+  const site = warmedSite(replica.site);
+  // The slices of the next version have other keys. They come with their head.
+  if (!site || sliceOf(key)) return undefined;
+  const file = fileOfHead(replica);
+  const lifetimeMs = status === 200 || file ? copying.repeatableMs(site, replica) : 0;
+  if (lifetimeMs === 0) return undefined;
+  const isWorthIt =
+    lifetimeMs >= SHORT_LIFETIME_MS ||
+    replicas.catalogue.worth.isExpectedWithin(key16, lifetimeMs, demand.now());
+  return isWorthIt ? { key, key16, site: site.id, variants: [variant], file } : undefined;
 }

@@ -7,10 +7,11 @@ import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import type { SlicedFile } from '../../protocol/slices.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { CopyResult, Pace } from './copy-queue.ts';
 import {
   copyFromPeers,
-  copyWith,
   holdersOf,
   NO_PROGRESS,
   type OriginReply,
@@ -40,6 +41,14 @@ interface Job extends Loss {
   mayPull: boolean;
 }
 
+export type SiteWarmingMessage =
+  /** The pause for the origin of a site is over. */
+  | { readonly type: 'resume'; readonly site: SiteId }
+  /** The origin has responded to a copy, or without `reply` has failed to. */
+  | { readonly type: 'origin'; readonly site: SiteId; readonly reply: OriginReply | undefined };
+
+type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedule' | 'send'>;
+
 export interface SiteProgress extends Progress {
   readonly site: SiteId;
   /** Time for which warming still spares the origin, ms. */
@@ -50,16 +59,17 @@ export interface SiteProgress extends Progress {
 export class SiteWarming {
   readonly #site: SiteId;
   readonly #deps: WarmingDeps;
+  readonly #context: Context;
   readonly #pace: OriginPace;
   /** The next job is the last. */
   #jobs: Job[] = [];
   #progress = NO_PROGRESS;
   #requests = 0;
   #pulls = 0;
-  #isClosed = false;
   #cancelPause: (() => void) | undefined;
 
-  constructor(site: SiteId, deps: WarmingDeps) {
+  constructor(site: SiteId, deps: WarmingDeps, context: Context) {
+    this.#context = context;
     this.#site = site;
     this.#deps = deps;
     this.#pace = new OriginPace(deps.replicas.catalogue.worth.fetchTimes.origin(site).firstByteMs);
@@ -70,13 +80,13 @@ export class SiteWarming {
   }
 
   get progress(): SiteProgress {
-    const pausedMs = Math.max(0, Math.ceil(this.#pace.resumesAt - this.#deps.clock.monotonic()));
+    const pausedMs = Math.max(0, Math.ceil(this.#pace.resumesAt - this.#context.clock.monotonic()));
     return { ...this.#progress, site: this.#site, pausedMs };
   }
 
   /** Adds orders, the most valuable first. They go before those of earlier purges, of which only the tail is left. */
   add(chosen: readonly (readonly [WarmOrder, Loss])[]): void {
-    const until = this.#deps.clock.monotonic() + PATIENCE_MS;
+    const until = this.#context.clock.monotonic() + PATIENCE_MS;
     const { queued } = this.#deps.replicas.catalogue.worth.warming;
     for (const [order, loss] of chosen.toReversed()) {
       const mayPull = loss.variants.length === 1 && !loss.file;
@@ -90,19 +100,25 @@ export class SiteWarming {
     this.#advance();
   }
 
+  receive(message: SiteWarmingMessage): void {
+    const now = this.#context.clock.monotonic();
+    if (message.type === 'resume') this.#advance();
+    else if (message.reply && !isDistress(message.reply.status))
+      this.#pace.responded(message.reply.firstByteMs, now);
+    else this.#pace.failed(now, message.reply?.retryAfterMs);
+  }
+
   /** Drops the waiting jobs. Those in progress continue. */
   close(): void {
-    this.#isClosed = true;
-    this.#cancelPause?.();
     for (const { key16 } of this.#jobs) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
     this.#jobs = [];
   }
 
   #advance(): void {
-    const { clock, peers, replicas, warmedSite } = this.#deps;
+    const { peers, replicas, warmedSite } = this.#deps;
     this.#cancelPause?.();
     const site = warmedSite(this.#site);
-    const now = clock.monotonic();
+    const now = this.#context.clock.monotonic();
     for (let job = this.#jobs.at(-1); job; job = this.#jobs.at(-1)) {
       const isDropped = !site || now > job.until;
       // A site that verifies copies needs the origin or a second PoP.
@@ -112,7 +128,7 @@ export class SiteWarming {
       this.#jobs.pop();
       replicas.catalogue.worth.warming.queued.delete(job.key16);
       if (isDropped) this.#finish(job);
-      else void (isPulled ? this.#pull(job) : this.#request(job, site));
+      else void begin(this.#context, isPulled ? this.#pull(job) : this.#request(job, site));
     }
   }
 
@@ -120,32 +136,29 @@ export class SiteWarming {
   #mayStart(isPulled: boolean, pops: number, now: number): boolean {
     if (isPulled) return this.#pulls < PULLS_MAX;
     const pausedMs = this.#pace.resumesAt - now;
-    if (pausedMs > 0) this.#cancelPause = this.#deps.clock.after(Math.ceil(pausedMs), () => this.#advance());
+    if (pausedMs > 0)
+      this.#cancelPause = this.#context.schedule(Math.ceil(pausedMs), { type: 'resume', site: this.#site });
     return pausedMs <= 0 && this.#requests < this.#pace.concurrency(pops);
   }
 
-  async #pull(job: Job): Promise<void> {
+  *#pull(job: Job): Steps {
     this.#pulls += 1;
-    const [variant] = await this.#missing(job);
-    const result = variant === undefined ? undefined : await copyFromPeers(this.#deps, job.order, variant);
+    const [variant] = yield* this.#missing(job);
+    const result =
+      variant === undefined ? undefined : yield* wait(copyFromPeers(this.#deps, job.order, variant));
     this.#pulls -= 1;
     // The holder may not have noticed the purge in what it keeps only on disk.
     job.mayPull = false;
     this.#ended(job, result === 'failed' ? 'next' : undefined);
   }
 
-  async #request(job: Job, site: Site): Promise<void> {
-    const { clock } = this.#deps;
+  *#request(job: Job, site: Site): Steps {
     let isInDistress = false;
     let isRevalidated = false;
-    const failed = (retryAfterMs?: number) => {
-      isInDistress = true;
-      this.#pace.failed(clock.monotonic(), retryAfterMs);
-    };
-    const responded = ({ status, firstByteMs, retryAfterMs }: OriginReply) => {
-      isRevalidated ||= status === 304;
-      if (isDistress(status)) failed(retryAfterMs);
-      else this.#pace.responded(firstByteMs, clock.monotonic());
+    const responded = (reply?: OriginReply) => {
+      isRevalidated ||= reply?.status === 304;
+      isInDistress ||= !reply || isDistress(reply.status);
+      this.#context.send({ type: 'origin', site: this.#site, reply });
     };
     const fetch = async (variants: readonly string[], pace: Pace): Promise<Replica | CopyResult> => {
       let replica: Replica | undefined;
@@ -159,7 +172,7 @@ export class SiteWarming {
           responded,
         } as const;
         replica = await this.#deps.copying.copy(site, job, options).catch((error: unknown) => {
-          if (!/^(CONTENT|STORE)_/.test(codeOf(error))) failed();
+          if (!/^(CONTENT|STORE)_/.test(codeOf(error))) responded(undefined);
           throw error;
         });
         if (!replica) return isInDistress ? 'failed' : 'not-storable';
@@ -169,22 +182,23 @@ export class SiteWarming {
     };
     this.#requests += 1;
     job.attempts += 1;
-    const variants = await this.#missing(job);
-    if (variants.length > 0) await copyWith(this.#deps, job.order, (pace) => fetch(variants, pace));
+    const variants = yield* this.#missing(job);
+    if (variants.length > 0) yield* wait(this.#deps.copyWith(job.order, (pace) => fetch(variants, pace)));
     this.#requests -= 1;
     // A URL that always fails must not hold up the others.
     this.#ended(job, isInDistress && job.attempts < ATTEMPTS_MAX ? 'last' : undefined);
   }
 
   /** Returns the variants that no client has brought back in the meantime. */
-  async #missing({ key16, variants }: Job): Promise<string[]> {
+  *#missing({ key16, variants }: Job): Steps<string[]> {
     const { replicas } = this.#deps;
-    const valid = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) === 'valid');
+    const valid = (yield* wait(replicas.load(key16))).filter(
+      (replica) => replicas.validity(replica) === 'valid',
+    );
     return variants.filter((variant) => !valid.some((replica) => replica.variant === variant));
   }
 
   #ended(job: Job, again: 'next' | 'last' | undefined): void {
-    if (this.#isClosed) return;
     if (again === 'next') this.#jobs.push(job);
     else if (again === 'last') this.#jobs.unshift(job);
     else this.#finish(job);

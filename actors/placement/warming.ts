@@ -2,12 +2,13 @@ import type { Site } from '../../protocol/charter/charter.ts';
 import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Replica } from '../../protocol/replica.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
+import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
-import type { CopyQueue, CopyResult, Pace } from './copy-queue.ts';
+import type { CopyResult, Fetch, Pace } from './copy-queue.ts';
 
 /** How the origin has responded to a copy. */
 export interface OriginReply {
@@ -42,15 +43,13 @@ export interface WarmingSources {
 
 /** What the warming after a purge and that of a new PoP need. */
 export interface WarmingDeps {
-  readonly clock: Clock;
   readonly demand: DemandClock;
-  readonly log: Log;
   readonly peers: Peers;
+  readonly audience: Audience;
   readonly streams: Streams;
   readonly replicas: ReplicaStore;
-  readonly queue: Pick<CopyQueue, 'run'>;
-  /** Resolves when the copier has closed the orders that have ended. Until then, none of them can be repeated. */
-  settled(): Promise<void>;
+  /** Lets the copier make the copy of an order with `fetch`, unless another copy of the resource is on its way. */
+  copyWith(order: WarmOrder, fetch: Fetch): Promise<CopyResult>;
   readonly copying: WarmingSources;
   sites(): readonly Site[];
   /** Returns a site, unless it has switched warming off or this PoP gets none of its clients. */
@@ -85,26 +84,13 @@ export const withDone = (progress: Progress, { size }: WarmOrder): Progress => (
 export const holdersOf = ({ replicas, peers }: WarmingDeps, key16: Key16) =>
   replicas.holders(key16, peers.connected());
 
-/** Makes the copy of an order with `fetch`, unless another copy of the resource is on its way. */
-export async function copyWith(
-  { replicas, queue, demand, settled }: WarmingDeps,
-  order: WarmOrder,
-  fetch: Parameters<CopyQueue['run']>[1],
-): Promise<CopyResult> {
-  const request = replicas.catalogue.worth.warm(order, demand.now());
-  if (!request) return 'left-to-client';
-  const result = await queue.run(request, fetch);
-  await settled();
-  return result;
-}
-
 /** Copies a resource from the PoPs that store it, and never from the origin. */
 export const copyFromPeers = (deps: WarmingDeps, order: WarmOrder, variant?: string): Promise<CopyResult> =>
-  copyWith(deps, order, async (pace) => {
+  deps.copyWith(order, async (pace) => {
     const { key16 } = order;
     const pull = { key16, source: 'plan', pace, ...(variant !== undefined && { variant }) } as const;
     return (await deps.copying.pull(pull, holdersOf(deps, key16))) ?? 'failed';
   });
 
-export const sleep = (clock: Clock, ms: number): Promise<void> =>
-  new Promise((resolve) => void clock.after(ms, resolve));
+export const sleep = (clock: Clock, ms: number): Steps =>
+  wait(new Promise<void>((resolve) => void clock.after(ms, resolve)));

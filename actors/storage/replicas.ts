@@ -7,7 +7,7 @@ import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
-import type { WorthExplanation } from '../../protocol/placement/replica-worth.ts';
+import type { SitePolicy, WorthExplanation } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/ports/entries.ts';
@@ -41,6 +41,7 @@ export interface ReplicaStoreDeps {
   openEntries(policy: EntryPolicy): Promise<Entries>;
   readonly purges: PurgeSet;
   readonly trust: Trust;
+  readonly sitePolicy?: SitePolicy | undefined;
   /** Whether this PoP has all purges of at least one peer. */
   readonly reconciled: () => boolean;
   readonly hybrid: HybridClock;
@@ -113,6 +114,7 @@ export class ReplicaStore implements ReplicaIndex {
       reconciled,
       cutOff,
       trust,
+      sitePolicy: deps.sitePolicy,
       incarnation,
       random,
       trackedResources,

@@ -5,6 +5,7 @@ import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
 import { keeperOf } from './certificates.ts';
 import { superviseDemand } from './demand.ts';
+import { watcherOf } from './indexes.ts';
 import { INTENSITY } from './intensity.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
@@ -34,6 +35,7 @@ export async function startActors(
     system.run(actors.router, routerOf(parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
+    system.run(actors.watcher, watcherOf(parts)),
     system.run(actors.certificates, keeperOf(parts)),
     // Releases start last, because their downloads reach the other actors through the edge.
     system.run(actors.releases, releasesOf(actors, parts, world)),

@@ -1,12 +1,14 @@
 import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { CopyKind } from '../../protocol/placement/copies.ts';
+import type { SitePolicy } from '../../protocol/placement/replica-worth.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../placement/copier.ts';
 import { sourceOf } from '../placement/copy-queue.ts';
@@ -37,31 +39,10 @@ export function copierDeps(
     peers,
     demand,
     events,
-    warming: {
-      demand,
-      peers,
-      streams,
-      replicas,
-      copying,
-      sites: () => sites.all,
-      warmedSite: (id) => {
-        const site = sites.ofId(id);
-        const isServed = site && audience.allowsSelf(site) && !network.isAvoided(self.pop);
-        return isServed && site.warm !== false ? site : undefined;
-      },
-      isReconciled: () => storage.notices.reconciled,
-    },
-    allows: (site, pop) => audience.allows(site, pop),
     bytesPerSecond: copying.bytesPerSecond,
     save: () => replicas.saveWorth(),
     isStored: (key16, kind) =>
       replicas.catalogue.has(key16) && !(kind === 'announcement' && worth.isPartial(key16)),
-    isTarget: (site) => {
-      const own = { id: self.pop, name: self.name, region: self.region, capacities: parts.capacities() };
-      return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
-    },
-    prefetches: (site) => sites.ofId(site)?.prefetch ?? false,
-    originPriceOf: (site) => sites.ofId(site)?.originPrice ?? 0,
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
       findName(key16, {
@@ -95,6 +76,17 @@ export function copierDeps(
     },
   };
 }
+
+/** Reads the policy from the charter. The store that needs it is opened before the other parts exist. */
+export const sitePolicyOf = (sites: Sites, parts: () => PopParts): SitePolicy => ({
+  isTarget: (site) => {
+    const { self, charter, capacities } = parts();
+    const own = { id: self.pop, name: self.name, region: self.region, capacities: capacities() };
+    return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
+  },
+  prefetches: (site) => sites.ofId(site)?.prefetch ?? false,
+  originPriceOf: (site) => sites.ofId(site)?.originPrice ?? 0,
+});
 
 /** Remembers a name that another PoP sent. Returns undefined if it is wrong or its site is not for this PoP. */
 export function learnName(

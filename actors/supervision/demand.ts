@@ -15,6 +15,7 @@ import { copierDeps } from './copying.ts';
 import { INTENSITY } from './intensity.ts';
 import { type AgreementMembership, membersOf, type PopParts } from './parts.ts';
 import type { References } from './references.ts';
+import { warmerOf } from './warming.ts';
 
 /**
  * Supervises the actors that follow demand: copies, forecasts, agreement, bursts and summaries. After a failure, all
@@ -26,15 +27,17 @@ export function superviseDemand(
   parts: PopParts,
   world: World,
 ): Supervisor {
-  const { copier, forecaster, agreement, sentinel, observer } = actors;
+  const { copier, warmer, forecaster, agreement, sentinel, observer } = actors;
   const planner = new CurrentPlanner(parts);
   system.run(copier, createCopier(copierDeps(actors, parts, world)));
+  system.run(warmer, warmerOf(actors, parts, world));
   system.run(forecaster, forecasterOf(planner, actors, parts, world));
   system.run(agreement, agreementOf(planner, actors, parts, world));
   system.run(sentinel, sentinelOf(actors, parts, world));
   system.run(observer, observerOf(actors, parts, world));
   return system.group('demand', 'rest-for-one', INTENSITY, [
-    copier,
+    // The warmer would wait forever for the copies of a copier that has failed.
+    system.group('copies', 'rest-for-one', INTENSITY, [copier, warmer]),
     forecaster,
     agreement,
     sentinel,
@@ -90,7 +93,7 @@ function forecasterOf(
     neuralNetwork: () => planning.neuralNetwork(),
     members: () => membersOf(parts),
     epochMs: charter.current().epochMs,
-    ready: () => void agreement.tell({ type: 'propose' }),
+    ready: () => agreement.notify({ type: 'propose' }),
     planned: ({ forecasts, preferred }) => {
       copier.tell({ type: 'forecast', forecasts });
       router.tell({
@@ -127,7 +130,7 @@ function agreementOf(
         machine: machineOf(membership),
         leave: (from, to) => membership.leave(from, to),
         decided: (decision) => {
-          forecaster.tell({ type: 'decided', decision });
+          forecaster.notify({ type: 'decided', decision });
           membership.decided(decision);
         },
         degraded: (degraded) => events.emit('degraded', { degraded }),
@@ -180,6 +183,6 @@ function observerOf(
       copier.tell({ type: 'summary', summary });
       router.tell({ type: 'capacities', pop: summary.pop, capacities: summary.capacities });
     },
-    closed: (epoch) => void forecaster.tell({ type: 'closed', epoch }),
+    closed: (epoch) => forecaster.notify({ type: 'closed', epoch }),
   });
 }

@@ -21,7 +21,7 @@ export function newFilesOf({ copier }: References, parts: PopParts, { demand }: 
     families: storage.replicas.catalogue.worth.families,
     resolve: (listing) => newFileOf(parts, listing),
     audience: network.audience,
-    added: () => void copier.tell({ type: 'published' }),
+    added: () => copier.notify({ type: 'published' }),
   });
 }
 

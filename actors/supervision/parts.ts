@@ -24,6 +24,7 @@ import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { KeeperDeps } from '../certificates/keeper.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
+import type { Watching } from '../indexes/watcher.ts';
 import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { StoredListing } from '../placement/new-files.ts';
 import type { OriginReply, WarmingSources } from '../placement/warming.ts';
@@ -42,6 +43,8 @@ export interface PopParts {
   readonly resources: { readonly sites: Sites; readonly names: Names };
   readonly planning: Planning;
   readonly copying: Copying;
+  /** Undefined if this PoP makes no requests of its own. */
+  readonly watching: Watching | undefined;
   readonly releasing: Releasing;
   readonly certifying: Certifying;
   readonly observations: ObservationBuffer;

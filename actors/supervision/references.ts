@@ -2,10 +2,12 @@ import type { CertificatesMessage } from '../certificates/keeper.ts';
 import type { AgreementMessage } from '../demand/agreement.ts';
 import type { ForecasterMessage } from '../demand/forecaster.ts';
 import type { SentinelMessage } from '../demand/sentinel.ts';
+import type { WatcherMessage } from '../indexes/watcher.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import type { AnnouncerMessage } from '../placement/announcer.ts';
 import type { CopierMessage } from '../placement/copier.ts';
 import type { NewFilesMessage } from '../placement/new-files.ts';
+import type { WarmerMessage } from '../placement/warmer.ts';
 import type { ReleasesMessage } from '../releases/releases.ts';
 import type { RouterMessage } from '../routing/router.ts';
 import type { CatalogueMessage } from '../storage/catalogue.ts';
@@ -21,6 +23,7 @@ export const createReferences = (system: ActorSystem) => ({
   catalogue: system.reference<CatalogueMessage>('catalogue', commands(4_096)),
   notices: system.reference<NoticesMessage>('notices', commands(4_096)),
   copier: system.reference<CopierMessage>('copier', reports(1_024)),
+  warmer: system.reference<WarmerMessage>('warmer', commands(256)),
   forecaster: system.reference<ForecasterMessage>('forecaster', reports(8_192)),
   agreement: system.reference<AgreementMessage>('agreement', commands(8_192)),
   sentinel: system.reference<SentinelMessage>('sentinel', reports(1_024)),
@@ -28,6 +31,7 @@ export const createReferences = (system: ActorSystem) => ({
   router: system.reference<RouterMessage>('router', reports(1_024)),
   announcer: system.reference<AnnouncerMessage>('announcer', commands(256)),
   newFiles: system.reference<NewFilesMessage>('new-files', commands(1_024)),
+  watcher: system.reference<WatcherMessage>('watcher', commands(1_024)),
   certificates: system.reference<CertificatesMessage>('certificates', commands(1_024)),
   releases: system.reference<ReleasesMessage>('releases', commands(4_096)),
 });

@@ -11,7 +11,7 @@ import type { References } from './references.ts';
 /** Supervises the actors that change the store. The catalogue starts first, because purges are sent to it. */
 export function superviseStorage(
   system: ActorSystem,
-  { catalogue, notices, releases, copier }: References,
+  { catalogue, notices, releases, warmer, watcher }: References,
   { self, network, storage, resources, purged }: PopParts,
   { demand, events }: World,
 ): Supervisor {
@@ -35,9 +35,10 @@ export function superviseStorage(
       roster: () => network.known(),
       purged: (applied) => {
         purged(applied);
-        catalogue.tell({ type: 'purged', purges: applied });
+        catalogue.notify({ type: 'purged', purges: applied });
         releases.notify({ type: 'purged', purges: applied });
-        copier.tell({ type: 'purged', purges: applied });
+        warmer.notify({ type: 'purged', purges: applied });
+        watcher.notify({ type: 'purged', purges: applied });
         for (const { issuer, seq, body } of applied)
           events.emit('purge', { issuer, seq, kind: body.target.kind, soft: body.soft });
       },

@@ -5,6 +5,7 @@ import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
+import { sitePolicyOf } from '../../actors/supervision/copying.ts';
 import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
@@ -44,7 +45,7 @@ import { serveAsShield } from '../http/cluster/shield/carrier.ts';
 import { Shields } from '../http/cluster/shield/shields.ts';
 import { Edge } from '../http/edge.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
-import { Watcher } from '../http/watching/watcher.ts';
+import { IndexUses } from '../http/watching/uses.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
@@ -76,6 +77,7 @@ import { WarmingHold } from './own-notices.ts';
 import { wireReleases } from './releases.ts';
 import { withNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
+import { openWatching } from './watching.ts';
 
 /**
  * The I/O of a PoP. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
@@ -130,8 +132,6 @@ export interface Pop {
   readonly waits: WaitLedger;
   readonly edge: Edge;
   readonly fronts: ClusterFronts;
-  /** Undefined if this PoP makes no requests of its own. */
-  readonly watcher: Watcher | undefined;
   readonly puller: Puller;
   readonly releases: ReleaseCommands;
   readonly drafts: Drafts;
@@ -155,8 +155,6 @@ const SAMPLE_MS = 500;
 const LEAVE_MS = 2_000;
 /** Longest wait for the purge of a write to be on disk, real ms. */
 const PURGE_MS = 4_000;
-/** Longest wait for the new files of an index to be on disk, real ms. */
-const PUBLISH_MS = 30_000;
 
 /** Starts a PoP. Calls `failed` if its actors reach the restart limit. */
 export async function startPop(
@@ -182,6 +180,7 @@ export async function startPop(
     openBlobs,
     openDisk,
     yieldTurn,
+    sitePolicy: sitePolicyOf(sites, () => parts),
   });
   onClose('notices', () => store.notices.close());
   onClose('blobs', () => store.blobs.close());
@@ -219,7 +218,6 @@ export async function startPop(
     clock,
     watchdog: puller.watchdog,
   });
-  let watcher: Watcher | undefined;
   const fronts = createFronts(config, identity, base, world, onClose);
   const writes = new WritePurger({
     ...world,
@@ -234,7 +232,7 @@ export async function startPop(
   const edge: Edge = createEdge(
     config,
     identity,
-    { ...base, puller, fetchers, fronts, writes, platform, actors: () => actors, watcher: () => watcher },
+    { ...base, puller, fetchers, fronts, writes, platform, actors: () => actors },
     world,
   );
   onClose('origin', () => origin.close());
@@ -243,6 +241,7 @@ export async function startPop(
   const wired = { ...base, edge, puller, zones, certificateAuthority, actors: () => actors };
   const { certificates, certifying } = await openCertificates(wired, config, identity, world);
   const releasing = wireReleases(wired, config, identity, world);
+  const watching = await openWatching({ ...wired, database, origin }, config, world);
 
   const self = addressesOf(config, identity);
   let table = RoutingTable.empty();
@@ -254,6 +253,7 @@ export async function startPop(
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, edge, puller),
+    watching,
     releasing,
     certifying,
     observations,
@@ -261,7 +261,6 @@ export async function startPop(
     purged: (purges) => {
       fronts.own?.purged(purges);
       fetchers.purged(purges);
-      watcher?.purged(purges);
     },
     publish: (next) => {
       table = next;
@@ -273,28 +272,13 @@ export async function startPop(
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
   onClose('writes', () => writes.close());
 
-  watcher = await Watcher.open({
-    ...world,
-    ...connections,
-    database,
-    sites,
-    origin,
-    via: edge.core.context.via,
-    isAlone: alone,
-    makesOwnRequests: config.http.ownRequests === 'on',
-    publish: (publication) =>
-      actors.newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS),
-  });
-  onClose('watcher', () => watcher?.close());
-
   const hold = new WarmingHold({ ...connections, actors }, config.mirror.warmUp, world);
   void store.replicas.listed.then(() => {
-    if (!alone && isNew(store)) actors.copier.tell({ type: 'joined', hold });
+    if (!alone && isNew(store)) actors.warmer.notify({ type: 'joined', hold });
   });
 
   const pop = {
     ...base,
-    watcher,
     known,
     puller,
     ...releasing.commands(),
@@ -442,7 +426,6 @@ function createEdge(
     readonly writes: WritePurger;
     readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
     actors(): Actors;
-    watcher(): Watcher | undefined;
   },
   world: World,
 ): Edge {
@@ -456,6 +439,7 @@ function createEdge(
     return site !== undefined && (origin.conditionOf?.(mainOriginsOf(site)) ?? 'well') !== 'well';
   };
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
+  const indexUses = new IndexUses(clock, () => pop.actors().watcher);
   return new Edge(edgeOptions(config, name), {
     index,
     blobs,
@@ -512,7 +496,7 @@ function createEdge(
       index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
     isUnusedCopy: (key16) => index.catalogue.worth.isUnusedCopy(key16),
     prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
-    watch: (requested, served) => pop.watcher()?.served(requested, served),
+    watch: (requested, served) => indexUses.served(requested, served),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);
       // A client of unknown region is probably near the PoP that it has connected to.
@@ -631,19 +615,16 @@ function servePeers(
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<
-    Pop,
-    'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts' | 'watcher'
-  >,
+  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts'>,
   { events, log }: World,
 ): void {
   const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
   const { charters, founders } = operator;
-  operator.proposeTo((operation) => void actors.agreement.tell({ type: 'operation', ...operation }));
-  const enter = () => void actors.agreement.tell({ type: 'enter' });
+  operator.proposeTo((operation) => actors.agreement.notify({ type: 'operation', ...operation }));
+  const enter = () => actors.agreement.notify({ type: 'enter' });
   const updateTrust = () => {
     store.trust.update(operator.revocations.revoked);
-    actors.catalogue.tell({ type: 'trust-changed' });
+    actors.catalogue.notify({ type: 'trust-changed' });
     actors.releases.notify({ type: 'recheck' });
     actors.certificates.notify({ type: 'review' });
   };
@@ -664,9 +645,9 @@ function followOperator(
       .catch((error: unknown) =>
         log.warn('a site with a new rule for keys could not be purged', { code: codeOf(error) }),
       );
-    pop.watcher?.review();
+    actors.watcher.notify({ type: 'review' });
     actors.router.tell({ type: 'rebuild' });
-    actors.forecaster.tell({ type: 'charter', charter, hash: charters.terms().hash });
+    actors.forecaster.notify({ type: 'charter', charter, hash: charters.terms().hash });
   };
   founders.watch(enter);
   operator.revocations.watch(updateTrust);

@@ -16,6 +16,7 @@ import { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { ResourceKey, SiteId } from '../../protocol/ids.ts';
 import { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import { noticeSigner } from '../../protocol/notices/notice.ts';
+import type { SitePolicy } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Database, TableSpec } from '../../protocol/ports/database.ts';
@@ -197,6 +198,7 @@ export async function openStore(
     readonly random: Random;
     readonly openBlobs: OpenBlobs;
     readonly openDisk: OpenDisk;
+    readonly sitePolicy?: SitePolicy;
     yieldTurn(): Promise<void>;
   },
 ): Promise<Store> {
@@ -229,6 +231,7 @@ export async function openStore(
       blobs,
       purges,
       trust,
+      sitePolicy: deps.sitePolicy,
       hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>

@@ -116,6 +116,18 @@ interface PeerHoldings {
   holders(key16: Key16): readonly { readonly pop: PopId }[];
 }
 
+/** What the charter says about copies of each site. */
+export interface SitePolicy {
+  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
+  isTarget(site: SiteId): boolean;
+  /** See `Site.prefetch`, which also covers companions. */
+  prefetches(site: SiteId): boolean;
+  /** See `Site.originPrice`. */
+  originPriceOf(site: SiteId): number;
+}
+
+const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
+
 /** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
 export class ReplicaWorth {
   readonly fetchTimes = new FetchTimes();
@@ -124,12 +136,7 @@ export class ReplicaWorth {
   /** Whether an earlier run has left its counts. */
   isRestored = false;
   readonly families = new Families();
-  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
-  isTarget: (site: SiteId) => boolean = () => true;
-  /** See `Site.prefetch`, which also covers companions. */
-  prefetches: (site: SiteId) => boolean = () => true;
-  /** See `Site.originPrice`. */
-  originPriceOf: (site: SiteId) => number = () => 0;
+  readonly #policy: SitePolicy;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
   readonly #peers: PeerHoldings;
@@ -152,7 +159,14 @@ export class ReplicaWorth {
   /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
   readonly #uncounted = new Set<Key16>();
 
-  constructor(self: PopId, stored: StoredReplicas, peers: PeerHoldings, resources: number) {
+  constructor(
+    self: PopId,
+    stored: StoredReplicas,
+    peers: PeerHoldings,
+    resources: number,
+    policy = UNRESTRICTED,
+  ) {
+    this.#policy = policy;
     this.#self = self;
     this.#stored = stored;
     this.#peers = peers;
@@ -302,7 +316,7 @@ export class ReplicaWorth {
       const resource = isNegligible
         ? this.#numbers.find(file.key16)
         : this.#use(file.key16, file.size, file.site);
-      if (resource === undefined || !this.isTarget(file.site)) return [];
+      if (resource === undefined || !this.#policy.isTarget(file.site)) return [];
       const order = this.#worth.published(resource, accountOf(file.family), borrowed);
       if (!order) return [];
       this.families.ordered(file.key16, now);
@@ -507,7 +521,7 @@ export class ReplicaWorth {
   /** Orders one copy after the other, because each lowers the trust in the next. */
   #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
     const sites = new Set(resources.map((resource) => this.#sites[resource]));
-    for (const site of sites) if (site !== undefined && !this.isTarget(site)) sites.delete(site);
+    for (const site of sites) if (site !== undefined && !this.#policy.isTarget(site)) sites.delete(site);
     return resources.flatMap((resource) => {
       if (!sites.has(this.#sites[resource]) || this.#isLeftToWarming(resource, now)) return [];
       const order = this.#worth.demandElsewhere(resource, now);
@@ -536,7 +550,7 @@ export class ReplicaWorth {
 
   #mayPrefetch({ resource }: CopyOrder): boolean {
     const site = this.#sites[resource];
-    return site === undefined || this.prefetches(site);
+    return site === undefined || this.#policy.prefetches(site);
   }
 
   #isStored(resource: number): boolean {
@@ -550,7 +564,7 @@ export class ReplicaWorth {
   }
 
   #originOf(site: SiteId | undefined): Source {
-    return this.fetchTimes.origin(site, site === undefined ? 0 : this.originPriceOf(site));
+    return this.fetchTimes.origin(site, site === undefined ? 0 : this.#policy.originPriceOf(site));
   }
 
   #randomStored(): number | undefined {

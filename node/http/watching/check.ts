@@ -1,8 +1,11 @@
 import { createHash, hash } from 'node:crypto';
+import { Names } from '../../../actors/indexes/names.ts';
+import type { IndexVersions } from '../../../actors/indexes/versions.ts';
+import type { CheckOutcome } from '../../../actors/indexes/watcher.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -17,8 +20,6 @@ import { underRules } from '../proxy/origin-request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isManifest, namedHashOf } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
-import { Names } from './names.ts';
-import type { IndexVersions } from './versions.ts';
 
 /** Maximum number of indexes that are read for one that names them. */
 const INNER_MAX = 1_024;
@@ -59,11 +60,9 @@ interface Reading {
  * can still be watched, and no client gets a response that was fetched for a check.
  */
 export class Check {
-  /** Number of requests to the origin, and of new files. */
-  requests = 0;
-  published = 0;
-  /** Whether a new version was stored. */
-  isChanged = false;
+  #requests = 0;
+  #newFiles = 0;
+  #isChanged = false;
   readonly #deps: CheckDeps;
   readonly #site: Site;
   readonly #watch: Watch;
@@ -81,12 +80,13 @@ export class Check {
     this.#readAt = Math.max(Math.floor(deps.clock.now()), deps.versions.readAt(watch.key) + 1);
   }
 
-  /** Throws `ORIGIN_*`, `INPUT_MALFORMED`, `CONTENT_*` or `STORE_*`. The next check then finds the same new files. */
-  run(): Promise<void> {
+  async run(): Promise<CheckOutcome> {
     const { key, uploadedAt } = this.#watch;
     // All tags of an image have the same clients.
     const family = key.replace(/\/manifests\/[^/]+$/, '/tags/list') as ResourceKey;
-    return this.#read({ key, inner: '', family, isNew: uploadedAt > 0 });
+    const reading = this.#read({ key, inner: '', family, isNew: uploadedAt > 0 });
+    const failure = await reading.then(() => undefined, coded);
+    return { requests: this.#requests, published: this.#newFiles, isChanged: this.#isChanged, failure };
   }
 
   async #read(reading: Reading): Promise<void> {
@@ -105,7 +105,7 @@ export class Check {
     const isLast = ({ key, series }: File) => !series || names.lastOf(series) === key;
     const files = (earlier ? added : added.filter(isLast)).map((file) => this.#published(file, earlier));
     if (files.length > 0) await publish({ index: family, files });
-    this.published += files.length;
+    this.#newFiles += files.length;
     // An index that is being rebuilt may be nearly empty for a while. Its files are not new when they return.
     if (earlier && names.size < earlier.size / 2) names.keep(earlier);
     const failure = await this.#readInner(reading, indexes, earlier !== undefined || reading.isNew);
@@ -119,9 +119,9 @@ export class Check {
       revision,
       names: names.pack(),
     };
-    if (!last || !isSame(last, version) || (inner === '' && this.isChanged)) {
+    if (!last || !isSame(last, version) || (inner === '' && this.#isChanged)) {
       await versions.put(this.#watch.key, version);
-      this.isChanged = true;
+      this.#isChanged = true;
     }
     if (failure) throw failure;
   }
@@ -156,7 +156,7 @@ export class Check {
     return { earlier, names, added, indexes };
   }
 
-  /** The parser of a release returns all its lists at once. */
+  /** An apt `Release` file yields all its package lists in one batch. */
   #withoutUnusedLists(files: readonly Listed[]): readonly Listed[] {
     const { key, lists } = this.#watch;
     if (files.length <= FEW_LISTS || !files.every(isPackageList) || isNamedInWatch(this.#site, key))
@@ -243,7 +243,7 @@ export class Check {
       // The origin may have a cache of its own.
       ['cache-control', 'max-age=0'],
     ]);
-    this.requests += 1;
+    this.#requests += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);
     // As for a fill, the origin gets the credentials of this PoP.
     return origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal: this.#signal });

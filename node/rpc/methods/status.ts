@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
 import type { CopierStatus } from '../../../actors/placement/copier.ts';
+import type { WarmerStatus } from '../../../actors/placement/warmer.ts';
 import type { NoticesStatus } from '../../../actors/storage/notices.ts';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../forecasting/training/trainer.ts';
@@ -183,7 +184,7 @@ export interface Health {
 }
 
 interface Needs extends DrainNeeds {
-  readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'notices'>;
+  readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'warmer' | 'notices'>;
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
@@ -208,9 +209,10 @@ export const status = method({
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
-    const [forecaster, copier, notices, errors, threads = []] = await Promise.all([
+    const [forecaster, copier, warmer, notices, errors, threads = []] = await Promise.all([
       actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16: undefined, reply }), ASK_MS),
+      actors.warmer.ask<WarmerStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       metrics.errors(),
       daemon.edge.listeners.threads?.(),
@@ -239,7 +241,7 @@ export const status = method({
       requests: requestsOf(daemon),
       httpThreads: threads,
       ...storageOf(daemon, copier),
-      warming: warmingOf(copier),
+      warming: warmingOf(warmer),
       demand: {
         series: forecaster.resources,
         historyBytes: forecaster.historyBytes,

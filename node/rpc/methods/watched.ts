@@ -1,11 +1,12 @@
 import * as v from 'valibot';
-import type { Watcher } from '../../http/watching/watcher.ts';
+import type { WatchState } from '../../../actors/indexes/watcher.ts';
+import type { Actors } from '../../../actors/supervision/actors.ts';
 import { instant as formatInstant, table } from '../../platform/terminal.ts';
 import { count, instant, limit, list, nullable, text } from '../results/fields.ts';
 import { popName } from '../results/names.ts';
-import { method } from './method.ts';
+import { ASK_MS, method } from './method.ts';
 
-type Needs = Parameters<typeof popName>[0] & { readonly watcher: Watcher | undefined };
+type Needs = Parameters<typeof popName>[0] & { readonly actors: Pick<Actors, 'watcher'> };
 
 const row = v.object({
   index: text('Canonical key'),
@@ -27,8 +28,8 @@ export const watched = method({
   }),
   command: { options: { limit: '--limit <N>' } },
 
-  run({ limit: most }, daemon: Needs) {
-    const all = daemon.watcher?.list() ?? [];
+  async run({ limit: most }, daemon: Needs) {
+    const all = await daemon.actors.watcher.ask<WatchState[]>((reply) => ({ type: 'list', reply }), ASK_MS);
     all.sort((a, b) => Number(!a.failure) - Number(!b.failure) || b.readAt - a.readAt);
     const indexes = all
       .slice(0, most)

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { CopierStatus } from '../../../actors/placement/copier.ts';
+import type { WarmerStatus } from '../../../actors/placement/warmer.ts';
 import type { Progress } from '../../../actors/placement/warming.ts';
 import { bytes, counted, span } from '../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, text } from './fields.ts';
@@ -37,7 +37,7 @@ export const warming = v.object({
 });
 type Warming = v.InferOutput<typeof warming>;
 
-export const warmingOf = ({ join, purges }: CopierStatus): Warming => ({
+export const warmingOf = ({ join, purges }: WarmerStatus): Warming => ({
   join: join ? { ...join, clientsAt: join.clientsAt ?? null } : null,
   purges: [...purges],
 });

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
-import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import type { ResourceKey } from '../../../protocol/ids.ts';
 import { PACKAGES_XZ } from '../../index-samples.ts';
 import { HOST, ORIGIN_MS, Publisher } from './world.ts';
 
@@ -77,6 +78,34 @@ describe('A watched feed', () => {
     expect(world.fetched(/files\/(old|3)/)).toEqual(['/files/3']);
   });
 
+  it('loses no index, purge or count when the watcher fails and restarts', async () => {
+    await start(1, { watchInterval: 3_600_000 });
+    const { watcher } = home().running!.actors;
+    publish('/files/1');
+    world.purge('/');
+    await world.pass(5);
+    publish('/files/2', '/files/1');
+    const learned = `${HOST}:1/feed` as ResourceKey;
+    watcher.notify({ type: 'used', key: learned, isHttps: false });
+    const fail = () => {
+      throw new Error('a fault in the watcher');
+    };
+    watcher.notify({ type: 'list', reply: { ok: fail, fail } });
+    world.purge('/');
+    await world.pass(10);
+    expect(home().metrics.sum('actor_restarts_total')).toBe(1);
+    expect(world.fetched(/files/)).toEqual(['/files/1', '/files/2']);
+    const counts = (await world.watched(0)).map(({ watch, published }) => [watch.key, published]);
+    expect(Object.fromEntries(counts)).toEqual({ [`${HOST}/feed`]: 2, [learned]: 0 });
+  });
+
+  it('costs hits no message, but a report that found the mailbox full is repeated', async () => {
+    await start(1);
+    const tell = vi.spyOn(home().running!.actors.watcher, 'tell').mockReturnValueOnce(false);
+    for (let request = 0; request < 5; request += 1) await world.get(0, '/files/old');
+    expect(tell.mock.results.map(({ value }) => value)).toEqual([false, true]);
+  });
+
   it('has nothing new when it returns after it was empty, broken or missing', async () => {
     await start(1);
     for (const broken of [feed(), { body: '<rss><channel>' }, undefined]) {
@@ -84,7 +113,7 @@ describe('A watched feed', () => {
       else world.files.delete('/feed');
       await world.pass(11);
     }
-    expect(world.pops[0]!.running!.watcher!.list()[0]?.failure?.message).toContain('status 404');
+    expect((await world.watched(0))[0]?.failure?.message).toContain('status 404');
     publish('/files/new');
     await world.pass(15);
     expect(world.fetched(/files/)).toEqual(['/files/new']);
@@ -95,7 +124,8 @@ describe('A watched feed', () => {
     const allowed = world.pops.find((pop) => pop !== home())!.certificate.name;
     world.stop();
     await start(3, { allow: [allowed] });
-    expect(world.pops.filter(({ running }) => running!.watcher!.list().length > 0)).toEqual([home()]);
+    const known = await Promise.all(world.pops.map(({ index }) => world.watched(index)));
+    expect(world.pops.filter(({ index }) => known[index]?.length)).toEqual([home()]);
     expect(home().certificate.name).toBe(allowed);
   });
 
@@ -111,7 +141,7 @@ describe('A watched feed', () => {
     await start(1);
     for (let port = 1; port <= 12; port += 1) await world.get(0, '/files/old', { host: `${HOST}:${port}` });
     await world.pass(5);
-    expect(world.pops[0]!.running!.watcher!.list()).toHaveLength(1 + 8);
+    expect(await world.watched(0)).toHaveLength(1 + 8);
     publish('/files/new');
     await world.pass(20);
     expect(await world.get(0, '/files/new', { ...BROWSER, host: `${HOST}:12` })).toBe('hit');
@@ -167,8 +197,10 @@ describe('A watched index of indexes', () => {
     await world.pass(12);
     expect(await world.everywhere('/files/a_2.deb')).toEqual(HITS);
     expect(world.fetched(/files|still|unwanted/)).toEqual(['/dists/s/still/Packages', '/files/a_2.deb']);
-    const known = world.pops.flatMap(({ running }) => running!.watcher!.list().map(({ watch }) => watch.key));
-    expect(new Set(known)).toEqual(new Set([`${HOST}/dists/s/InRelease`]));
+    const known = await Promise.all(world.pops.map(({ index }) => world.watched(index)));
+    expect(new Set(known.flat().map(({ watch }) => watch.key))).toEqual(
+      new Set([`${HOST}/dists/s/InRelease`]),
+    );
   });
 
   it('reads only the lists of a large suite that clients use', async () => {
@@ -198,7 +230,7 @@ describe('A watched index of indexes', () => {
       '/Packages.xz': { body: PACKAGES_XZ },
     };
     world = await Publisher.start(1, { watch: ['/InRelease'] }, files);
-    expect(world.pops[0]!.running!.watcher!.list()[0]?.failure?.message).toContain('does not have the hash');
+    expect((await world.watched(0))[0]?.failure?.message).toContain('does not have the hash');
   });
 
   it('copies all that an upload names, and then checks the tag without pulling it', async () => {

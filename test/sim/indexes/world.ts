@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import type { WatchState } from '../../../actors/indexes/watcher.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
@@ -121,6 +122,11 @@ export class Publisher {
     const bodies = store.purges.purgesFor(sites.ofHost(HOST)!.id, scope, false);
     const request = { kind: store.purges.name, bodies, wait: false };
     void actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 5_000);
+  }
+
+  /** Returns the indexes that a PoP knows. */
+  watched(pop: number): Promise<WatchState[]> {
+    return this.pops[pop]!.running!.actors.watcher.ask((reply) => ({ type: 'list', reply }), 5_000);
   }
 
   /** Returns the sorted paths of the requests at the origin that match. */

@@ -38,6 +38,7 @@ const FOLDERS = [
   'actors/kernel',
   'actors/storage',
   'actors/placement',
+  'actors/indexes',
   'actors/routing',
   'actors/demand',
   'actors/releases',

@@ -15,9 +15,10 @@ const HOUR_MS = 3_600_000;
 const SITE = 'www' as SiteId;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-function createWorth(holders: readonly { pop: PopId }[] = []) {
+function createWorth(holders: readonly { pop: PopId }[] = [], originPriceOf = () => 0) {
+  const policy = { isTarget: () => true, prefetches: () => true, originPriceOf };
   const stored = { budgetBytes: 1e6, has: () => false, random: () => undefined };
-  return new ReplicaWorth('self' as PopId, stored, { holders: () => holders }, 100);
+  return new ReplicaWorth('self' as PopId, stored, { holders: () => holders }, 100, policy);
 }
 
 function request(worth: ReplicaWorth, n: number, count: number, at = START, size = 1_000): void {
@@ -49,10 +50,11 @@ describe('Warming after a purge', () => {
   });
 
   it('obeys the price of the origin', () => {
-    const worth = createWorth();
+    let price = 0;
+    const worth = createWorth([], () => price);
     request(worth, 1, 1, START, 100_000);
     expect(purge(worth, [1])).toHaveLength(1);
-    worth.originPriceOf = () => 60_000;
+    price = 60_000;
     expect(purge(worth, [1])).toEqual([]);
   });
 

@@ -15,6 +15,7 @@ function createQueue(deps: Partial<CopyQueueDeps> = {}) {
   const copied: [Key16, boolean][] = [];
   const queue = new CopyQueue({
     clock,
+    pipe: (work, handle) => void work.then(handle),
     metrics: new CountingMetrics(),
     events: { emit: () => undefined },
     bytesPerSecond: BYTES_PER_SECOND,

@@ -1,7 +1,7 @@
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { NAMES_BYTES_MAX } from '../../../protocol/demand/watch.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
+import { NAMES_BYTES_MAX } from '../../protocol/demand/watch.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import type { ResourceKey } from '../../protocol/ids.ts';
 
 /** Maximum size of the names before compression, bytes. */
 const TEXT_BYTES_MAX = 24 * 1024 * 1024;

@@ -1,12 +1,9 @@
 import { hash } from 'node:crypto';
-import { INDEX_VERSION, type IndexVersion, packVersion } from '../../../protocol/demand/watch.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import type { Database, Table } from '../../../protocol/ports/database.ts';
-import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import { recordTable } from '../../storage/record-table.ts';
-
-export const INDEX_VERSIONS = recordTable('indexVersions', INDEX_VERSION, packVersion);
+import type { IndexVersion } from '../../protocol/demand/watch.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import type { ResourceKey } from '../../protocol/ids.ts';
+import type { Table } from '../../protocol/ports/database.ts';
+import { declareLimit, exceeds, type Limit, type Metrics } from '../../protocol/ports/metrics.ts';
 
 /** Maximum size of all versions, and what each counts beyond its names, bytes. */
 const BYTES_MAX = 256 * 1024 * 1024;
@@ -22,7 +19,10 @@ interface Stored {
   readonly bytes: number;
 }
 
-/** The last version of each watched index, and of those that it names. Only their times and sizes are in memory. */
+/**
+ * The last version of each watched index, and of those that it names. Only their times and sizes are in memory. Checks
+ * write to this store directly, and it outlives restarts of the watcher.
+ */
 export class IndexVersions {
   readonly #table: Table<IndexVersion>;
   readonly #limit: Limit;
@@ -30,15 +30,14 @@ export class IndexVersions {
   readonly #stored = new Map<string, Map<string, Stored>>();
   #bytes = 0;
 
-  private constructor(database: Database, metrics: Metrics) {
-    this.#table = database.table(INDEX_VERSIONS);
+  private constructor(table: Table<IndexVersion>, metrics: Metrics) {
+    this.#table = table;
     this.#limit = declareLimit(metrics, 'watch.names', { max: BYTES_MAX, used: () => this.#bytes });
   }
 
-  static async open(database: Database, metrics: Metrics): Promise<IndexVersions> {
-    const versions = new IndexVersions(database, metrics);
-    for await (const [row, version] of versions.#table.entries())
-      versions.#note(row.slice(0, ID_LENGTH), version);
+  static async open(table: Table<IndexVersion>, metrics: Metrics): Promise<IndexVersions> {
+    const versions = new IndexVersions(table, metrics);
+    for await (const [row, version] of table.entries()) versions.#note(row.slice(0, ID_LENGTH), version);
     return versions;
   }
 

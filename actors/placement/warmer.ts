@@ -1,0 +1,80 @@
+import { PresageError } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
+import { DEMAND_PROTOCOL, type LearnedDemand } from '../../protocol/placement/demand-transfer.ts';
+import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
+import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';
+import type { SiteProgress } from './site-warming.ts';
+import type { WarmingDeps } from './warming.ts';
+
+export type WarmerMessage =
+  /** These purges have taken effect. */
+  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  /** This PoP has started for the first time. */
+  | { readonly type: 'joined'; readonly hold: ClientHold }
+  | { readonly type: 'status'; readonly reply: Reply<WarmerStatus> };
+
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message = WarmerMessage | PurgeWarmingMessage;
+
+export interface WarmerStatus {
+  readonly join: JoinProgress | undefined;
+  readonly purges: readonly SiteProgress[];
+}
+
+/** Shortest time between two requests of a PoP for the demand, real ms. */
+const DEMAND_MS = 2_000;
+
+/** Chooses what is fetched again after a purge, and what a new PoP takes from its peers. The copier makes the copies. */
+export const createWarmer =
+  (deps: WarmingDeps): CreateBehavior<Message> =>
+  (context) =>
+    new Warmer(deps, context);
+
+class Warmer implements Behavior<Message> {
+  readonly #deps: WarmingDeps;
+  readonly #context: ActorContext<Message>;
+  readonly #purges: PurgeWarming;
+  #join: JoinWarming | undefined;
+  /** When each PoP may ask for the demand again, monotonic ms. */
+  readonly #nextDemandAt = new Map<PopId, number>();
+
+  constructor(deps: WarmingDeps, context: ActorContext<Message>) {
+    this.#deps = deps;
+    this.#context = context;
+    this.#purges = new PurgeWarming(deps, context);
+    // `async` turns the refusal into a rejection, which does not fail the actor.
+    deps.streams.handle(DEMAND_PROTOCOL, (from) => context.serve(async () => this.#demandFor(from)));
+  }
+
+  receive(message: Message): void {
+    switch (message.type) {
+      case 'purged':
+        this.#purges.purged(message.purges);
+        return;
+      case 'joined':
+        this.#join = new JoinWarming(this.#deps, this.#context, message.hold);
+        return;
+      case 'status':
+        message.reply.ok({ join: this.#join?.progress, purges: this.#purges.progress });
+        return;
+      default:
+        this.#purges.receive(message);
+    }
+  }
+
+  release(): void {
+    this.#purges.close();
+    this.#join?.close();
+  }
+
+  /** Throws `PEER_BUSY` if a PoP asks again too soon, because the reply takes a pass over all resources. */
+  #demandFor(pop: PopId): LearnedDemand {
+    const { replicas, demand, audience } = this.#deps;
+    const now = this.#context.clock.monotonic();
+    if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
+    this.#nextDemandAt.set(pop, now + DEMAND_MS);
+    return replicas.catalogue.worth.warming.demand((site) => audience.allows(site, pop), demand.now());
+  }
+}

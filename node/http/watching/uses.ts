@@ -1,0 +1,60 @@
+import type { WatcherMessage } from '../../../actors/indexes/watcher.ts';
+import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import { isWatched, matchesWatch, watchingOf } from '../../../protocol/sites/watching.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { Served } from '../cache/observation.ts';
+
+/** Time between two reports of the use of an index, real ms. */
+const REPORT_MS = 3_600_000;
+const REPORTED_MAX = 16_384;
+/** The suite and the folder of a package list, of its copy under `by-hash`, or of a patch for it. */
+const APT_LIST = /^(.*\/dists\/[^/]+\/)([\w./-]{1,80}?\/binary-[\w-]{1,32}\/)/;
+
+type Watcher = Pick<ActorRef<WatcherMessage>, 'tell' | 'notify'>;
+
+/** Tells the watcher which indexes clients use. It reports each once an hour, so that hits cost no message. */
+export class IndexUses {
+  readonly #clock: Clock;
+  readonly #watcher: () => Watcher;
+  /** When the use of a URL, and of an index with a scheme, is reported again, monotonic ms. */
+  readonly #seen = new WeakMap<Resolved, number>();
+  readonly #reported = new BoundedMap<string, number>(REPORTED_MAX);
+
+  constructor(clock: Clock, watcher: () => Watcher) {
+    this.#clock = clock;
+    this.#watcher = watcher;
+  }
+
+  /** Learns indexes, host names and uploads from a response that a client of a site with `watch` received. */
+  served({ request, resolved }: CountedRequest, { status, source }: Served): void {
+    if (status >= 300 && status !== 304) return;
+    const isHttps = request.secure;
+    if (request.method === 'PUT') {
+      const { site, key } = resolved;
+      if (isWatched(site, key)) this.#watcher().notify({ type: 'uploaded', key, isHttps });
+      return;
+    }
+    const now = this.#clock.monotonic();
+    if (source.kind === 'pass' || request.hasAuthorization || now < (this.#seen.get(resolved) ?? 0)) return;
+    if (this.#report(resolved, isHttps, now)) this.#seen.set(resolved, now + REPORT_MS);
+  }
+
+  /** Returns false if the watcher's mailbox is full. The next request then repeats the report. */
+  #report({ site, host, key, path }: Resolved, isHttps: boolean, now: number): boolean {
+    const watcher = this.#watcher();
+    const [, suite = '', list] = APT_LIST.exec(key) ?? [];
+    if (list && !watcher.tell({ type: 'list-used', suite, list })) return false;
+    const { paths, named } = watchingOf(site);
+    const keys = paths.map((own) => (host + own) as ResourceKey);
+    if (named.has(key) || matchesWatch(site, path)) keys.push(key);
+    for (const used of keys) {
+      if (now < (this.#reported.get(`${isHttps} ${used}`) ?? 0)) continue;
+      if (!watcher.tell({ type: 'used', key: used, isHttps })) return false;
+      this.#reported.set(`${isHttps} ${used}`, now + REPORT_MS);
+    }
+    return true;
+  }
+}
