@@ -57,8 +57,8 @@ describe('Daemon on a faulty disk', () => {
     const second = await start(dataDir, server);
     expect((await status(second)).lacks.join()).toContain('purges were lost');
     await get(second, '/page');
-    // The repair is another purge, which may cause another revalidation.
-    expect(server.asked.get('/page')).toBeGreaterThan(1);
+    // The repair is another purge, which may cause one more revalidation.
+    expect(server.asked.get('/page')).toBeOneOf([2, 3]);
     await until('it is a hit again', async () =>
       /; hit/.test(String((await get(second, '/page')).headers['cache-status'])),
     );

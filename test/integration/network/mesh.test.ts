@@ -3,6 +3,7 @@ import { BROADCAST_PROTOCOL } from '../../../node/network/broadcast.ts';
 import { startNetwork } from '../../../node/network/network.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import { freePort } from '../../ports.ts';
+import { IS_LONG } from '../../programs.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../raw-messages.ts';
 import {
   certify,
@@ -52,6 +53,11 @@ describe('Mesh', () => {
         new Set(all.filter((other) => other !== pop).map(({ self }) => self)),
       );
     }
+  });
+
+  it.runIf(IS_LONG)('connects fifteen PoPs that start together', async () => {
+    const all = await cluster(15);
+    expect(all.map((pop) => pop.known().length)).toEqual(all.map(() => 14));
   });
 
   it('delivers gossip among fifteen PoPs that share one address', async () => {

@@ -192,8 +192,11 @@ describe('Audits', () => {
   it('draw no conclusion from the response to a conditional range request', async () => {
     const cluster = await CompromisedCluster.start({ site: { verify: 'origin' } });
     await cluster.get(TRAITOR);
-    await cluster.get(VICTIM, ['range', 'bytes=5-9', 'if-none-match', '"v1"']);
-    expect(auditsOf(cluster.running(VICTIM).store).filter(({ different }) => different > 0)).toEqual([]);
+    const { status } = await cluster.get(VICTIM, ['range', 'bytes=5-9', 'if-none-match', '"v1"']);
+    expect([status, auditsOf(cluster.running(VICTIM).store)]).toEqual([304, []]);
+    // The peer's replica is still there, and a whole response confirms it.
+    await cluster.get(VICTIM);
+    expect(auditsOf(cluster.running(VICTIM).store)).toMatchObject([{ name: 'pop-0', same: 1, different: 0 }]);
   });
 
   it('raise no alarm if the resource has changed at the origin', async () => {

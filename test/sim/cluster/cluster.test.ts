@@ -22,6 +22,8 @@ const PINNED_SIZES = [
 
 /** Number of seeds within which a mutation must be detected. Any change of the daemon gives a seed another history. */
 const NOTICED_WITHIN = 20;
+/** Number of seeds that are always tried, for the rate of detection. `sabotages.ts` tries more. */
+const RATED_SEEDS = 4;
 
 describe('Simulated cluster', () => {
   it.each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
@@ -90,10 +92,11 @@ describe('Simulated cluster', () => {
 
 describe.runIf(IS_LONG)('Cluster simulation', () => {
   it.each(MUTATIONS)('detects the mutation $name', async (mutation) => {
-    let caught = 0;
-    for (let seed = mutation.seed; caught === 0 && seed < mutation.seed + NOTICED_WITHIN; seed += 1)
-      ({ caught } = await hunt(mutation, 1, seed));
-    expect(caught).toBe(1);
+    let [caught, tried] = [0, 0];
+    for (; tried < NOTICED_WITHIN && (caught === 0 || tried < RATED_SEEDS); tried += 1)
+      caught += (await hunt(mutation, 1, mutation.seed + tried)).caught;
+    process.stdout.write(`mutation "${mutation.name}": detected in ${caught} of ${tried} seeds\n`);
+    expect(caught).toBeGreaterThan(0);
   });
 });
 

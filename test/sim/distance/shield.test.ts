@@ -92,6 +92,9 @@ describe('A shield', () => {
     await start();
     cluster.crash(NEAR, 400);
     expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(cluster.calls.get('shield')).toBeGreaterThan(1);
+    expect(cluster.origin.last?.pop).toBe(FAR);
+    expect(new Map(cluster.origin.last?.headers).get('range')).toMatch(/^bytes=[1-9]/);
   });
 
   it.each([
