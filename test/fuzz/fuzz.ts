@@ -14,6 +14,8 @@ const HEAP_MIB = 512;
 const HANG_MS = 180_000;
 /** Maximum number of inputs per worker process, so that a crash loses few results. */
 const PART = 250_000;
+/** Number of inputs up to which a worker is used again, because starting one would take longer than they do. */
+const SHORT_PART = 2_000;
 
 const { values } = parseArgs({
   options: {
@@ -32,13 +34,13 @@ if (chosen.length === 0) {
 }
 
 const workers = new Set<ChildProcess>();
+const idle = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const worker of workers) worker.kill('SIGKILL');
 });
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130));
 
-/** Runs a request in a worker process. Returns its report or, if it died, its progress and the cause. */
-function run(order: WorkerRequest): Promise<Report | { readonly from: number; readonly how: string }> {
+function startWorker(): ChildProcess {
   const child = fork(join(import.meta.dirname, 'worker.ts'), {
     execArgv: [`--max-old-space-size=${HEAP_MIB}`],
     env: {
@@ -48,29 +50,41 @@ function run(order: WorkerRequest): Promise<Report | { readonly from: number; re
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
   });
   workers.add(child);
+  return child.once('close', () => {
+    workers.delete(child);
+    idle.delete(child);
+  });
+}
+
+/** Runs a request in a worker process. Returns its report or, if it died, its progress and the cause. */
+function run(order: WorkerRequest): Promise<Report | { readonly from: number; readonly how: string }> {
+  const [child = startWorker()] = idle;
+  idle.delete(child);
   child.send(order);
   return new Promise((resolve) => {
     let from = 0;
-    let report: Report | undefined;
     let hung = false;
-    const silent = () => {
+    const watch = setTimeout(() => {
       hung = true;
       child.kill('SIGKILL');
+    }, HANG_MS);
+    const closed = (code: number | null, signal: string | null) => {
+      clearTimeout(watch);
+      resolve({ from, how: hung ? 'hangs' : `kills its process (${signal ?? code})` });
     };
-    let watch = setTimeout(silent, HANG_MS);
-    child.on('message', (word: WorkerReport) => {
-      clearTimeout(watch);
-      if (word.type === 'done') report = word.report;
-      else {
+    const heard = (word: WorkerReport) => {
+      if (word.type === 'progress') {
         from = word.inputs;
-        watch = setTimeout(silent, HANG_MS);
+        watch.refresh();
+        return;
       }
-    });
-    child.on('close', (code, signal) => {
-      workers.delete(child);
       clearTimeout(watch);
-      resolve(report ?? { from, how: hung ? 'hangs' : `kills its process (${signal ?? code})` });
-    });
+      child.off('message', heard).off('close', closed);
+      if (order.inputs <= SHORT_PART) idle.add(child);
+      else child.kill('SIGKILL');
+      resolve(word.report);
+    };
+    child.on('message', heard).on('close', closed);
   });
 }
 
@@ -129,6 +143,7 @@ await Promise.all(
     for (const target of queue) await fuzzTarget(target);
   }),
 );
+for (const worker of idle) worker.disconnect();
 const seconds = Math.round((performance.now() - startedAt) / 1000);
 const { inputs, findings } = totals;
 const result = { seed: firstSeed, seconds, targets: chosen.length, ...totals };

@@ -15,7 +15,7 @@ export type WorkerReport =
 
 const PROGRESS_EVERY = 1_000;
 
-const say = (word: WorkerReport, sent = (): void => undefined) => process.send?.(word, sent);
+const say = (word: WorkerReport) => process.send?.(word);
 process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => {
   // A stack trace costs more than most inputs. The engine repeats a failure with one.
   Error.stackTraceLimit = 0;
@@ -27,6 +27,7 @@ process.on('message', async ({ target, inputs, seed, trace }: WorkerRequest) => 
   };
   const one = TARGETS.find(({ name }) => name === target);
   const report = await fuzz(one!, { inputs, seed, begin });
-  // Some targets leave listeners open.
-  say({ type: 'done', report }, () => process.exit());
+  say({ type: 'done', report });
 });
+// Some targets leave listeners open.
+process.on('disconnect', () => process.exit());
