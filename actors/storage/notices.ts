@@ -157,7 +157,15 @@ class NoticesActor implements Behavior<Message> {
 
   #issue(request: NoticeRequest, reply: Reply<Acknowledged>): void {
     const token = ++this.#token;
-    this.#issues.set(token, reply);
+    const { texts } = this.#deps;
+    this.#issues.set(token, {
+      ok: (result) => {
+        const served = request.kind === texts.name && texts.whenServed();
+        if (served) void served.then(() => reply.ok(result));
+        else reply.ok(result);
+      },
+      fail: (error) => reply.fail(error),
+    });
     this.#shell.step({ type: 'issue', token, request });
   }
 
@@ -222,7 +230,11 @@ class NoticesActor implements Behavior<Message> {
       persist: ({ token, puts, removes }) => this.#write(token, puts, removes),
       publish: ({ notices }) => void publish(this.#context, gossip, NOTICES_TOPIC, notices),
       call: ({ token, peer, call }) => this.#call(token, peer, call),
-      reply: ({ token, reply }) => takeFrom(this.#requests, token)?.resolve(reply),
+      reply: ({ token, reply }) => {
+        // A TXT record is acknowledged only when the DNS threads have it. Purges do not wait for them.
+        const served = reply.type === 'push' ? this.#deps.texts.whenServed(reply.acknowledged) : undefined;
+        takeFrom(this.#requests, token)?.resolve(served?.then(() => reply) ?? reply);
+      },
       settled: ({ token, result }) => takeFrom(this.#issues, token)?.ok(result),
       refused: ({ token, error }) => {
         if (error.code === 'PURGE_LIMITED') this.#purgeBudget.reject();

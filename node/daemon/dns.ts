@@ -78,9 +78,9 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
     if (keys) log.info('dns: zone is signed', { zone: name, keys: keys.length });
   reportZoneProblems(daemon);
   const answerTexts = () =>
-    store.texts.watch(({ name, value, expiresAt }) => {
+    store.texts.watch(async ({ name, value, expiresAt }) => {
       if (isHttpChallengeName(name)) return;
-      server
+      await server
         .setText(name, value, expiresAt)
         .catch((error: unknown) => log.warn('dns: short-lived record could not be set', { error }));
     });

@@ -78,6 +78,9 @@ export function isInZone(name: string, zone: string): boolean {
   return apex === '' || bare(name) === apex || bare(name).endsWith(`.${apex}`);
 }
 
+/** May return a promise that resolves when the record is served. It must not reject. */
+type Listener = (record: TextRecord) => unknown;
+
 /** The short-lived records of the cluster, of which the DNS server is notified. */
 export class TextRecords implements NoticeKind<TextRecord> {
   readonly name = 'text';
@@ -85,7 +88,9 @@ export class TextRecords implements NoticeKind<TextRecord> {
   readonly encode = encodeTextRecord;
   readonly decode = decodeTextRecord;
   readonly #notices = new Map<string, TextRecordNotice>();
-  readonly #listeners = new Set<(record: TextRecord) => void>();
+  readonly #listeners = new Set<Listener>();
+  /** Notices whose records the listeners do not serve yet, by id. */
+  readonly #unserved = new Map<string, Promise<unknown>>();
 
   get size(): number {
     return this.#notices.size;
@@ -97,10 +102,16 @@ export class TextRecords implements NoticeKind<TextRecord> {
   }
 
   /** Calls `listener` for every record now, and for each new one. Returns a function that ends this. */
-  watch(listener: (record: TextRecord) => void): () => void {
+  watch(listener: Listener): () => void {
     this.#listeners.add(listener);
     for (const { body } of this.#notices.values()) listener(this.#longest(body));
     return () => void this.#listeners.delete(listener);
+  }
+
+  /** Resolves when the records of these notices are served, by default all. Undefined if there is nothing to wait for. */
+  whenServed(ids: readonly string[] = [...this.#unserved.keys()]): Promise<unknown> | undefined {
+    const pending = ids.flatMap((id) => this.#unserved.get(id) ?? []);
+    return pending.length > 0 ? Promise.all(pending) : undefined;
   }
 
   /** Throws `WIRE_STALE`, `WIRE_FUTURE` or `WIRE_TOO_MANY`. */
@@ -122,7 +133,11 @@ export class TextRecords implements NoticeKind<TextRecord> {
     const earlier = this.#notices.get(key);
     if (earlier && !livesLonger(notice, earlier)) return undefined;
     this.#notices.set(key, notice);
-    for (const listener of this.#listeners) listener(this.#longest(notice.body));
+    const served = Promise.all([...this.#listeners].map((listener) => listener(this.#longest(notice.body))));
+    this.#unserved.set(
+      notice.id,
+      served.finally(() => this.#unserved.delete(notice.id)),
+    );
     return earlier ? [earlier] : [];
   }
 

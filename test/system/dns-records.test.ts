@@ -29,9 +29,7 @@ describe('Short-lived TXT records', () => {
     const set = (pop: Daemon, value: string, over: object = {}) =>
       pop.rpc<Set>('dns.set', { name: NAME, value, wait: true, ...over });
     const expectServed = async (values: string[]) => {
-      for (const pop of [first, third]) expect(await textsAt(pop, NAME)).toEqual(values);
-      // A PoP acknowledges a record without waiting for its DNS threads.
-      await expect.poll(() => textsAt(second, NAME)).toEqual(values);
+      for (const pop of [second, first, third]) expect(await textsAt(pop, NAME)).toEqual(values);
     };
 
     const result = await set(first, 'one');

@@ -56,8 +56,7 @@ describe('DNSSEC in a cluster', () => {
       expect(await count('www.cdn.test', 'A')).toBe(1);
       expect(await count(name, 'A')).toBe(1);
       expect(await count('cdn.test', 'DNSKEY')).toBe(1);
-      // A PoP acknowledges a record before its DNS threads have it.
-      await expect.poll(() => count('_acme-challenge.cdn.test', 'TXT')).toBe(1);
+      expect(await count('_acme-challenge.cdn.test', 'TXT')).toBe(1);
       expect(denied(await checked(name, 'TXT'), name, 16)).toBe('nodata');
       expect(denied(await checked('no.such.r.cdn.test', 'MX'), 'no.such.r.cdn.test', 15)).toBe('nodata');
     }
