@@ -342,7 +342,7 @@ function createPuller(
 ): Puller {
   const { replicas: index, blobs } = store;
   const { fetchTimes } = index.catalogue.worth;
-  fetchTimes.roundTripTo = (pop) => peers.roundTripMs(pop);
+  fetchTimes.roundTripTo = (pop) => peers.roundTripMs(pop, 'without-stalls');
   const { purges, signatures } = store;
   const offers = new OfferValidator({
     sites,

@@ -1,18 +1,18 @@
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
+import { AGREEING, RoundTrips } from './round-trips.ts';
 
 /** Interval between pings to one peer, real ms. */
 const PERIOD_MS = 5_000;
 const DEADLINE_MS = 5_000;
-/** Number of recent round trips per peer. Their minimum estimates the latency without queueing. */
-const SAMPLES = 24;
 /** Time without any data after which a peer counts as dead, real ms. */
 const SILENCE_MS = 20_000;
 /** Time without any data after which a connection may be broken: the longest interval and a round trip, real ms. */
 const DOUBT_MS = 6_500;
 /** Number and spacing of extra pings on a new connection. A busy start must not make a near peer look distant. */
-const FIRST_SAMPLES = 16;
+const FIRST_SAMPLES = 20;
 const FIRST_PAUSE_MS = 200;
 /** Timer delay that indicates a blocked event loop, ms. Silence is then not the peer's fault. */
 const LATE_MS = 1_000;
@@ -30,8 +30,7 @@ export interface KeepAliveDeps {
 }
 
 /** Measures round trips and detects peers that disappear without closing their connection. */
-export interface KeepAlive {
-  roundTripMs(peer: PopId): number | undefined;
+export interface KeepAlive extends Pick<Peers, 'roundTripMs'> {
   /** Whether data from a peer is arriving as often as on a working connection. */
   isResponsive(peer: PopId): boolean;
   up(peer: PopId): void;
@@ -41,7 +40,7 @@ export interface KeepAlive {
 
 export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
   const { clock } = deps;
-  const samples = new Map<PopId, number[]>();
+  const samples = new Map<PopId, RoundTrips>();
   const since = new Map<PopId, number>();
   let cancel: (() => void) | undefined;
   let expected = 0;
@@ -50,20 +49,18 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
     const began = clock.monotonic();
     try {
       await deps.ping(peer, DEADLINE_MS);
-      const list = samples.get(peer);
-      list?.push(clock.monotonic() - began);
-      if (list && list.length > SAMPLES) list.shift();
+      samples.get(peer)?.add(clock.monotonic() - began);
     } catch {
       // A failed ping proves nothing. A peer counts as dead after `SILENCE_MS` without any data.
     }
   };
   const settle = async (peer: PopId) => {
-    // Discard the first sample: that ping also opens the stream, which takes several round trips.
-    await measure(peer);
-    samples.get(peer)?.splice(0);
-    for (let i = 0; i < FIRST_SAMPLES && samples.has(peer); i += 1) {
+    // The first ping is not measured: it also opens the stream, which takes several round trips.
+    await deps.ping(peer, DEADLINE_MS).catch(() => undefined);
+    for (let count = 1; count <= FIRST_SAMPLES && samples.has(peer); count += 1) {
       await measure(peer);
-      await new Promise<void>((resolve) => clock.after(FIRST_PAUSE_MS, resolve));
+      // Until there are enough pings, a distant peer counts as near.
+      if (count >= AGREEING) await new Promise<void>((resolve) => clock.after(FIRST_PAUSE_MS, resolve));
     }
   };
   const tick = () => {
@@ -89,13 +86,11 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
   next();
 
   return {
-    roundTripMs: (peer) => {
-      const list = samples.get(peer);
-      return list && list.length > 0 ? Math.min(...list) : undefined;
-    },
+    roundTripMs: (peer, kind) =>
+      kind === 'without-stalls' ? samples.get(peer)?.withoutStallsMs : samples.get(peer)?.measuredMs,
     isResponsive: (peer) => clock.monotonic() - (deps.lastReceived(peer) ?? -DOUBT_MS) < DOUBT_MS,
     up(peer) {
-      samples.set(peer, []);
+      samples.set(peer, new RoundTrips());
       since.set(peer, clock.monotonic());
       void settle(peer);
     },

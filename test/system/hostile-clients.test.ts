@@ -38,8 +38,7 @@ beforeAll(async () => {
     '--http-client-bandwidth',
     '100KiB/s',
   ];
-  // With "auto", a busy machine would make the other PoP look too distant to be called.
-  cluster = await startCluster(directory, 2, { origin: origin.url, site: 'shield = "home"', flags });
+  cluster = await startCluster(directory, 2, { origin: origin.url, flags });
   pop = cluster.pops[0]!;
   await cluster.meshed();
 });
@@ -77,7 +76,7 @@ describe('A cluster with a hostile client', () => {
     await expect.poll(() => open).toBe(100);
     sockets.push(...requestAll(pop, HOSTILE));
     await expect.poll(() => open).toBeGreaterThanOrEqual(184);
-    expect((await limit('client.requests')).used).toBe(100);
+    await expect.poll(() => limit('client.requests')).toMatchObject({ used: 100 });
     expect((await limit('client.shield')).rejected).toBeGreaterThan(0);
     for (const socket of sockets) socket.resetAndDestroy();
     await expect.poll(() => open).toBe(0);

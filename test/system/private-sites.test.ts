@@ -27,7 +27,7 @@ beforeAll(async () => {
   directory = scratch((fn) => cleanups.push(fn));
   cluster = await startCluster(directory, 3, {
     origin: origin.url,
-    // With "auto", a busy machine would make the holder look slower than the origin.
+    // Only "home" promises a single origin request.
     site: 'shield = "home"\nprivate = true\naccessKeys = ["old"]\nallow = ["pop0", "pop1"]',
   });
   await cluster.meshed();

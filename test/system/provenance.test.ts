@@ -17,8 +17,7 @@ describe('Responding to a compromised PoP', () => {
     const cluster = await startCluster(directory, 2, {
       origin: origin.url,
       founders: false,
-      // With "auto", a busy machine would make the other PoP look too distant to be asked.
-      site: 'warm = false\nshield = "home"',
+      site: 'warm = false',
     });
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
     await cluster.meshed();

@@ -8,7 +8,7 @@ import { MIB } from '../file-origin.ts';
 const CLOSED_SITE =
   '[[sites]]\nid = "closed"\nhosts = ["closed.example"]\norigin = "http://127.0.0.1:1"\nallow = ["pop1"]';
 
-/** With `shield = "auto"`, a busy machine would make the holders look slower than the origin. */
+/** The test counts the bytes of the origin. Only `"home"` promises that each is sent once. */
 const SITE = `warm = false\nshield = "home"\n${CLOSED_SITE}`;
 
 it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000 }, () =>

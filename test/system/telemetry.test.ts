@@ -38,8 +38,6 @@ beforeAll(async () => {
   writeFileSync(pem, `${ONE.certificate}\n${ONE.key}`, { mode: 0o600 });
   const cluster = await startCluster(directory, 2, {
     origin: origin.url,
-    // With "auto", a busy machine would make the other PoP look too distant to be asked.
-    site: 'shield = "home"',
     flags: (index) => [
       ...['--metrics', targets[index] ?? '', '--traces-endpoint', collector.url, '--traces-sample', '0'],
       // Copies because of demand would add origin requests, and turn misses into hits.
