@@ -1,7 +1,8 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { EdgeDependencies, EdgeOptions, PeerFill } from '../node/http/cache/context.ts';
+import type { PeerFill } from '../node/http/cache/cluster.ts';
+import type { EdgeDependencies, EdgeOptions } from '../node/http/cache/context.ts';
 import type { ServedRequest } from '../node/http/cache/observation.ts';
 import { Edge } from '../node/http/edge.ts';
 import { createOrigin, type OriginDeps } from '../node/http/origins/client.ts';
@@ -110,7 +111,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       index,
       blobs,
       site: (host) => (site.hosts.includes('*') || site.hosts.includes(host) ? site : undefined),
-      fill: setting.fill?.({ index, blobs }) ?? { fill: async () => undefined },
+      cluster: setting.fill && { hasPeers: () => true, peers: setting.fill({ index, blobs }) },
       origin,
       fetchTimes: new FetchTimes(),
       demand,

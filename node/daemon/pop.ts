@@ -452,34 +452,37 @@ function createEdge(
     yieldTurn,
     ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
-    audits: store.audits,
     lender: pop.fronts.own,
     written: (changes) => pop.writes.written(changes),
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
-    fill: new PeerSources({
-      sizeGuesses: index.catalogue.worth.sizeGuesses,
-      fetchTimes,
-      clock,
-      puller,
-      peers,
-      replicas: index,
-      audience,
-      metrics,
-      fetchers: pop.fetchers,
-      reconciled: () => store.notices.reconciled,
-    }),
-    shields: new Shields({
-      sizeGuesses: index.catalogue.worth.sizeGuesses,
-      fetchTimes,
-      clock,
-      random,
-      metrics,
-      audience,
-      streams: pop.streams,
-      nameOf,
-      sizeAtHolders: (key16) => index.sizeAtHolders(key16),
-    }),
+    cluster: {
+      hasPeers: () => peers.connected().length > 0,
+      audits: store.audits,
+      peers: new PeerSources({
+        sizeGuesses: index.catalogue.worth.sizeGuesses,
+        fetchTimes,
+        clock,
+        puller,
+        peers,
+        replicas: index,
+        audience,
+        metrics,
+        fetchers: pop.fetchers,
+        reconciled: () => store.notices.reconciled,
+      }),
+      shields: new Shields({
+        sizeGuesses: index.catalogue.worth.sizeGuesses,
+        fetchTimes,
+        clock,
+        random,
+        metrics,
+        audience,
+        streams: pop.streams,
+        nameOf,
+        sizeAtHolders: (key16) => index.sizeAtHolders(key16),
+      }),
+    },
     observe: (served) => {
       const now = clock.monotonic();
       pop.traffic.count(served, now);
@@ -489,7 +492,6 @@ function createEdge(
       const count = served.weight ?? (isNeeded ? 1 : sampler.weigh(now));
       if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names));
     },
-    hasPeers: () => peers.connected().length > 0,
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) =>
@@ -568,9 +570,9 @@ function planningOf(
 
 const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
-  copy: (site, name, options) => edge.copy(site, name, options),
+  copy: (site, name, options) => edge.copying.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
-  repeatableMs: (site, replica) => edge.repeatableMs(site, replica),
+  repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
 });
 
 /** Answers requests of other PoPs for replicas. */
@@ -602,14 +604,14 @@ function servePeers(
     forwardable: (key16) => puller.forwardable(key16),
     isFetcher: (file) => fetchers.isOwn(file),
     fetchSlice: (site, slice, { from, signal }, isCopy) =>
-      edge.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
-    refresh: (site, name) => edge.refreshOnBehalf(site, name),
-    fetched: (key16, { from, signal }) => edge.finishFills(key16, { network: from, signal }),
+      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
+    refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
+    fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
     isDoubted(replica) {
       const { doubt, followsTwin } = edge.parse(replica);
       return doubt !== undefined || followsTwin;
     },
-    isUncacheable: (key16) => !BY_CHANCE.has(edge.whyUncacheable(key16) ?? 'partial'),
+    isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
   });
 }
 

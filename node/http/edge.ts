@@ -1,21 +1,17 @@
-import type { CopyOptions } from '../../actors/supervision/parts.ts';
-import type { Site } from '../../protocol/charter/charter.ts';
-import type { Key16, SiteId } from '../../protocol/ids.ts';
+import type { SiteId } from '../../protocol/ids.ts';
 import type { Replica } from '../../protocol/replica.ts';
-import type { Slice } from '../../protocol/slices.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
 import { Admission, type Purger } from './admission/admission.ts';
 import { Clients } from './admission/client.ts';
-import type { Quotas, Requester } from './admission/quotas.ts';
-import type { Resolved } from './admission/request.ts';
+import type { Quotas } from './admission/quotas.ts';
 import { Resolver } from './admission/resolver.ts';
 import { Copying } from './ahead/copying.ts';
 import { ListedFiles } from './ahead/listed-files.ts';
 import { Prefetcher } from './ahead/prefetcher.ts';
-import { Refresher, type VariantName } from './ahead/refresher.ts';
+import { Refresher } from './ahead/refresher.ts';
 import { UsualScheme } from './ahead/usual-scheme.ts';
 import { Cache } from './cache/cache.ts';
 import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } from './cache/context.ts';
@@ -26,7 +22,6 @@ import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
 import { DoubtedResponses } from './fills/doubted-responses.ts';
-import type { Uncacheable } from './fills/fill.ts';
 import { Fills } from './fills/fills.ts';
 import { Misses } from './fills/misses.ts';
 import { Slices } from './fills/slices/slices.ts';
@@ -70,10 +65,11 @@ export class Edge {
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
+  readonly fills: Fills;
+  readonly copying: Copying;
+  readonly refresher: Refresher;
   readonly listedFiles: ListedFiles;
   readonly #parts: Parts;
-  readonly #fills: Fills;
-  readonly #copying: Copying;
   readonly #ahead: Listening;
 
   constructor(settings: EdgeSettings, deps: EdgeDependencies) {
@@ -87,9 +83,10 @@ export class Edge {
     const fills = new Fills(context);
     const refresher = new Refresher(context, fills);
     const prefetcher = new Prefetcher(context, resolver, refresher, fills);
-    this.#fills = fills;
+    this.fills = fills;
+    this.refresher = refresher;
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme() };
-    this.#copying = new Copying(context, { ...this.#ahead, lookup, fills });
+    this.copying = new Copying(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
@@ -199,34 +196,10 @@ export class Edge {
     };
     const responses = exchanges.inProgress.length;
     if (responses > 0) log.info('waiting for responses to finish', { responses, graceMs });
-    this.#ahead.refresher.close();
+    this.refresher.close();
     this.#ahead.prefetcher.close();
     await this.listeners.close(graceMs, onCut);
-    await this.#fills.written();
-  }
-
-  /** See `Copying.copy`. */
-  copy(
-    site: Site,
-    name: Pick<Resolved, 'key' | 'key16'>,
-    options: CopyOptions,
-  ): Promise<Replica | undefined> {
-    return this.#copying.copy(site, name, options);
-  }
-
-  /** See `Copying.repeatableMs`. */
-  repeatableMs(site: Site, replica: Replica): number {
-    return this.#copying.repeatableMs(site, replica);
-  }
-
-  /** See `Copying.sliceOnBehalf`. */
-  sliceOnBehalf(site: Site, slice: Slice, peer: Requester, isCopy: boolean): Promise<Replica | undefined> {
-    return this.#copying.sliceOnBehalf(site, slice, peer, isCopy);
-  }
-
-  /** See `Fills.finish`. */
-  finishFills(key16: Key16, peer: Requester): Promise<void> {
-    return this.#fills.finish(key16, peer);
+    await this.fills.written();
   }
 
   /** Returns the caching metadata of a replica, as requests use it. */
@@ -234,19 +207,9 @@ export class Edge {
     return this.core.context.stored(replica);
   }
 
-  /** See `Refresher.refreshOnBehalf`. */
-  refreshOnBehalf(site: Site, name: VariantName): Promise<Replica | undefined> {
-    return this.#ahead.refresher.refreshOnBehalf(site, name);
-  }
-
   /** Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be copied for an hour. */
   rulesChanged(site: SiteId): void {
-    this.#fills.cacheability.forget(site);
+    this.fills.cacheability.forget(site);
     this.core.context.partials.forget(site);
-  }
-
-  /** Returns why the last response for a resource could not be stored, if so. */
-  whyUncacheable(key16: Key16): Uncacheable | undefined {
-    return this.#fills.cacheability.whyUncacheable(key16);
   }
 }

@@ -114,7 +114,7 @@ export interface SavedCopies {
  * Tracks whether copies are used before they are evicted. Each copy lowers the trust in its kind and each use raises
  * it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
  */
-export class Copies {
+export class CopyAccounts {
   readonly #accounts = new Map<string, OpenAccount>();
   readonly #unused = new Map<number, OpenCopy>();
   readonly #counts = new Map<CopyKind, CopyCounts>();

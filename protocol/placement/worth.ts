@@ -1,7 +1,7 @@
 import { BoundedMap } from '../bounded-map.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { Copies, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
+import { CopyAccounts, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
 import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
@@ -128,7 +128,7 @@ export interface WorthOptions {
  */
 export class Worth {
   readonly weights = new RateWeights();
-  readonly copies = new Copies();
+  readonly copies = new CopyAccounts();
   readonly trends = new Trends();
   readonly #options: WorthOptions;
   /** Requests of clients at this PoP. */

@@ -41,7 +41,6 @@ const edge = new Edge(
     site: () => site,
     observe: () => undefined,
     blobs: { peek: () => BODY } as Partial<Blobs> as Blobs,
-    fill: { fill: async () => undefined },
     origin: {
       fetch: async () => {
         throw new PresageError('ORIGIN_UNREACHABLE');

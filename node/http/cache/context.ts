@@ -8,14 +8,7 @@ import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
-import type { Audits } from '../../../protocol/provenance/audits.ts';
-import type {
-  ArrivingReplica,
-  NamedPop,
-  Replica,
-  ReplicaIndex,
-  ReplicaSource,
-} from '../../../protocol/replica.ts';
+import type { Replica, ReplicaIndex } from '../../../protocol/replica.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
@@ -23,15 +16,14 @@ import type { Memory } from '../../platform/memory.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
 import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
-import type { Signal } from '../messages/cancellation.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
-import type { OriginClient, OriginResponse } from '../origins/origin.ts';
-import type { Fields } from '../semantics/fields.ts';
+import type { OriginClient } from '../origins/origin.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
 import { RANGES_MAX } from '../semantics/ranges.ts';
 import { type Terms, termsOf } from '../semantics/terms.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 import { VARIANT_LENGTH_MAX } from '../semantics/vary.ts';
+import type { EdgeCluster } from './cluster.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
 import type { Lender } from './lender.ts';
 import type { Demand, Served, ServedRequest } from './observation.ts';
@@ -220,13 +212,8 @@ export type EdgeSettings = Omit<EdgeOptions, keyof typeof EDGE_DEFAULTS> & Parti
 export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
-  readonly fill: PeerFill;
-  /** Whether any PoP is connected. If absent, `fill` is always asked. */
-  readonly hasPeers?: () => boolean;
-  /** If absent, all requests go to the origin directly. */
-  readonly shields?: ShieldFinder;
-  /** If absent, no replica from a peer is audited. */
-  readonly audits?: Audits;
+  /** If absent, all misses go to the origin. */
+  readonly cluster?: EdgeCluster | undefined;
   readonly origin: OriginClient;
   /** Set if the trusted addresses are caches. */
   readonly lender?: Lender | undefined;
@@ -254,74 +241,6 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly regionOf: (address: string) => RegionId;
   /** HMAC key for the network prefixes of clients, 32 bytes; random by default. */
   readonly clientKey?: Uint8Array;
-}
-
-/**
- * When a fill takes its response from another PoP.
- * - `if-faster`: if that is expected to be faster than the origin, because a client waits, or soon will.
- * - `preferred`: however long that takes.
- * - `always`: like `preferred`, and it waits for the fetcher even if the site has `shield = "off"`.
- * - `younger`: only from the fetcher, see `Younger`.
- */
-export type PeerUse = 'if-faster' | 'preferred' | 'always' | 'younger';
-
-/** Restricts a fill from peers to a variant that the origin sent or confirmed at most `maxAgeMs` ago, demand time. */
-export interface Younger {
-  readonly variant: string;
-  readonly maxAgeMs: number;
-}
-
-/** PoPs to ask if the origin fails, or has not responded after `afterMs`, real ms. */
-export interface Reserve {
-  readonly afterMs: number;
-  pull(signal: AbortSignal): Promise<ArrivingReplica | undefined>;
-}
-
-/** Fetches a resource from other PoPs. After `undefined` or an error, the caller falls back to the origin. */
-export interface PeerFill {
-  /** Whether a connected PoP is known to store a resource. */
-  isHeld?(key16: Key16): boolean;
-  /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */
-  fill(
-    resource: Pick<Resolved, 'key' | 'key16' | 'site'>,
-    options: {
-      readonly use: PeerUse;
-      readonly source: ReplicaSource;
-      readonly signal: AbortSignal;
-      /** Resolves when a copy may receive `bytes` more; absent if a client waits. */
-      readonly pace?: (bytes: number) => Promise<void>;
-      /** Resolves when a client waits. */
-      readonly awaited: Promise<void>;
-      /** Whether to ask only PoPs that store the resource, because they could not use this PoP's own response. */
-      readonly holdersOnly?: boolean;
-      /** See `Pull.isBulk`. */
-      readonly isBulk?: boolean;
-      /** Whether this slice is part of the open response to the client's own request. */
-      readonly isArriving?: boolean;
-      /** Called if that response is no longer needed, because another PoP fetches the file. */
-      readonly superseded?: () => void;
-      /** Called if PoPs store the resource, but the origin is expected to be faster. */
-      readonly passedOver?: (reserve: Reserve) => void;
-      /** Called if the fetcher has waited too long for the origin. Returns whether to wait for no other PoP. */
-      readonly overdue?: () => boolean;
-      /** The client's network, if quotas apply to it. */
-      readonly network?: string;
-      /** Charges the client for bytes that another PoP has fetched for it. See `Requester.received`. */
-      readonly charge?: (bytes: number) => Promise<void> | undefined;
-    } & Partial<Younger>,
-  ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
-}
-
-/** The way of one request to the origin, through another PoP. */
-export interface ShieldedWay {
-  readonly shield: NamedPop;
-  /** Returns `undefined` if the shield has failed before a response. Otherwise like `OriginClient.fetch`. */
-  fetch(signal: Signal): Promise<OriginResponse | undefined>;
-}
-
-export interface ShieldFinder {
-  /** Returns a way for a GET that is expected to be faster than the direct one, if there is any. */
-  wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined;
 }
 
 /** Converts the configuration to options for `Edge`. */

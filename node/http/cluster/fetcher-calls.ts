@@ -3,7 +3,7 @@ import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import type { ArrivingReplica } from '../../../protocol/replica.ts';
-import type { PeerFill } from '../cache/context.ts';
+import type { PeerFill } from '../cache/cluster.ts';
 
 /** Maximum calls of one network: about half of those that a PoP sends to a fetcher at once. */
 const CALLS_MAX = 16;

@@ -26,7 +26,7 @@ import {
 } from '../../../protocol/slices.ts';
 import type { Fetchers } from '../../replication/fetchers.ts';
 import type { Pull, Puller } from '../../replication/puller.ts';
-import type { PeerFill } from '../cache/context.ts';
+import type { PeerFill } from '../cache/cluster.ts';
 import { FetcherCalls } from './fetcher-calls.ts';
 
 export interface PeerFillDeps {
@@ -217,7 +217,7 @@ export class PeerSources implements PeerFill {
     const { fetchTimes, puller } = this.#deps;
     const nearest = fetchTimes.nearest(holders);
     if (!nearest) return;
-    miss.options.passedOver?.({
+    miss.options.onSlowerPeers?.({
       afterMs: 2 * miss.origin.firstByteMs + nearest.firstByteMs,
       pull: (signal) => puller.pull({ ...pullOf(miss, size), signal }, holders),
     });

@@ -46,7 +46,7 @@ export class Auditor {
   async sample(request: FillRequest, replica: Replica | undefined): Promise<void> {
     if (!replica?.provenance) return;
     const stored = this.#context.stored(replica);
-    if (!this.#context.deps.audits?.selects(replica.site, stored.lifetimeMs)) return;
+    if (!this.#context.deps.cluster?.audits?.selects(replica.site, stored.lifetimeMs)) return;
     const selecting = this.#requestFor(request, replica);
     if (!selecting) return;
     if (this.#active >= ACTIVE_MAX) return void this.#limit.reject();
@@ -79,9 +79,9 @@ export class Auditor {
     const headers = [...storedFields(response, terms.omit), ...notesFor(request, response.headers)];
     if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
     if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
-    const { index, audits } = this.#context.deps;
+    const { index, cluster } = this.#context.deps;
     const { variant, status, content, size, body } = suspect;
-    audits?.observeLifetime(suspect.site, terms.lifetimeMs);
+    cluster?.audits?.observeLifetime(suspect.site, terms.lifetimeMs);
     const own = { variant, status, headers, content, size, body, requestedAt, receivedAt };
     return index
       .store(ticket, { ...own, tags: surrogateKeysOf(headers), source: request.source })
@@ -125,13 +125,13 @@ export class Auditor {
 
   /** Records the result once the fill has ended, and drops a replica that the origin did not confirm or replace. */
   async #conclude(fill: Fill, suspect: Replica): Promise<void> {
-    const { audits, index, metrics, log } = this.#context.deps;
+    const { cluster, index, metrics, log } = this.#context.deps;
     const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
     if (!original && !provesUncacheable(outcome)) return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';
-    audits?.record(suspect, verdict);
+    cluster?.audits?.record(suspect, verdict);
     metrics.count('audits_total', { signer, verdict });
     if (verdict === 'forged')
       log.error('a PoP has signed a body that the origin did not send', { signer, key16 });

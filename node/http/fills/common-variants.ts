@@ -59,7 +59,7 @@ export class CommonVariants {
     const isCleared = equal.some(
       (other) => !other.isParticular && deps.index.validity(other.replica) === 'valid',
     );
-    if (!isCleared && lifetimeMs >= LIFETIME_MIN_MS && deps.hasPeers?.())
+    if (!isCleared && lifetimeMs >= LIFETIME_MIN_MS && deps.cluster?.hasPeers())
       await this.#clear(request, stored, fields);
   }
 

@@ -1,5 +1,5 @@
 import { sliceOf } from '../../../protocol/slices.ts';
-import type { PeerUse } from '../cache/context.ts';
+import type { PeerUse } from '../cache/cluster.ts';
 import type { Asked, FillDetails, FillRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type Traits } from './purposes.ts';
 

@@ -12,7 +12,7 @@ import {
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { Younger } from '../cache/context.ts';
+import type { Younger } from '../cache/cluster.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';

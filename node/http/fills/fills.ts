@@ -283,7 +283,7 @@ export class Fills {
     const variant = variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
     if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');
-    this.#context.deps.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
+    this.#context.deps.cluster?.audits?.observeLifetime(request.resolved.site.id, lifetimeMs);
     if (lifetimeMs === 0 && !isSlice) {
       // Each request needs its own revalidation, so collapsing would only delay it.
       cacheability.notReusable(request, status);

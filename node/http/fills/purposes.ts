@@ -1,4 +1,4 @@
-import type { PeerUse } from '../cache/context.ts';
+import type { PeerUse } from '../cache/cluster.ts';
 
 /** What follows from the reason for a fetch. */
 export interface Traits {

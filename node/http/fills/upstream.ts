@@ -6,7 +6,8 @@ import { needsClient } from '../../../protocol/sites/origins.ts';
 import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { EdgeContext, PeerFill, PeerUse, Reserve, ShieldedWay } from '../cache/context.ts';
+import type { HedgedPull, PeerFill, PeerUse, ShieldRoute } from '../cache/cluster.ts';
+import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginResponse } from '../origins/origin.ts';
@@ -22,8 +23,8 @@ import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantic
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { extentOf, peerUseOf } from './fill-request.ts';
+import { hedged } from './hedged-pull.ts';
 import { PURPOSES } from './purposes.ts';
-import { withReserve } from './reserve.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
 
@@ -57,13 +58,14 @@ export class Upstream {
 
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
-    const { index, demand, audits, hasPeers } = this.#context.deps;
-    let reserve: Reserve | undefined;
-    const keep = (holders: Reserve) => {
+    const { index, demand, cluster } = this.#context.deps;
+    let reserve: HedgedPull | undefined;
+    const keep = (holders: HedgedPull) => {
       reserve = holders;
     };
     const use = peerUseOf(request);
-    const answer = use && hasPeers?.() !== false ? await this.#askPeers(fill, request, use, keep) : undefined;
+    const answer =
+      use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, keep) : undefined;
     if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
     let isAudit = request.purpose === 'audit';
@@ -72,7 +74,7 @@ export class Upstream {
       if (stored.fresh(demand.now()) || request.isMadeUp)
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
       // The client's request must go to the origin anyway, so it also serves as the audit.
-      else isAudit = audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
+      else isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
       if (stored.fresh(demand.now())) return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.
       const replica = await found.stored;
@@ -83,7 +85,7 @@ export class Upstream {
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) {
       const origin = this.#askOrigin(fill, request, request.stored);
-      return reserve ? this.#orReserve(origin, request, reserve) : origin;
+      return reserve ? this.#hedged(origin, request, reserve) : origin;
     }
     const head = () => this.#send(request, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
@@ -93,9 +95,9 @@ export class Upstream {
   }
 
   /** Takes only a replica that the client can get as it is, because its request must not reach the origin again. */
-  #orReserve(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: Reserve): Promise<Obtained> {
+  #hedged(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: HedgedPull): Promise<Obtained> {
     const { index, demand, clock } = this.#context.deps;
-    return withReserve<Obtained>(clock, {
+    return hedged<Obtained>(clock, {
       origin,
       afterMs,
       isFailure: (obtained) => obtained.kind !== 'stored' && isServerError(obtained.fetched.response.status),
@@ -180,15 +182,18 @@ export class Upstream {
     const known =
       stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
     if (known) return fetchRest(known, send, deps.clock.now());
-    const way = !stored && isAwaitedMiss(request) && deps.shields?.wayFor(request.resolved, request.headers);
-    return way ? this.#throughShield(way, request, fill).then((fetched) => fetched ?? send([])) : send([]);
+    const route =
+      !stored && isAwaitedMiss(request) && deps.cluster?.shields?.routeFor(request.resolved, request.headers);
+    return route
+      ? this.#throughShield(route, request, fill).then((fetched) => fetched ?? send([]))
+      : send([]);
   }
 
-  async #throughShield(way: ShieldedWay, request: FillRequest, fill: Fill): Promise<Fetched | undefined> {
+  async #throughShield(route: ShieldRoute, request: FillRequest, fill: Fill): Promise<Fetched | undefined> {
     const { demand, clock } = this.#context.deps;
     const { ticket } = fill;
     const requestedAt = demand.now();
-    const carried = await way.fetch(fill.waiters.signal);
+    const carried = await route.fetch(fill.waiters.signal);
     if (!carried) return undefined;
     const send = async (range: Fields) => (await this.#send(request, range, fill)).response;
     const response = carried.body.whole
@@ -198,7 +203,7 @@ export class Upstream {
     return {
       ticket,
       response: keyed(request, response),
-      shield: way.shield,
+      shield: route.shield,
       requestedAt,
       receivedAt: demand.now(),
     };
@@ -252,6 +257,7 @@ export class Upstream {
   }
 
   async #askPeers(
+    peers: PeerFill,
     fill: Fill,
     {
       purpose,
@@ -265,9 +271,9 @@ export class Upstream {
       isArriving = false,
     }: FillRequest,
     use: PeerUse,
-    passedOver: (reserve: Reserve) => void,
+    onSlowerPeers: (reserve: HedgedPull) => void,
   ): ReturnType<PeerFill['fill']> {
-    const { fill: peers, metrics, clock } = this.#context.deps;
+    const { metrics, clock } = this.#context.deps;
     const { pace, awaited } = fill;
     const controller = new AbortController();
     const { signal } = fill.waiters;
@@ -287,7 +293,7 @@ export class Upstream {
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         isArriving,
         superseded: () => this.#slicer.abandon(requester),
-        passedOver,
+        onSlowerPeers,
         overdue: () => fill.patience.spentAtPeer(),
         holdersOnly:
           uncollapsed ||

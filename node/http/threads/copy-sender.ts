@@ -9,9 +9,9 @@ import type { EdgeCore } from '../edge.ts';
 import type { OnAdmitted } from '../request-path.ts';
 import { CODINGS } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
-import { type Copy, NAMES_MAX } from './copies.ts';
 import type { Link } from './link.ts';
-import type { Publisher } from './publisher.ts';
+import type { SharedIndexWriter } from './shared-index-writer.ts';
+import { type Copy, NAMES_MAX } from './thread-cache.ts';
 
 /** A thread gets a copy after two hits within this time, real ms. Rarer hits would only evict other copies. */
 const POPULAR_MS = 10_000;
@@ -21,7 +21,7 @@ const RESEND_MS = 50;
 export interface CopySenderDeps {
   readonly edge: EdgeCore;
   readonly changes: ChangeCounters;
-  readonly publisher: Publisher;
+  readonly publisher: SharedIndexWriter;
 }
 
 /** Sends one thread the sites of its clients, and the replicas that they request often. Runs in the main thread. */

@@ -1,6 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { RequestHead } from '../messages/messages.ts';
-import type { Copy, NamedSite } from './copies.ts';
+import type { Copy, NamedSite } from './thread-cache.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
 const BATCH_FRAMES = 128;

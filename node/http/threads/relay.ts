@@ -5,8 +5,8 @@ import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protoc
 import type { Channel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
-import type { Copies } from './copies.ts';
 import { type Frame, Link, type LinkEnd } from './link.ts';
+import type { ThreadCache } from './thread-cache.ts';
 
 const BACKLOG_MAX = 8_192;
 /** Maximum number of pipelined requests that wait for their turn. */
@@ -43,7 +43,13 @@ export class Relay {
   readonly #unsent: LRUCache<HttpResponse, true>;
   #lastChannel = 0;
 
-  constructor(end: LinkEnd, options: RelayOptions, metrics: Metrics, delivery: Delivery, copies: Copies) {
+  constructor(
+    end: LinkEnd,
+    options: RelayOptions,
+    metrics: Metrics,
+    delivery: Delivery,
+    copies: ThreadCache,
+  ) {
     this.#delivery = delivery;
     this.#metrics = metrics;
     this.#limits = declareRelayLimits(metrics, options);

@@ -11,11 +11,11 @@ import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
 import { type Parts, receive } from '../request-path.ts';
 import { waitOf } from '../waits.ts';
 import type { Snapshot } from './change-counters.ts';
-import type { Copies } from './copies.ts';
-import type { Directory, Shelved } from './directory.ts';
 import type { Passes } from './passes.ts';
 import type { Relay } from './relay.ts';
 import type { RequestLog } from './request-log.ts';
+import type { DiskLocation, SharedIndex } from './shared-index.ts';
+import type { ThreadCache } from './thread-cache.ts';
 
 // The part of `request-path.ts` that an HTTP thread runs. It decides nothing about the cache: it does what the directory
 // or a rule allows, and relays every other request.
@@ -23,8 +23,8 @@ import type { RequestLog } from './request-log.ts';
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
   readonly resolver: Resolver;
-  readonly directory: Directory;
-  readonly copies: Copies;
+  readonly directory: SharedIndex;
+  readonly copies: ThreadCache;
   readonly shelf: ShelfPaths | undefined;
   readonly passes: Passes | undefined;
   readonly relay: Relay;
@@ -76,16 +76,18 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
   return (exchange) => read(parts, exchange, readShelved(shelf, note), note, snapshot);
 }
 
-/** If a write has failed, the place still has the response that the main thread has replaced in its memory. */
-const isMeant = (note: Shelved, { receivedAt, content }: { receivedAt: number; content: string }): boolean =>
-  receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
+/** Whether the entry on disk is the one in the note. After a failed write, it is an older one. */
+const isMeant = (
+  note: DiskLocation,
+  { receivedAt, content }: { receivedAt: number; content: string },
+): boolean => receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
 
 /** Brings a response from the disk into memory, where the usual lookup decides whether it answers the request. */
 async function read(
   { copies, resolver, memory, relay }: ThreadParts,
   exchange: OpenExchange,
   reading: ReturnType<typeof readShelved>,
-  note: Shelved,
+  note: DiskLocation,
   snapshot: Snapshot,
 ): Promise<void> {
   const { resolved, message, response } = exchange;

@@ -7,9 +7,9 @@ import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/list
 import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
-import { Directory, directoryMemory } from './directory.ts';
-import { Publisher, type Shelf } from './publisher.ts';
 import { declareRelayLimits } from './relay.ts';
+import { directoryMemory, SharedIndex } from './shared-index.ts';
+import { SharedIndexWriter, type Shelf } from './shared-index-writer.ts';
 import { quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { Supervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
@@ -58,8 +58,14 @@ export class HttpThreads implements ListenerGroup {
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
     edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
-    const directory = new Directory(settings.directory, changes);
-    const publisher = new Publisher({ context: edge.context, directory, changes, invalidations, shelf });
+    const directory = new SharedIndex(settings.directory, changes);
+    const publisher = new SharedIndexWriter({
+      context: edge.context,
+      directory,
+      changes,
+      invalidations,
+      shelf,
+    });
     edge.context.threads = publisher;
     invalidations.watch((scope) => changes.increment(scope));
     declareRelayLimits(deps.metrics, settings);

@@ -26,13 +26,13 @@ import type { OriginOptions } from '../origins/options.ts';
 import { receive } from '../request-path.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
-import { Copies, type Kept } from './copies.ts';
-import { Directory } from './directory.ts';
 import type { LinkEnd } from './link.ts';
 import { Passes } from './passes.ts';
 import { Relay, type RelayOptions } from './relay.ts';
 import { RequestLog, type Row } from './request-log.ts';
+import { SharedIndex } from './shared-index.ts';
 import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
+import { type Kept, ThreadCache } from './thread-cache.ts';
 import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Maximum share of time for forced garbage collections while memory is short. */
@@ -47,7 +47,7 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly hasLender: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
-  /** Memory for `Copies`. */
+  /** Memory for `ThreadCache`. */
   readonly copyBytes: number;
   readonly changes: SharedArrayBuffer;
   readonly directory: SharedArrayBuffer;
@@ -98,7 +98,7 @@ export class HttpWorker {
     const { metrics, log } = this.#records;
     const { options, via, pop, number, quotas, shelf } = data;
     const changes = new ChangeCounters(data.changes);
-    const copies = new Copies(data.copyBytes, changes);
+    const copies = new ThreadCache(data.copyBytes, changes);
     const context = hitContext(data, copies);
     const clients = new Clients(() => NO_REGION, options.trusted, data.clientKey);
     const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
@@ -121,7 +121,7 @@ export class HttpWorker {
       ),
       memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add),
       exchanges,
-      directory: new Directory(data.directory, changes),
+      directory: new SharedIndex(data.directory, changes),
       copies,
       shelf,
       passes:
@@ -199,7 +199,10 @@ export class HttpWorker {
 }
 
 /** Presents the copies as the store of an edge, so that hits follow the same rules as in the main thread. */
-function hitContext({ options, via, pop, demand, hasLender }: WorkerSettings, copies: Copies): HitContext {
+function hitContext(
+  { options, via, pop, demand, hasLender }: WorkerSettings,
+  copies: ThreadCache,
+): HitContext {
   return {
     options,
     via,

@@ -12,7 +12,7 @@ import type { CopyRefusal } from '../../../protocol/placement/worth.ts';
 import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Identity } from '../../cluster/identity.ts';
-import type { Edge } from '../../http/edge.ts';
+import type { Cacheability } from '../../http/fills/cacheability.ts';
 import { unkeyedIn } from '../../http/semantics/unkeyed.ts';
 import {
   counted,
@@ -56,7 +56,7 @@ type Step = v.InferOutput<typeof step>;
 
 interface Needs extends Naming {
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
-  readonly edge: Pick<Edge, 'whyUncacheable'>;
+  readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
   readonly releases: Pick<ReleaseCommands, 'keeping'>;
   readonly identity: Identity;
   readonly demand: DemandClock;
@@ -105,7 +105,7 @@ export const explain = method({
               result,
               index: newFile?.rates && newFile.index,
               action: rules?.action,
-              uncacheable: daemon.edge.whyUncacheable(key16),
+              uncacheable: daemon.edge.fills.cacheability.whyUncacheable(key16),
               unkeyed: [...new Set(replicas.flatMap(({ headers }) => unkeyedIn(headers)))],
               hasQuery: keysOf(daemon, key16).key.includes('?'),
             }),

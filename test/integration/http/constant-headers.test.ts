@@ -20,7 +20,11 @@ async function begin(bodyOf: (seen: Seen) => unknown, site: object = {}, fields:
     else response.writeHead(200, { 'cache-control': 'max-age=60', ...fields }).end(String(body));
   });
   const { rules = [] } = readSite({ id: 'www', hosts: ['*'], origin: origin.url, ...site });
-  under = await startEdge({ origin: origin.url, site: { rules }, deps: { hasPeers: () => true } });
+  under = await startEdge({
+    origin: origin.url,
+    site: { rules },
+    fill: () => ({ fill: async () => undefined }),
+  });
 }
 afterEach(async () => {
   await under.close();
@@ -94,7 +98,10 @@ describe('A constant unknown header', () => {
         ? void response.writeHead(304).end()
         : usual(request, response, seen);
     under.demand.push(61_000);
-    await under.edge.copy(under.site, replicas()[0]!, { source: 'plan', pace: async () => undefined });
+    await under.edge.copying.copy(under.site, replicas()[0]!, {
+      source: 'plan',
+      pace: async () => undefined,
+    });
     expect(madeUp()).toHaveLength(2);
     expect((await get('/a', { 'x-api-key': 'bob' })).text).toBe('bob');
   });

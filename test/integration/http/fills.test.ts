@@ -121,7 +121,7 @@ describe('Storage failures', () => {
 
 describe('Edge.copy', () => {
   const copy = (path: string, pace: () => Promise<void> = async () => undefined) =>
-    under.edge.copy(
+    under.edge.copying.copy(
       under.site,
       { key: `127.0.0.1:${under.port}${path}` as ResourceKey, key16: keyOf(path) },
       { source: 'plan', pace },

@@ -25,7 +25,7 @@ async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers 
       clock,
       demand: demandClock(clock),
       isExpectedWithin: () => true,
-      fill: { fill: async () => void state.fills++ },
+      cluster: { hasPeers: () => true, peers: { fill: async () => void state.fills++ } },
       ...deps,
     },
   });
@@ -120,12 +120,15 @@ describe('Refresh before expiry', () => {
 
   it('turns to the origin before expiry if the home PoP does not respond', async () => {
     const { clock, counted } = await start({
-      fill: {
-        fill: (_, { maxAgeMs, signal }) =>
-          new Promise((resolve) => {
-            if (maxAgeMs === undefined) resolve(undefined);
-            signal.addEventListener('abort', () => resolve(undefined));
-          }),
+      cluster: {
+        hasPeers: () => true,
+        peers: {
+          fill: (_, { maxAgeMs, signal }) =>
+            new Promise((resolve) => {
+              if (maxAgeMs === undefined) resolve(undefined);
+              signal.addEventListener('abort', () => resolve(undefined));
+            }),
+        },
       },
     });
     await clock.advance(LIFETIME_MS - 10_000);

@@ -59,7 +59,7 @@ async function send(path: string, headers: Headers = {}, init: RequestInit = {})
 
 const copy = (path: string) => {
   const key = `127.0.0.1:${under.port}${path}` as ResourceKey;
-  return under.edge.copy(
+  return under.edge.copying.copy(
     site,
     { key, key16: key16Of(key, site.secret) },
     { source: 'plan', pace: async () => undefined },

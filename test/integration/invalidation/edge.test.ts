@@ -48,7 +48,6 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
         log: quiet,
         metrics,
         site: () => site,
-        fill: { fill: async () => undefined },
         fetchTimes: new FetchTimes(),
         observe: () => undefined,
         prefetch: () => undefined,

@@ -4,8 +4,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { defaultHttpThreads } from '../../../node/config/memory.ts';
 import { ChangeCounters } from '../../../node/http/threads/change-counters.ts';
 import { ChannelStream } from '../../../node/http/threads/channel-stream.ts';
-import { Directory, directoryMemory } from '../../../node/http/threads/directory.ts';
 import { Link, linkEnds } from '../../../node/http/threads/link.ts';
+import { directoryMemory, SharedIndex } from '../../../node/http/threads/shared-index.ts';
 import { quotaTables, sharedQuotas } from '../../../node/http/threads/shared-quotas.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
@@ -81,8 +81,8 @@ describe('The directory of the threads', () => {
     const [memory, changes] = [directoryMemory(1), new ChangeCounters()];
     return {
       changes,
-      main: new Directory(memory, changes),
-      thread: new Directory(memory, new ChangeCounters(changes.memory)),
+      main: new SharedIndex(memory, changes),
+      thread: new SharedIndex(memory, new ChangeCounters(changes.memory)),
     };
   }
 

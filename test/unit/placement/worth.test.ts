@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { PopId, SiteId } from '../../../protocol/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { CompanionCounts } from '../../../protocol/placement/companion-counts.ts';
-import { Copies } from '../../../protocol/placement/copies.ts';
+import { CopyAccounts } from '../../../protocol/placement/copies.ts';
 import { DecayingCounts, SPEEDS } from '../../../protocol/placement/decaying-counts.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Source } from '../../../protocol/placement/miss-cost.ts';
@@ -248,10 +248,10 @@ describe('CompanionCounts', () => {
   });
 });
 
-describe('Copies', () => {
+describe('CopyAccounts', () => {
   it('lose their trust within a few dozen evictions while most stay unused, and not otherwise', () => {
     const trustAfter = (isUsed: (resource: number) => boolean) => {
-      const copies = new Copies();
+      const copies = new CopyAccounts();
       for (let resource = 0; resource < 30; resource += 1) {
         copies.add(resource, { kind: 'demand', reporter: 0, chance: 0.5 }, 100, 0);
         if (isUsed(resource)) copies.used(resource, 100);
@@ -266,7 +266,7 @@ describe('Copies', () => {
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
   it('lowers trust when most copies stay unused, and raises it when most are used', () => {
-    const copies = new Copies();
+    const copies = new CopyAccounts();
     const copy = (usedOfTen: number) => {
       for (let i = 0; i < 1_000; i += 1) {
         copies.add(i, order, 100, 0);
@@ -280,7 +280,7 @@ describe('Copies', () => {
   });
 
   it('counts bytes as used, evicted or waiting, by the size that arrived', () => {
-    const copies = new Copies();
+    const copies = new CopyAccounts();
     for (const resource of [1, 2, 3, 4]) copies.add(resource, order, 0, 0);
     for (const resource of [1, 2, 3]) copies.arrived(resource, 100, 0);
     copies.used(1, 100);
@@ -296,7 +296,7 @@ describe('Copies', () => {
   });
 
   it('restores the trust when an ordered copy cannot be made', () => {
-    const copies = new Copies();
+    const copies = new CopyAccounts();
     copies.add(1, order, 100, 0);
     copies.cancelled(1);
     expect(copies.trustIn('demand')).toBeCloseTo(0.5, 10);

@@ -20,7 +20,7 @@ import type { Audience } from '../../../../protocol/sites/audience.ts';
 import { isSizeOfHead } from '../../../../protocol/slices.ts';
 import { areStorable } from '../../../../protocol/wire/http-metadata.ts';
 import type { Resolved } from '../../admission/request.ts';
-import type { ShieldedWay, ShieldFinder } from '../../cache/context.ts';
+import type { ShieldFinder, ShieldRoute } from '../../cache/cluster.ts';
 import type { Fields } from '../../semantics/fields.ts';
 import { mayBeShielded, usesShields } from './eligibility.ts';
 import { fetchThrough } from './shielded-response.ts';
@@ -74,7 +74,7 @@ export class Shields implements ShieldFinder {
     this.#deps = deps;
   }
 
-  wayFor(resolved: Resolved, headers: Fields): ShieldedWay | undefined {
+  routeFor(resolved: Resolved, headers: Fields): ShieldRoute | undefined {
     const { fetchTimes, sizeGuesses, sizeAtHolders, clock, audience } = this.#deps;
     const { site, key, key16 } = resolved;
     if (!usesShields(site) || (fetchTimes.of(site.id).roundTripMs ?? 0) < DISTANT_MS) return undefined;
@@ -100,7 +100,7 @@ export class Shields implements ShieldFinder {
     { key, ruling }: Resolved,
     headers: Fields,
     failed: () => void,
-  ): ShieldedWay {
+  ): ShieldRoute {
     const { streams, clock, metrics, random, nameOf } = this.#deps;
     // A shield may still know the requests from before a restart of this PoP.
     const id = (this.#lastId ?? random.uint32()) + 1;

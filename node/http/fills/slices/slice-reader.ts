@@ -93,7 +93,7 @@ export class SliceReader {
     for (const { first, last } of ranges.map(indexesOf))
       for (let index = first; index <= last; index++) {
         const slice = this.#resolve(index);
-        if (!(await this.#load(slice)) && !this.#context.deps.fill.isHeld?.(slice.key16))
+        if (!(await this.#load(slice)) && !this.#context.deps.cluster?.peers.isHeld?.(slice.key16))
           lacking.add(slice.key16);
       }
     return [...lacking];

@@ -35,7 +35,7 @@ export interface NamedSite {
 }
 
 /** The replicas in the memory of a thread, and the sites that it knows. */
-export class Copies {
+export class ThreadCache {
   readonly #changes: ChangeCounters;
   readonly #variants: LRUCache<Key16, readonly Kept[]>;
   readonly #sitesById = new Map<SiteId, Site>();

@@ -10,7 +10,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Source } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
-import type { Directory } from './directory.ts';
+import type { SharedIndex } from './shared-index.ts';
 
 /** Time after which the main thread sees another uncacheable response for a resource, and scans it for parts, real s. */
 const PASSED_SECONDS = 10;
@@ -24,20 +24,20 @@ export interface Shelf {
   locate(replica: Replica): EntryLocation | undefined;
 }
 
-export interface PublisherDeps {
+export interface SharedIndexWriterDeps {
   readonly context: EdgeContext;
-  readonly directory: Directory;
+  readonly directory: SharedIndex;
   readonly changes: ChangeCounters;
   readonly invalidations: Invalidations;
   readonly shelf: Shelf | undefined;
 }
 
 /** Decides what HTTP threads may serve by themselves, and writes it to the directory. Runs in the main thread. */
-export class Publisher {
-  readonly #deps: PublisherDeps;
+export class SharedIndexWriter {
+  readonly #deps: SharedIndexWriterDeps;
   readonly #mixed = new BoundedMap<Key16, true>(MIXED_MAX);
 
-  constructor(deps: PublisherDeps) {
+  constructor(deps: SharedIndexWriterDeps) {
     this.#deps = deps;
   }
 

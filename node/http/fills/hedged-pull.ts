@@ -1,6 +1,6 @@
 import type { Clock } from '../../../protocol/ports/clock.ts';
 
-/** What `withReserve` needs to know about its two sources. */
+/** What `hedged` needs to know about its two sources. */
 export interface Contest<T> {
   /** The request to the origin, which is already running. */
   readonly origin: Promise<T>;
@@ -18,7 +18,7 @@ export interface Contest<T> {
  * Returns the origin's response, unless it fails or is late, and a PoP that was expected to be slower delivers first.
  * A late request runs on, because its time shows how slow the origin has become.
  */
-export async function withReserve<T>(clock: Clock, contest: Contest<T>): Promise<T> {
+export async function hedged<T>(clock: Clock, contest: Contest<T>): Promise<T> {
   const { origin, isFailure, discard, afterMs, reserve } = contest;
   const controller = new AbortController();
   const needed = Promise.withResolvers<void>();

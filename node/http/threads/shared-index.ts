@@ -13,7 +13,7 @@ const SLOTS_MAX = 2 ** 18;
 const PASSED = 0;
 
 /** Where the response for a resource is on disk. The last two members tell it from an older one in the same place. */
-export interface Shelved {
+export interface DiskLocation {
   readonly kind: 'shelved';
   readonly segment: number;
   readonly unit: number;
@@ -36,7 +36,7 @@ export const directoryMemory = (maxBytes: number): SharedArrayBuffer =>
  * What the main thread knows about resources, in shared memory. It alone writes, and HTTP threads read without a message
  * or a lock. A note holds while its snapshot is current, so a purge ends it just as it ends a copy.
  */
-export class Directory {
+export class SharedIndex {
   readonly #words: Uint32Array;
   readonly #changes: ChangeCounters;
   readonly #key = new Uint32Array(KEY_WORDS);
@@ -48,7 +48,7 @@ export class Directory {
   }
 
   /** Adds or replaces the note for a resource. A response with too many surrogate keys gets none. */
-  set(key16: Key16, note: Shelved | Passed, { counters, sum }: Snapshot): void {
+  set(key16: Key16, note: DiskLocation | Passed, { counters, sum }: Snapshot): void {
     if (counters.length > SLOT_WORDS - AT.counters) return;
     const first = this.#firstSlotOf(key16);
     const slot = this.#ownSlot(first) ?? this.#slotToReplace(first);
@@ -63,14 +63,14 @@ export class Directory {
   }
 
   /** Returns the note for a resource, if it is current. */
-  get(key16: Key16): { readonly note: Shelved | Passed; readonly snapshot: Snapshot } | undefined {
+  get(key16: Key16): { readonly note: DiskLocation | Passed; readonly snapshot: Snapshot } | undefined {
     const slot = this.#ownSlot(this.#firstSlotOf(key16));
     if (slot === undefined) return undefined;
     const word = (at: number) => Atomics.load(this.#words, slot + at);
     const version = word(AT.version);
     const snapshot = this.#snapshotAt(slot);
     const segment = word(AT.note);
-    const note: Shelved | Passed =
+    const note: DiskLocation | Passed =
       segment === PASSED
         ? { kind: 'passed', until: word(AT.note + 1) }
         : {
