@@ -127,6 +127,16 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
     await expect.poll(statusOf).toContain('hit');
   });
 
+  it('does not bypass the cache for a URL because a client with credentials got a private response', async () => {
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(200, headers.authorization ? { 'cache-control': 'private' } : FRESH).end();
+    // The second request finds that the threads know the host.
+    for (const _ of [1, 2]) await fromEach('/mixed', { authorization: 'Basic YTpi' });
+    await get(clients[0], '/mixed');
+    const hitsOf = () => under.observations.filter(({ key }) => key.endsWith('/mixed')).map(({ hit }) => hit);
+    await expect.poll(hitsOf).toEqual(['pass', 'pass', 'pass', 'pass', 'miss']);
+  });
+
   it('counts the uncacheable requests of all threads against one quota', async () => {
     origin.handler = (_request, response) =>
       void response.writeHead(200, { 'cache-control': 'no-store' }).end('.');

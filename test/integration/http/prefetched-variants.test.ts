@@ -61,6 +61,16 @@ describe('Prefetching', () => {
     expect(await get('/image?n=2&w=1920')).toContain('; hit');
   });
 
+  it('goes on after a client has requested similar files that do not exist', async () => {
+    await begin((page) => `<img src="/${page}.png">`, 'Accept-Encoding');
+    const { handler } = origin;
+    origin.handler = (_request, response) =>
+      void response.writeHead(404, { 'cache-control': 'no-store' }).end();
+    for (const name of ['a', 'b', 'c']) await get(`/missing-${name}.png`);
+    origin.handler = handler;
+    expect(await visit(1)).toEqual(['/1.png']);
+  });
+
   it('stops fetching a size that browsers no longer choose', async () => {
     await begin(responsive, 'Accept');
     await visit(0);

@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { EdgeDependencies } from '../../../node/http/cache/context.ts';
 import { demandClock } from '../../../node/platform/clock.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { http, until } from '../../e2e/daemon.ts';
 import { startEdge } from '../../edge-under-test.ts';
 import { StepClock } from '../../step-clock.ts';
@@ -11,16 +12,18 @@ const LIFETIME_MS = 1_000_000;
 const DUE_MS = LIFETIME_MS - 29_000;
 
 /** Starts an edge whose clock the test advances, and uses one stored response. */
-async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers = {}) {
-  const state = { status: 200, body: 'one', fills: 0 };
+async function start(deps: Partial<EdgeDependencies> = {}, fields = {}, headers = {}, site = {}) {
+  const state = { status: 200, body: 'one', fills: 0, cookies: [] as string[] };
   const origin = await startOrigin((request, response) => {
     const etag = `"${state.body}"`;
     const status = request.headers['if-none-match'] === etag ? 304 : state.status;
+    response.setHeader('set-cookie', state.cookies);
     response.writeHead(status, { etag, 'cache-control': 'public, max-age=1000', ...fields }).end(state.body);
   });
   const clock = new StepClock();
   const under = await startEdge({
     origin: origin.url,
+    site,
     deps: {
       clock,
       demand: demandClock(clock),
@@ -96,6 +99,20 @@ describe('Refresh before expiry', () => {
     await clock.advance(LIFETIME_MS);
     expect(state.fills).toBe(0);
     expect(await get()).toBe('waited one');
+  });
+
+  it('skips a copy that is stored with its cookie', async () => {
+    const { state, clock, under, counted } = await start({}, {}, {}, { shareCookies: true });
+    const key = `127.0.0.1:${under.port}/copied` as ResourceKey;
+    const name = { key, key16: key16Of(key, under.site.secret) };
+    state.cookies = ['a=b'];
+    const copy = await under.edge.copy(under.site, name, { source: 'plan', pace: async () => undefined });
+    expect(copy?.headers).toContainEqual(['set-cookie', 'a=b']);
+    Object.assign(state, { cookies: [], fills: 0 });
+    await clock.advance(DUE_MS);
+    // Only the response without a cookie is refreshed.
+    expect(state.fills).toBe(1);
+    await counted('unchanged');
   });
 
   it('renews an expired response when demand is reported late', async () => {

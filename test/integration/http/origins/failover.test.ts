@@ -97,6 +97,18 @@ describe('A list of origins', () => {
     expect(b.seen.map(({ headers }) => headers['if-range'])).toEqual(['"1"']);
   });
 
+  it.each(['private', 'no-store'])(
+    'does not repeat a request whose %s response breaks off',
+    async (control) => {
+      const { a, b, edge } = await pair((_request, response) => {
+        response.writeHead(200, { 'cache-control': control, etag: '"1"', 'content-length': 8 });
+        response.write('abc', () => setTimeout(() => response.destroy(), 20));
+      });
+      await expect(edge.get('/one-time-link')).rejects.toThrow();
+      expect([...a.seen, ...b.seen].filter(({ headers }) => headers.range)).toEqual([]);
+    },
+  );
+
   it.each([
     ['takes the rest from another origin', '"1"'],
     ['keeps waiting if the other origin has another version', '"2"'],
