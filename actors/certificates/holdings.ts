@@ -5,11 +5,12 @@ import {
   widened,
 } from '../../protocol/certificates/certificate.ts';
 import type { Failure } from '../../protocol/certificates/schedule.ts';
-import { type Charter, siteAllows } from '../../protocol/charter/charter.ts';
+import type { Charter } from '../../protocol/charter/charter.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import type { Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
+import { OwnAudience } from '../../protocol/sites/audience.ts';
 
 export const FORMER_MAX = 8;
 
@@ -81,11 +82,12 @@ export class Holdings {
   follow(charter: Charter, revocations: number): void {
     const wasIdle = this.#wanted.size === 0;
     this.#wanted = wantedBy(this.#name, charter, revocations);
+    const audience = new OwnAudience(this.#name);
     for (const site of charter.sites) {
       const holding = this.#held.get(site.id);
       if (!holding) continue;
       const wanted = this.#wanted.get(site.id);
-      if (!siteAllows(site, this.#name)) this.#change(site.id, NOTHING);
+      if (!audience.allowsSelf(site)) this.#change(site.id, NOTHING);
       else if (wanted) {
         const { current, former, failure } = holding;
         this.#change(site.id, {

@@ -1,5 +1,5 @@
-import { type Site, siteAllows } from '../../protocol/charter/charter.ts';
-import type { PopId, SiteId } from '../../protocol/ids.ts';
+import type { Site } from '../../protocol/charter/charter.ts';
+import type { PopId } from '../../protocol/ids.ts';
 import { type PopReport, RELEASES_PROTOCOL } from '../../protocol/release/messages.ts';
 import { isTarget, nameOf, type Release } from '../../protocol/release/release.ts';
 import type { ActorContext } from '../kernel/actor.ts';
@@ -81,14 +81,7 @@ export class ReleaseExchange implements ReleasePeers {
 
   /** Returns a test for the releases that this PoP exchanges with another one: all, or those with an id. */
   sharedWith(pop: PopId, id?: string): (release: Release) => boolean {
-    return (release) => release.id === (id ?? release.id) && this.allows(pop, release.site);
-  }
-
-  /** Whether a PoP may receive the URLs of a site. */
-  allows(pop: PopId, id: SiteId): boolean {
-    const site = this.#deps.sites.ofId(id);
-    const member = this.#deps.member(pop);
-    return site !== undefined && member !== undefined && siteAllows(site, member.name);
+    return (release) => release.id === (id ?? release.id) && this.#deps.audience.allows(release.site, pop);
   }
 
   isInformed(site: Site): boolean {
@@ -99,17 +92,18 @@ export class ReleaseExchange implements ReleasePeers {
   }
 
   sources(release: Release): PopId[] {
-    const site = this.#deps.sites.ofId(release.site);
-    const allowed = this.#connected().filter(({ name }) => site && siteAllows(site, name));
+    const allowed = this.#connected().filter(({ pop }) => this.#deps.audience.allows(release.site, pop));
     const isIssuer = ({ pop }: Member) => Number(pop === release.issuer);
     return allowed.sort((a, b) => isIssuer(b) - isIssuer(a)).map(({ pop }) => pop);
   }
 
   targets(release: Release): ReturnType<ReleasePeers['targets']> {
-    const { sites, isAvoided } = this.#deps;
+    const { sites, audience, member } = this.#deps;
     const site = sites.ofId(release.site);
-    return this.#connected()
-      .filter((member) => site && isTarget(release, site, member) && !isAvoided(member.pop))
+    return audience
+      .peers(release.site, RELEASES_PROTOCOL)
+      .flatMap((pop) => member(pop) ?? [])
+      .filter((peer) => site && isTarget(release, site, peer))
       .map(({ pop }) => ({ pop, pages: this.#pages.get(pop)?.get(nameOf(release)) ?? 0 }));
   }
 

@@ -7,6 +7,7 @@ import type { World } from '../../protocol/ports/world.ts';
 import type { FileReply } from '../../protocol/release/messages.ts';
 import type { ListedFile, Release } from '../../protocol/release/release.ts';
 import type { Renewal } from '../../protocol/release/schedule.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { Finding, ReleaseTables } from './tables.ts';
 
@@ -48,6 +49,7 @@ export interface ReleasesDeps extends Pick<World, 'demand' | 'random'> {
   readonly sites: Sites;
   readonly streams: Streams;
   readonly peers: Peers;
+  readonly audience: Audience;
   readonly kept: KeptReplicas;
   readonly tables: ReleaseTables;
   readonly bytesPerSecond: number;
@@ -55,8 +57,6 @@ export interface ReleasesDeps extends Pick<World, 'demand' | 'random'> {
   downloads(release: Release, signal: AbortSignal): Downloads;
   /** Returns another PoP if it has a valid certificate. */
   member(pop: PopId): Member | undefined;
-  /** Whether a PoP is drained or stopping. */
-  isAvoided(pop: PopId): boolean;
   /** Whether this PoP has compared its purges with its peers. */
   isReconciled(): boolean;
 }

@@ -1,4 +1,3 @@
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
@@ -173,7 +172,7 @@ class Releases implements Behavior<Message> {
   async file(from: PopId, place: Place): Promise<FileReply> {
     const entry = this.#entryFor(from, place);
     // The revision is on its way here. An earlier one would reply with failures that the operator has just mended.
-    if ((entry?.release.revision ?? 0) < place.revision && this.#exchange.allows(from, place.site))
+    if ((entry?.release.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
       return { kind: 'pending' };
     return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
   }
@@ -221,7 +220,7 @@ class Releases implements Behavior<Message> {
   }
 
   #entryFor(from: PopId, place: Place): Entry | undefined {
-    return this.#exchange.allows(from, place.site) ? this.#entries.get(nameOf(place)) : undefined;
+    return this.#deps.audience.allows(place.site, from) ? this.#entries.get(nameOf(place)) : undefined;
   }
 
   #report(includes: (release: Release) => boolean, hasExamples: boolean): PopReport {
@@ -249,12 +248,12 @@ class Releases implements Behavior<Message> {
   }
 
   async #learn(heard: readonly Release[]): Promise<void> {
-    const { sites, self } = this.#deps;
+    const { sites, audience } = this.#deps;
     const { clock } = this.#context;
     for (const release of heard) {
       const site = sites.ofId(release.site);
       const known = this.#entries.get(nameOf(release))?.release;
-      if (!site || !siteAllows(site, self.name) || (!known && this.#entries.size >= RELEASES_MAX)) continue;
+      if (!site || !audience.allowsSelf(site) || (!known && this.#entries.size >= RELEASES_MAX)) continue;
       if (supersedes(release, known, clock.now())) await this.#write([release]);
     }
   }

@@ -14,10 +14,10 @@ export function releasesOf({ releases }: References, parts: PopParts, { demand, 
     sites: resources.sites,
     streams: network.streams,
     peers: network.peers,
+    audience: network.audience,
     kept: storage.replicas.catalogue.kept,
     bytesPerSecond: copying.bytesPerSecond,
     member: (pop) => network.certificateOf(pop),
-    isAvoided: (pop) => network.isAvoided(pop),
     isReconciled: () => storage.notices.reconciled,
   });
 }

@@ -2,6 +2,7 @@ import { ReleaseTables } from '../../actors/releases/tables.ts';
 import type { Releasing } from '../../actors/supervision/parts.ts';
 import type { References } from '../../actors/supervision/references.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
@@ -22,6 +23,7 @@ const TAKEN_MIN_BYTES = 256 * 1024;
 const RETRY_MS = 1_000;
 
 interface Needs extends Pick<ReleaseParts, 'sites' | 'streams' | 'peers' | 'puller'> {
+  readonly audience: OwnAudience;
   readonly store: Store;
   readonly edge: Edge;
   readonly network: Pick<Network, 'certificateOf'> | undefined;
@@ -56,6 +58,7 @@ export function wireReleases(
   };
   const drafts = new Drafts({
     ...parts,
+    audience: pop.audience,
     filesMax: config.storage.objects,
     // The certificates of the other PoPs do not say whether they have TLS, so this one stands for all.
     servesHttps: () =>

@@ -1,8 +1,8 @@
 import type { Site } from '../../protocol/charter/charter.ts';
-import { siteAllows } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { FILES_MAX } from '../../protocol/release/messages.ts';
 import { type ListedFile, urlOf } from '../../protocol/release/release.ts';
+import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { canonicalTarget, STORED_KEY_MAX } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { SiteFile } from '../http/ahead/listed-files.ts';
@@ -13,6 +13,7 @@ const DRAFT_MS = 5 * 60_000;
 const DRAFTS_MAX = 16;
 
 export interface DraftDeps extends Pick<ReleaseParts, 'clock' | 'random' | 'self' | 'files'> {
+  readonly audience: OwnAudience;
   readonly filesMax: number;
   /** Whether clients can reach this PoP with HTTPS. */
   servesHttps(): boolean;
@@ -56,8 +57,8 @@ export class Draft {
 
   /** Returns the file that clients get for a URL. Throws `CONTENT_FORBIDDEN`, `RPC_PARAMS` or `HTTP_BAD_REQUEST`. */
   describe({ site, host, target, scheme }: Located, stated: Stated): DraftedFile {
-    const { self, files, servesHttps } = this.#deps;
-    if (!siteAllows(site, self.name))
+    const { self, audience, files, servesHttps } = this.#deps;
+    if (!audience.allowsSelf(site))
       throw new PresageError('CONTENT_FORBIDDEN', `the site ${site.id} does not allow ${self.name}`, {
         remedy: `Run the command on a PoP that the site allows: ${site.allow.join(', ')}.`,
       });

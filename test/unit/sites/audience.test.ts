@@ -1,0 +1,37 @@
+import { describe, expect, it } from 'vitest';
+import type { PopId, SiteId } from '../../../protocol/ids.ts';
+import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
+import { audienceOf } from '../../audience.ts';
+import { charterOf } from '../../sim/cluster/operator.ts';
+
+const SITE = 'files' as SiteId;
+const CONNECTED = ['inside', 'outside', 'drained', 'older', 'revoked'] as PopId[];
+const LISTED = ['inside', 'drained', 'older', 'revoked'];
+
+const audienceWith = (allow: string[]) =>
+  audienceOf('self', {
+    sites: new Sites(charterOf(30_000, 1, { allow })),
+    peers: { connected: () => CONNECTED },
+    streams: { speaks: (pop) => pop !== 'older' },
+    nameOf: (pop) => (pop === 'revoked' ? undefined : pop),
+    isAvoided: (pop) => pop === 'drained',
+  });
+
+describe('Audience', () => {
+  it.each([
+    [LISTED, ['inside', 'drained', 'older']],
+    [['*'], ['inside', 'outside', 'drained', 'older']],
+  ])('with allow = %j includes drained PoPs, but none without a valid certificate', (allow, expected) => {
+    expect(CONNECTED.filter((pop) => audienceWith(allow).allows(SITE, pop))).toEqual(expected);
+  });
+
+  it('allows no PoP an unknown site', () => {
+    expect(audienceWith(['*']).peers('unknown' as SiteId)).toEqual([]);
+  });
+
+  it('gives new work only to allowed peers that are not drained, and speak the protocol', () => {
+    expect(audienceWith(LISTED).peers(SITE)).toEqual(['inside', 'older']);
+    expect(audienceWith(LISTED).peers(SITE, SHIELD_PROTOCOL)).toEqual(['inside']);
+  });
+});
