@@ -18,7 +18,7 @@ export interface ActorRef<M> {
   notify(message: M): void;
   /**
    * Queues a message and waits for the reply. Throws `ASK_TIMEOUT` after `deadlineMs` (real ms), `MAILBOX_FULL`,
-   * `ACTOR_STOPPED`, or the error that the actor replied with.
+   * `ACTOR_STOPPED` if the actor stops or restarts before it replies, or the error that it replied with.
    */
   ask<R>(message: (reply: Reply<R>) => M, deadlineMs: number): Promise<R>;
 }

@@ -25,6 +25,8 @@ export class Cell<M> implements ActorRef<M> {
   readonly #mailbox: Mailbox;
   readonly #labels: { readonly actor: string };
   readonly #timers = new Set<() => void>();
+  /** The replies that the current behavior has received and not given yet. */
+  readonly #owed = new Set<Pick<Reply<never>, 'fail'>>();
   #create: CreateBehavior<M> | undefined;
   #behavior: Behavior<M> | undefined;
   #state: State = 'new';
@@ -66,6 +68,7 @@ export class Cell<M> implements ActorRef<M> {
         if (settled) return;
         settled = true;
         cancel();
+        this.#owed.delete(reply);
         finish();
       };
       const cancel = this.#deps.clock.after(deadlineMs, () =>
@@ -78,7 +81,11 @@ export class Cell<M> implements ActorRef<M> {
         fail: (error) => settle(() => reject(error)),
       };
       const message = build(reply);
-      this.#enqueue({ deliver: () => this.#behavior?.receive(message), fail: reply.fail });
+      const deliver = () => {
+        if (!settled) this.#owed.add(reply);
+        return this.#behavior?.receive(message);
+      };
+      this.#enqueue({ deliver, fail: reply.fail });
     });
   }
 
@@ -113,6 +120,7 @@ export class Cell<M> implements ActorRef<M> {
       }
     };
     await this.#within(finish(), deadlineMs);
+    for (const reply of this.#owed) reply.fail(this.#stoppedError());
   }
 
   /** Stops the actor permanently and refuses the queued messages. */

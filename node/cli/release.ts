@@ -108,7 +108,8 @@ async function settled(
     try {
       progress = await client.call('release.show', { id });
     } catch (error) {
-      if (!['RPC_UNREACHABLE', 'ASK_TIMEOUT', 'CANCELLED'].includes(codeOf(error))) throw error;
+      if (!['RPC_UNREACHABLE', 'ASK_TIMEOUT', 'ACTOR_STOPPED', 'CANCELLED'].includes(codeOf(error)))
+        throw error;
       const pops = progress.pops.map((pop) => ({ ...pop, state: 'unreachable' as const, proof: null }));
       progress = { ...progress, pops };
     }

@@ -99,6 +99,13 @@ describe('The actor for releases', () => {
     expect(await statesOf(id)).toEqual(ALL_CONFIRMED);
   });
 
+  it('does not leave a command waiting during which it has failed', async () => {
+    const [pop] = cluster.pops;
+    const collected = pop.running!.releases.collect('0123456789ab');
+    cluster.fail(pop, 'releases');
+    await expect(cluster.finish(collected)).rejects.toMatchObject({ code: 'ACTOR_STOPPED' });
+  });
+
   it('refuses a command while its disk fails, and does not fail itself', async () => {
     const [pop] = cluster.pops;
     pop.diskFails = true;
