@@ -27,8 +27,6 @@ import { certificateProblems } from '../tls/problems.ts';
 const PROOF_MS = 5 * 60_000;
 /** Longest wait for the PoPs to confirm proofs, real ms. A stuck PoP must not prevent every renewal. */
 const CONFIRM_MS = 10_000;
-/** Time for the DNS threads of all PoPs to get a confirmed proof, real ms. */
-const THREADS_MS = 500;
 /** Maximum number of proofs in one request. They must fit into one gossip message. */
 const PROOFS_MAX = 12;
 
@@ -130,7 +128,6 @@ function authorityOf(
     async publish(proofs) {
       const starts = [...proofs.keys()].filter((at) => at % PROOFS_MAX === 0);
       await Promise.all(starts.map((at) => issue(proofs.slice(at, at + PROOFS_MAX))));
-      await new Promise<void>((resolve) => clock.after(THREADS_MS, resolve));
     },
   });
 }
