@@ -225,3 +225,19 @@ describe('Pure folders', () => {
     expect(wrong.map(({ path }) => path)).toEqual([]);
   });
 });
+
+describe('Whether a PoP may have a site', () => {
+  /** These judge the names in a plan, a provenance, a certificate or a release, which need not be of running PoPs. */
+  const BY_NAME = [
+    'protocol/certificates/certificate.ts',
+    'protocol/charter/charter.ts',
+    'protocol/placement/targets.ts',
+    'protocol/provenance/trust.ts',
+    'protocol/release/release.ts',
+  ];
+
+  it('is answered by Audience', () => {
+    const judges = sources.filter(({ code }) => /\bsiteAllows\b/.test(code)).map(({ path }) => path);
+    expect(judges.sort()).toEqual([...BY_NAME, 'protocol/sites/audience.ts']);
+  });
+});
