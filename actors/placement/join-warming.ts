@@ -81,9 +81,9 @@ export class JoinWarming {
   }
 
   *#warm(connected: Promise<void>): Steps {
-    const { demand, peers, replicas } = this.#deps;
+    const { demand, peers } = this.#deps;
     const { clock, log } = this.#context;
-    const { warming } = replicas.catalogue.worth;
+    const { warming } = this.#deps.worth;
     yield* wait(connected);
     // The peers of a new cluster know no demand, and those of an older release cannot tell it.
     const first = yield* this.#ask();
@@ -154,6 +154,6 @@ export class JoinWarming {
   }
 
   #dequeue(key16: Key16): void {
-    if (this.#queued.delete(key16)) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
+    if (this.#queued.delete(key16)) this.#deps.worth.warming.queued.delete(key16);
   }
 }

@@ -53,7 +53,7 @@ export class PurgeWarming {
     const { catalogue } = deps.replicas;
     const losses: Loss[] = [];
     catalogue.onPurged = (replica) => {
-      const isKnown = catalogue.worth.warming.purged(replica.key16, deps.demand.now());
+      const isKnown = deps.worth.warming.purged(replica.key16, deps.demand.now());
       const loss = isKnown && losses.length < WAITING_MAX && lossOf(deps, replica);
       if (loss && losses.push(loss) === 1) context.send({ type: 'lost', losses });
     };
@@ -66,12 +66,12 @@ export class PurgeWarming {
 
   /** Learns of purges that have taken effect. The catalogue reports the replicas in memory that they match. */
   purged(purges: readonly PurgeNotice[]): void {
-    const { replicas, demand, sites, warmedSite } = this.#deps;
+    const { demand, sites, warmedSite } = this.#deps;
     for (const [hash, ofSite] of Map.groupBy(purges, ({ body }) => body.target.site)) {
       const site = sites().find((one) => this.#hashOf(one) === hash);
       if (!site) continue;
       for (const key16 of ofSite.map(({ body }) => key16OfPurge(body))) {
-        if (!key16) replicas.catalogue.worth.warming.purgedMany(site.id, demand.now());
+        if (!key16) this.#deps.worth.warming.purgedMany(site.id, demand.now());
         if (!warmedSite(site.id) || this.#suspects === 'all') continue;
         this.#suspects = key16 && this.#suspects.size < WAITING_MAX ? this.#suspects.add(key16) : 'all';
       }
@@ -102,7 +102,7 @@ export class PurgeWarming {
     const { demand, replicas } = this.#deps;
     const { clock, log } = this.#context;
     const { catalogue } = replicas;
-    const { warming } = catalogue.worth;
+    const { warming } = this.#deps.worth;
     this.#isSearching = true;
     while (this.#suspects === 'all' || this.#suspects.size > 0) {
       const startedAt = clock.monotonic();
@@ -124,7 +124,7 @@ export class PurgeWarming {
   }
 
   #lost(loss: Loss): void {
-    const { queued } = this.#deps.replicas.catalogue.worth.warming;
+    const { queued } = this.#deps.worth.warming;
     const { key16 } = loss;
     const earlier = this.#losses.get(key16);
     if (this.#losses.size >= WAITING_MAX || (!earlier && queued.has(key16))) return;
@@ -137,13 +137,13 @@ export class PurgeWarming {
   #takeLosses(): Map<Key16, Loss> {
     const losses = this.#losses;
     this.#losses = new Map();
-    for (const key16 of losses.keys()) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
+    for (const key16 of losses.keys()) this.#deps.worth.warming.queued.delete(key16);
     return losses;
   }
 
   #choose(): void {
-    const { demand, replicas } = this.#deps;
-    const { warming } = replicas.catalogue.worth;
+    const { demand } = this.#deps;
+    const { warming } = this.#deps.worth;
     const losses = this.#takeLosses();
     const candidates = [...losses.values()].map((loss) => [loss.key16, this.#extentOf(loss)] as const);
     const chosen = warming
@@ -160,14 +160,11 @@ export class PurgeWarming {
 
   /** Returns how far clients read into a sliced file, bytes, or 0 for another response. */
   #extentOf({ file, site: id }: Loss): number {
-    const { demand, replicas, warmedSite } = this.#deps;
+    const { demand, warmedSite } = this.#deps;
     const site = file && warmedSite(id);
     if (!file || !site) return 0;
     const isLikely = (index: number) =>
-      replicas.catalogue.worth.warming.isLikely(
-        key16Of(sliceKey({ file, index }), site.secret),
-        demand.now(),
-      );
+      this.#deps.worth.warming.isLikely(key16Of(sliceKey({ file, index }), site.secret), demand.now());
     let slices = 0;
     while (slices < sliceCount(file) && isLikely(slices)) slices += 1;
     return Math.max(STORED_HEAD_BYTES, slices * SLICE_BYTES);
@@ -175,7 +172,7 @@ export class PurgeWarming {
 }
 
 /** Returns undefined if a purged replica is left to the clients. */
-function lossOf({ demand, replicas, copying, warmedSite }: WarmingDeps, replica: Replica): Loss | undefined {
+function lossOf({ demand, worth, copying, warmedSite }: WarmingDeps, replica: Replica): Loss | undefined {
   const { key, key16, variant, status } = replica;
   const site = warmedSite(replica.site);
   // The slices of the next version have other keys. They come with their head.
@@ -184,7 +181,6 @@ function lossOf({ demand, replicas, copying, warmedSite }: WarmingDeps, replica:
   const lifetimeMs = status === 200 || file ? copying.repeatableMs(site, replica) : 0;
   if (lifetimeMs === 0) return undefined;
   const isWorthIt =
-    lifetimeMs >= SHORT_LIFETIME_MS ||
-    replicas.catalogue.worth.isExpectedWithin(key16, lifetimeMs, demand.now());
+    lifetimeMs >= SHORT_LIFETIME_MS || worth.isExpectedWithin(key16, lifetimeMs, demand.now());
   return isWorthIt ? { key, key16, site: site.id, variants: [variant], file } : undefined;
 }

@@ -72,7 +72,7 @@ export class SiteWarming {
     this.#context = context;
     this.#site = site;
     this.#deps = deps;
-    this.#pace = new OriginPace(deps.replicas.catalogue.worth.fetchTimes.origin(site).firstByteMs);
+    this.#pace = new OriginPace(deps.worth.fetchTimes.origin(site).firstByteMs);
   }
 
   get isDone(): boolean {
@@ -87,7 +87,7 @@ export class SiteWarming {
   /** Adds orders, the most valuable first. They go before those of earlier purges, of which only the tail is left. */
   add(chosen: readonly (readonly [WarmOrder, Loss])[]): void {
     const until = this.#context.clock.monotonic() + PATIENCE_MS;
-    const { queued } = this.#deps.replicas.catalogue.worth.warming;
+    const { queued } = this.#deps.worth.warming;
     for (const [order, loss] of chosen.toReversed()) {
       const mayPull = loss.variants.length === 1 && !loss.file;
       this.#jobs.push({ ...loss, order, until, attempts: 0, mayPull });
@@ -110,12 +110,12 @@ export class SiteWarming {
 
   /** Drops the waiting jobs. Those in progress continue. */
   close(): void {
-    for (const { key16 } of this.#jobs) this.#deps.replicas.catalogue.worth.warming.queued.delete(key16);
+    for (const { key16 } of this.#jobs) this.#deps.worth.warming.queued.delete(key16);
     this.#jobs = [];
   }
 
   #advance(): void {
-    const { peers, replicas, warmedSite } = this.#deps;
+    const { peers, warmedSite } = this.#deps;
     this.#cancelPause?.();
     const site = warmedSite(this.#site);
     const now = this.#context.clock.monotonic();
@@ -126,7 +126,7 @@ export class SiteWarming {
         job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
       if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
       this.#jobs.pop();
-      replicas.catalogue.worth.warming.queued.delete(job.key16);
+      this.#deps.worth.warming.queued.delete(job.key16);
       if (isDropped) this.#finish(job);
       else void begin(this.#context, isPulled ? this.#pull(job) : this.#request(job, site));
     }
@@ -202,7 +202,7 @@ export class SiteWarming {
     if (again === 'next') this.#jobs.push(job);
     else if (again === 'last') this.#jobs.unshift(job);
     else this.#finish(job);
-    if (again) this.#deps.replicas.catalogue.worth.warming.queued.add(job.key16);
+    if (again) this.#deps.worth.warming.queued.add(job.key16);
     this.#advance();
   }
 

@@ -71,10 +71,10 @@ class Warmer implements Behavior<Message> {
 
   /** Throws `PEER_BUSY` if a PoP asks again too soon, because the reply takes a pass over all resources. */
   #demandFor(pop: PopId): LearnedDemand {
-    const { replicas, demand, audience } = this.#deps;
+    const { demand, audience } = this.#deps;
     const now = this.#context.clock.monotonic();
     if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
     this.#nextDemandAt.set(pop, now + DEMAND_MS);
-    return replicas.catalogue.worth.warming.demand((site) => audience.allows(site, pop), demand.now());
+    return this.#deps.worth.warming.demand((site) => audience.allows(site, pop), demand.now());
   }
 }

@@ -1,6 +1,7 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -48,6 +49,7 @@ export interface WarmingDeps {
   readonly audience: Audience;
   readonly streams: Streams;
   readonly replicas: ReplicaStore;
+  readonly worth: ReplicaWorth;
   /** Lets the copier make the copy of an order with `fetch`, unless another copy of the resource is on its way. */
   copyWith(order: WarmOrder, fetch: Fetch): Promise<CopyResult>;
   readonly copying: WarmingSources;

@@ -7,7 +7,7 @@ import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import type { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
-import type { SitePolicy, WorthExplanation } from '../../protocol/placement/replica-worth.ts';
+import type { Estimates, SitePolicy, WorthExplanation } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/ports/entries.ts';
@@ -42,6 +42,7 @@ export interface ReplicaStoreDeps {
   readonly purges: PurgeSet;
   readonly trust: Trust;
   readonly sitePolicy?: SitePolicy | undefined;
+  readonly estimates?: Estimates | undefined;
   /** Whether this PoP has all purges of at least one peer. */
   readonly reconciled: () => boolean;
   readonly hybrid: HybridClock;
@@ -115,6 +116,7 @@ export class ReplicaStore implements ReplicaIndex {
       cutOff,
       trust,
       sitePolicy: deps.sitePolicy,
+      estimates: deps.estimates,
       incarnation,
       random,
       trackedResources,

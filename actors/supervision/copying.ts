@@ -31,8 +31,7 @@ export function copierDeps(
 ): CopierDeps {
   const { self, charter, network, storage, resources, copying } = parts;
   const { streams, peers, audience } = network;
-  const { replicas } = storage;
-  const { worth } = replicas.catalogue;
+  const { replicas, worth } = storage;
   const { names, sites } = resources;
   return {
     worth,

@@ -150,7 +150,7 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
     demand,
     held: (key16) => newestReplica(replicas, replicas.get(key16), undefined),
     burst: (burst) => void copier.tell({ type: 'burst', burst }),
-    takeRisen: () => replicas.catalogue.worth.takeRisen(),
+    takeRisen: () => storage.worth.takeRisen(),
     rising: (rising) => void copier.tell({ type: 'rising', rising }),
   });
 }
@@ -170,7 +170,7 @@ function observerOf(
     epochMs: charter.current().epochMs,
     // The clock gives a number above all earlier ones, even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
-    rateSums: () => storage.replicas.catalogue.worth.rateSums,
+    rateSums: () => storage.worth.rateSums,
     seen: (batch) => {
       sentinel.tell({ type: 'seen', batch });
       copier.tell({ type: 'requested', requests: batch });
@@ -178,7 +178,7 @@ function observerOf(
     shared: (summary) => {
       forecaster.tell({
         type: 'summary',
-        summary: storage.replicas.catalogue.worth.families.counted(summary),
+        summary: storage.worth.families.counted(summary),
       });
       copier.tell({ type: 'summary', summary });
       router.tell({ type: 'capacities', pop: summary.pop, capacities: summary.capacities });

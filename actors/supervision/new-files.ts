@@ -18,7 +18,7 @@ export function newFilesOf({ copier }: References, parts: PopParts, { demand }: 
     peers: network.peers,
     table: storage.newFiles,
     learned: storage.learned,
-    families: storage.replicas.catalogue.worth.families,
+    families: storage.worth.families,
     resolve: (listing) => newFileOf(parts, listing),
     audience: network.audience,
     added: () => copier.notify({ type: 'published' }),

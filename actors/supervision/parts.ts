@@ -12,6 +12,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
@@ -86,6 +87,7 @@ export interface PopStorage {
   readonly purges: PurgeSet;
   readonly texts: TextRecords;
   readonly replicas: ReplicaStore;
+  readonly worth: ReplicaWorth;
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;

@@ -13,6 +13,7 @@ export function warmerOf({ copier }: References, parts: PopParts, { demand }: Wo
     peers: network.peers,
     streams: network.streams,
     replicas: storage.replicas,
+    worth: storage.worth,
     // The warmer limits its copies in progress, and waits for each of them.
     copyWith: (order, fetch) => new Promise((ended) => copier.notify({ type: 'warm', order, fetch, ended })),
     sites: () => sites.all,

@@ -69,7 +69,7 @@ function sampleRetired(metrics: MetricsRegistry, { store }: Parts): void {
   metrics.gauge('model_trust', 1);
   metrics.sample(
     'speculative_used_total',
-    () => store.replicas.catalogue.worth.copies.find(({ kind }) => kind === 'burst')?.uses ?? 0,
+    () => store.worth.copies.find(({ kind }) => kind === 'burst')?.uses ?? 0,
   );
   metrics.sample('forecast_worker_deaths_total', () =>
     metrics.value('actor_failures_total', { actor: 'forecaster', code: 'WORKER_FAILED' }),

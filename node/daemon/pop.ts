@@ -12,22 +12,19 @@ import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
-import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
+import { newEstimates } from '../../protocol/placement/replica-worth.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
-import type { Gossip } from '../../protocol/ports/gossip.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Transfers } from '../../protocol/ports/transfers.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { Drains } from '../../protocol/routing/drains.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { Audience } from '../../protocol/sites/audience.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
-import { Names, resourceHosts } from '../../protocol/sites/resources.ts';
+import { Names } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
 import { ClusterDocuments } from '../cluster/documents.ts';
@@ -39,24 +36,15 @@ import { ZoneList } from '../dns/zones/list.ts';
 import { ClusterFronts } from '../front/cluster-fronts.ts';
 import { Front } from '../front/front.ts';
 import { frontSettings } from '../front/settings.ts';
-import { edgeOptions } from '../http/cache/context.ts';
-import { PeerSources } from '../http/cluster/peers.ts';
-import { serveAsShield } from '../http/cluster/shield/carrier.ts';
-import { Shields } from '../http/cluster/shield/shields.ts';
-import { Edge } from '../http/edge.ts';
+import type { Edge } from '../http/edge.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
-import { IndexUses } from '../http/watching/uses.ts';
-import { demandOfEdge } from '../ingest/demand.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { ReleaseCommands } from '../release/commands.ts';
 import type { Drafts } from '../release/drafts.ts';
 import { Fetchers } from '../replication/fetchers.ts';
-import { OfferValidator } from '../replication/offer-validator.ts';
-import { Puller } from '../replication/puller.ts';
-import { serveReplicas } from '../replication/server.ts';
-import { ReplicaSigner } from '../replication/signer.ts';
+import type { Puller } from '../replication/puller.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
 import {
   ACCURACY,
@@ -72,9 +60,12 @@ import {
 import type { AcmeClientDeps } from '../tls/acme/client.ts';
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
+import { createEdge } from './edge.ts';
 import { purgeRekeyedSites } from './key-rules.ts';
 import { WarmingHold } from './own-notices.ts';
+import type { PopBase } from './pop-base.ts';
 import { wireReleases } from './releases.ts';
+import { createPuller, servePeers } from './replication.ts';
 import { withNewRules } from './rule-changes.ts';
 import { Traffic } from './traffic.ts';
 import { openWatching } from './watching.ts';
@@ -108,35 +99,17 @@ export interface Platform {
 type PopConnection = Network & { readonly transfers: Transfers };
 
 /** A running PoP, without its listeners. */
-export interface Pop {
-  /** Charter, founders and revocations, as they change while the PoP runs. */
-  readonly operator: ClusterDocuments;
-  readonly sites: Sites;
-  readonly geography: Geography;
-  readonly names: Names;
-  readonly store: Store;
+export interface Pop extends PopBase {
   readonly known: KnownPeers;
-  readonly gossip: Gossip;
-  readonly streams: Streams;
-  readonly peers: Peers;
-  readonly network: Network | undefined;
-  readonly transfers: Transfers;
   readonly actors: Actors;
   readonly zones: ZoneList;
-  readonly drains: Drains;
-  readonly audience: Audience;
   readonly hold: WarmingHold;
-  readonly capacity: Capacity;
-  readonly observations: ObservationBuffer;
-  readonly traffic: Traffic;
-  readonly waits: WaitLedger;
   readonly edge: Edge;
   readonly fronts: ClusterFronts;
   readonly puller: Puller;
   readonly releases: ReleaseCommands;
   readonly drafts: Drafts;
   readonly certificates: AutomaticCertificates;
-  nameOf(pop: PopId): string | undefined;
   table(): RoutingTable;
 }
 
@@ -148,8 +121,6 @@ export type PopConfig = Pick<
 /** Registers a shutdown phase. Phases run in reverse order of registration. */
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
 
-/** Reasons not to store a response that say nothing about the next one. */
-const BY_CHANCE = new Set(['partial', 'overload']);
 const SAMPLE_MS = 500;
 /** Longest wait for the leave request to be sent, real ms. */
 const LEAVE_MS = 2_000;
@@ -175,12 +146,14 @@ export async function startPop(
   const known = await KnownPeers.open(database, { log });
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.
   const alone = !identity.membership || (config.p2p.bootstrap.length === 0 && known.cards.length === 0);
+  const estimates = newEstimates();
   const store = await openStore(config, identity, sites, alone, database, {
     ...world,
     openBlobs,
     openDisk,
     yieldTurn,
     sitePolicy: sitePolicyOf(sites, () => parts),
+    estimates,
   });
   onClose('notices', () => store.notices.close());
   onClose('blobs', () => store.blobs.close());
@@ -189,6 +162,12 @@ export async function startPop(
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
   const connections = connect(identity, { operator, store, sites }, network, world, onClose);
+  const { fetchTimes } = estimates;
+  fetchTimes.roundTripTo = (pop) => connections.peers.roundTripMs(pop, 'without-stalls');
+  fetchTimes.isFailing = (id) => {
+    const site = sites.ofId(id);
+    return site !== undefined && (origin.conditionOf?.(mainOriginsOf(site)) ?? 'well') !== 'well';
+  };
 
   const capacity = new Capacity(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
@@ -197,7 +176,7 @@ export async function startPop(
     () => connections.drains.isAvoided(identity.self),
   );
   const observations = new ObservationBuffer(metrics);
-  const traffic = new Traffic(store.replicas.catalogue.worth, world.events);
+  const traffic = new Traffic(store.worth, world.events);
   const waits = new WaitLedger();
   const base = {
     operator,
@@ -209,6 +188,7 @@ export async function startPop(
     observations,
     traffic,
     waits,
+    ...estimates,
     ...connections,
   };
   const puller = createPuller(config, base, world);
@@ -303,8 +283,7 @@ export async function startPop(
 }
 
 /** Whether a PoP has neither content nor counts from an earlier run. */
-const isNew = ({ replicas }: Store): boolean =>
-  !replicas.catalogue.worth.isRestored && replicas.usage().replicas === 0;
+const isNew = ({ replicas, worth }: Store): boolean => !worth.isRestored && replicas.usage().replicas === 0;
 
 /** Connections to other PoPs. A standalone PoP has stubs. */
 type Connections = Pick<
@@ -334,56 +313,6 @@ function connect(
   return { gossip, streams, peers, transfers, network, nameOf, drains, audience };
 }
 
-/** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
-function createPuller(
-  config: PopConfig,
-  { store, sites, peers, streams, transfers, nameOf, audience }: Pick<Pop, 'store' | 'sites'> & Connections,
-  { clock, demand, log, metrics, tracer }: World,
-): Puller {
-  const { replicas: index, blobs } = store;
-  const { fetchTimes } = index.catalogue.worth;
-  fetchTimes.roundTripTo = (pop) => peers.roundTripMs(pop, 'without-stalls');
-  const { purges, signatures } = store;
-  const offers = new OfferValidator({
-    sites,
-    streams,
-    purges,
-    blobs,
-    signatures,
-    audience,
-    nameOf,
-    clock,
-    demand,
-    log,
-    metrics,
-    versions: index.catalogue.versions,
-    siteOfBlob: (content) => index.catalogue.references.siteOf(content),
-  });
-  const puller = new Puller({
-    offers,
-    index,
-    blobs,
-    streams,
-    peers,
-    transfers,
-    clock,
-    demand,
-    log,
-    metrics,
-    tracer,
-    audience,
-    fetchTimes,
-    site: (id) => sites.ofId(id),
-    maxObjectBytes: config.storage.maxObject,
-    patienceMs: config.p2p.patience,
-  });
-  index.onDamage = (key16) => {
-    const holders = index.holders(key16, peers.connected());
-    puller.pull({ key16, source: 'plan' }, holders).catch(() => undefined);
-  };
-  return puller;
-}
-
 function createFronts(
   { front, http }: PopConfig,
   identity: Identity,
@@ -399,112 +328,6 @@ function createFronts(
     return certificate?.addressesV4[0] ?? certificate?.addressesV6[0];
   };
   return new ClusterFronts(own, plainEndpoint(http), { streams, peers, addressOf });
-}
-
-/** The HTTP edge, which fetches misses from other PoPs or from the origin. */
-function createEdge(
-  config: PopConfig,
-  { name, region: home }: Identity,
-  pop: Pick<
-    Pop,
-    | 'store'
-    | 'sites'
-    | 'names'
-    | 'operator'
-    | 'geography'
-    | 'peers'
-    | 'streams'
-    | 'nameOf'
-    | 'traffic'
-    | 'waits'
-    | 'observations'
-    | 'audience'
-    | 'fronts'
-  > & {
-    readonly puller: Puller;
-    readonly fetchers: Fetchers;
-    readonly writes: WritePurger;
-    readonly platform: Pick<Platform, 'origin' | 'memory' | 'yieldTurn'>;
-    actors(): Actors;
-  },
-  world: World,
-): Edge {
-  const { clock, demand, random, log, metrics } = world;
-  const { store, sites, names, operator, geography, peers, puller, nameOf, audience } = pop;
-  const { origin, memory, yieldTurn } = pop.platform;
-  const { replicas: index, blobs } = store;
-  const { fetchTimes } = index.catalogue.worth;
-  fetchTimes.isFailing = (id) => {
-    const site = sites.ofId(id);
-    return site !== undefined && (origin.conditionOf?.(mainOriginsOf(site)) ?? 'well') !== 'well';
-  };
-  const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
-  const indexUses = new IndexUses(clock, () => pop.actors().watcher);
-  return new Edge(edgeOptions(config, name), {
-    index,
-    blobs,
-    origin,
-    demand,
-    clock,
-    log,
-    metrics,
-    fetchTimes,
-    yieldTurn,
-    ...(memory && { memory }),
-    site: (host) => sites.ofHost(host),
-    lender: pop.fronts.own,
-    written: (changes) => pop.writes.written(changes),
-    hostOf: resourceHosts(() => operator.charters.current(), names),
-    clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
-    cluster: {
-      hasPeers: () => peers.connected().length > 0,
-      audits: store.audits,
-      peers: new PeerSources({
-        sizeGuesses: index.catalogue.worth.sizeGuesses,
-        fetchTimes,
-        clock,
-        puller,
-        peers,
-        replicas: index,
-        audience,
-        metrics,
-        fetchers: pop.fetchers,
-        reconciled: () => store.notices.reconciled,
-      }),
-      shields: new Shields({
-        sizeGuesses: index.catalogue.worth.sizeGuesses,
-        fetchTimes,
-        clock,
-        random,
-        metrics,
-        audience,
-        streams: pop.streams,
-        nameOf,
-        sizeAtHolders: (key16) => index.sizeAtHolders(key16),
-      }),
-    },
-    observe: (served) => {
-      const now = clock.monotonic();
-      pop.traffic.count(served, now);
-      pop.waits.count(served.site.id, served.count ?? 1, now);
-      // A new replica without its first request would seem worthless, and a copy unused.
-      const isNeeded = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
-      const count = served.weight ?? (isNeeded ? 1 : sampler.weigh(now));
-      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names));
-    },
-    waits: pop.waits,
-    observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
-    isExpectedWithin: (key16, periodMs) =>
-      index.catalogue.worth.isExpectedWithin(key16, periodMs, demand.now()),
-    isUnusedCopy: (key16) => index.catalogue.worth.isUnusedCopy(key16),
-    prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
-    watch: (requested, served) => indexUses.served(requested, served),
-    regionOf: (address) => {
-      const { by, region } = geography.locateText(address);
-      // A client of unknown region is probably near the PoP that it has connected to.
-      return by === 'default' ? home : region;
-    },
-  });
 }
 
 const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
@@ -533,12 +356,13 @@ const networkOf = (
   follows: (pop) => incompatibilityOf({ network, operator }, pop) === undefined,
 });
 
-const storageOf = ({ database, notices, purges, texts, replicas }: Store): PopStorage => ({
+const storageOf = ({ database, notices, purges, texts, replicas, worth }: Store): PopStorage => ({
   database,
   notices,
   purges,
   texts,
   replicas,
+  worth,
   history: database.table(HISTORY),
   learned: database.table(LEARNED),
   accuracy: database.table(ACCURACY),
@@ -574,46 +398,6 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
 });
-
-/** Answers requests of other PoPs for replicas. */
-function servePeers(
-  pop: Pick<Pop, 'store' | 'streams' | 'transfers' | 'sites' | 'names' | 'edge' | 'audience'>,
-  puller: Puller,
-  fetchers: Fetchers,
-  { self, privateKey }: Identity,
-  { clock, demand, metrics, tracer, yieldTurn }: World & Pick<Platform, 'yieldTurn'>,
-): void {
-  const { store, streams, transfers, sites, names, edge, audience } = pop;
-  const { replicas: index, blobs } = store;
-  const { origin, fetchTimes } = edge.core.context.deps;
-  serveAsShield({ audience, streams, sites, origin, fetchTimes, clock });
-  serveReplicas({
-    index,
-    blobs,
-    streams,
-    transfers,
-    clock,
-    demand,
-    tracer,
-    self,
-    sites,
-    audience,
-    signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
-    keyOf: (key16) => names.get(key16),
-    arriving: (key16) => puller.arriving(key16),
-    forwardable: (key16) => puller.forwardable(key16),
-    isFetcher: (file) => fetchers.isOwn(file),
-    fetchSlice: (site, slice, { from, signal }, isCopy) =>
-      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
-    refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
-    fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
-    isDoubted(replica) {
-      const { doubt, followsTwin } = edge.parse(replica);
-      return doubt !== undefined || followsTwin;
-    },
-    isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
-  });
-}
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(

@@ -51,7 +51,7 @@ export class CopyLog {
     const { replicas } = this.#parts.store;
     const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
     const { copied = null, used = null } = this.#copies.get(key16) ?? {};
-    const isUnused = replicas.catalogue.worth.isUnusedCopy(key16);
+    const isUnused = this.#parts.store.worth.isUnusedCopy(key16);
     const isAhead = isUnused || (used !== null && stored.some(({ source }) => source !== 'client'));
     const worth = replicas.explainWorth(key16);
     return {
@@ -79,7 +79,7 @@ export class CopyLog {
         state: 'pulling',
         detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % copied`,
       };
-    if (store.replicas.catalogue.worth.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
+    if (store.worth.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
     const { result } = await actors.copier.ask<CopierStatus>(
       (reply) => ({ type: 'status', key16, reply }),
       ASK_MS,

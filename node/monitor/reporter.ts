@@ -50,7 +50,7 @@ export class Reporter {
     const growth =
       freeBytes === null ? 0 : this.#disk.add(clock.monotonic(), freeBytes, status.storage.diskBytes);
     this.#problems = reportedProblems(status, this.#problems);
-    const { copies } = store.replicas.catalogue.worth;
+    const { copies } = store.worth;
     const roundTrips = peers.connected().flatMap((pop) => peers.roundTripMs(pop) ?? []);
     return {
       version: status.version,

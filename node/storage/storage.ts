@@ -16,7 +16,7 @@ import { HybridClock } from '../../protocol/hybrid-clock.ts';
 import type { ResourceKey, SiteId } from '../../protocol/ids.ts';
 import { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import { noticeSigner } from '../../protocol/notices/notice.ts';
-import type { SitePolicy } from '../../protocol/placement/replica-worth.ts';
+import type { Estimates, ReplicaWorth, SitePolicy } from '../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Database, TableSpec } from '../../protocol/ports/database.ts';
@@ -105,6 +105,8 @@ export interface Store {
   readonly drains: DrainNotices;
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
+  /** Ranks the replicas, and what could be copied. */
+  readonly worth: ReplicaWorth;
   readonly trust: Trust;
   readonly signatures: SignatureVerifier;
   readonly audits: Audits;
@@ -199,6 +201,7 @@ export async function openStore(
     readonly openBlobs: OpenBlobs;
     readonly openDisk: OpenDisk;
     readonly sitePolicy?: SitePolicy;
+    readonly estimates?: Estimates;
     yieldTurn(): Promise<void>;
   },
 ): Promise<Store> {
@@ -232,6 +235,7 @@ export async function openStore(
       purges,
       trust,
       sitePolicy: deps.sitePolicy,
+      estimates: deps.estimates,
       hybrid,
       reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>
@@ -263,6 +267,7 @@ export async function openStore(
     texts,
     drains,
     replicas,
+    worth: index.catalogue.worth,
     trust,
     signatures,
     audits,

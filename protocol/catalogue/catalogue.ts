@@ -3,7 +3,7 @@ import { type BlobHash, type Key16, key16Of, type PopId, type ResourceKey, type 
 import { key16OfPurge, type PurgeNotice } from '../invalidation/purge.ts';
 import type { PurgeSet } from '../invalidation/purge-set.ts';
 import { Stems } from '../invalidation/stems.ts';
-import { ReplicaWorth, type SitePolicy } from '../placement/replica-worth.ts';
+import { type Estimates, ReplicaWorth, type SitePolicy } from '../placement/replica-worth.ts';
 import { type Entries, prefixOfTag, tagOf } from '../ports/entries.ts';
 import type { Random } from '../ports/random.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
@@ -40,6 +40,7 @@ export interface CatalogueOptions {
   readonly purges: PurgeSet;
   readonly trust: Trust;
   readonly sitePolicy?: SitePolicy | undefined;
+  readonly estimates?: Estimates | undefined;
   readonly clock: HybridClock;
   /** Disk space for blobs and entries. */
   readonly budgetBytes: number;
@@ -111,7 +112,14 @@ export class Catalogue {
       lacksSlices: (key16: Key16, bytes: number) =>
         this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
     };
-    this.worth = new ReplicaWorth(self, stored, this.peers, trackedResources, options.sitePolicy);
+    this.worth = new ReplicaWorth(
+      self,
+      stored,
+      this.peers,
+      trackedResources,
+      options.sitePolicy,
+      options.estimates,
+    );
     this.kept = new KeptReplicas(budgetBytes, entries.capacity);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));

@@ -126,12 +126,23 @@ export interface SitePolicy {
   originPriceOf(site: SiteId): number;
 }
 
+/** The expected time and size of a miss. The edge and the puller measure them, and choose their sources by them. */
+export interface Estimates {
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
+}
+
+export const newEstimates = (): Estimates => ({
+  fetchTimes: new FetchTimes(),
+  sizeGuesses: new SizeGuesses(),
+});
+
 const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
 
 /** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
 export class ReplicaWorth {
-  readonly fetchTimes = new FetchTimes();
-  readonly sizeGuesses = new SizeGuesses();
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
   readonly warming: ReplicaWarming;
   /** Whether an earlier run has left its counts. */
   isRestored = false;
@@ -165,7 +176,10 @@ export class ReplicaWorth {
     peers: PeerHoldings,
     resources: number,
     policy = UNRESTRICTED,
+    estimates = newEstimates(),
   ) {
+    this.fetchTimes = estimates.fetchTimes;
+    this.sizeGuesses = estimates.sizeGuesses;
     this.#policy = policy;
     this.#self = self;
     this.#stored = stored;

@@ -15,6 +15,7 @@ import {
   span,
   table,
 } from '../../platform/terminal.ts';
+import type { Store } from '../../storage/storage.ts';
 import { choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { byName, type Naming, popName, regionOf } from '../results/names.ts';
 import { perHour } from '../results/new-files.ts';
@@ -117,7 +118,8 @@ const result = v.object({
 });
 type Accuracy = v.InferOutput<typeof result>;
 
-interface Needs extends Pick<Naming, 'nameOf' | 'store'> {
+interface Needs extends Pick<Naming, 'nameOf'> {
+  readonly store: Pick<Store, 'worth'>;
   readonly actors: Pick<Actors, 'forecaster'>;
   readonly identity: Identity;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
@@ -139,7 +141,7 @@ export const accuracy = method({
     );
     const members = status.agreement?.members ?? [];
     const own = members.find(({ pop }) => pop === daemon.identity.self);
-    const { worth } = daemon.store.replicas.catalogue;
+    const { worth } = daemon.store;
     return {
       proposers: members.map(({ pop, weight, missed }) => ({
         pop,

@@ -23,6 +23,7 @@ import {
   printable,
 } from '../../platform/terminal.ts';
 import type { ReleaseCommands } from '../../release/commands.ts';
+import type { Store } from '../../storage/storage.ts';
 import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { newFileStory } from '../results/new-files.ts';
@@ -55,6 +56,7 @@ const step = v.object({
 type Step = v.InferOutput<typeof step>;
 
 interface Needs extends Naming {
+  readonly store: Pick<Store, 'replicas' | 'worth'>;
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
   readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
   readonly releases: Pick<ReleaseCommands, 'keeping'>;
@@ -91,7 +93,7 @@ export const explain = method({
     const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
     const [release] = keeping.sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
-    const newFile = store.replicas.catalogue.worth.families.explain(key16);
+    const newFile = store.worth.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     return {
       ...keysOf(daemon, key16),

@@ -312,7 +312,7 @@ function requestsOf({ traffic, clock }: Needs): Status['requests'] {
 }
 
 function storageOf({ config, store }: Needs, { active }: CopierStatus): Pick<Status, 'storage' | 'mirror'> {
-  const { worth } = store.replicas.catalogue;
+  const { worth } = store;
   const { replicas, diskBytes, memoryBytes } = store.replicas.usage();
   return {
     storage: {

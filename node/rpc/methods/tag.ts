@@ -33,7 +33,7 @@ const result = v.object({
 });
 
 interface Needs extends Naming {
-  readonly store: Pick<Store, 'replicas' | 'blobs'>;
+  readonly store: Pick<Store, 'replicas' | 'blobs' | 'worth'>;
 }
 
 export const tag = method({
@@ -43,13 +43,13 @@ export const tag = method({
   command: { usage: '<RESOURCE>' },
 
   async run({ resource: wanted }, daemon: Needs): Promise<v.InferOutput<typeof result>> {
-    const { replicas, blobs } = daemon.store;
+    const { replicas, blobs, worth } = daemon.store;
     const { key16, key, site } = resourceOf(daemon, wanted);
     const [held] = await replicas.load(key16);
     const stored = replicas.catalogue.metadataOf(key16);
     const { status, content, size, updatedAt } = stored;
     const file = held && fileOfHead(held);
-    const isOrdered = replicas.catalogue.worth.isOrdered(key16);
+    const isOrdered = worth.isOrdered(key16);
     const version = stored.version ? stampText(stored.version) : null;
     const holders = new Map(
       replicas.catalogue.peers.holders(key16).map((holder) => [holder.pop, holder.content]),

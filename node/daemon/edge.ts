@@ -1,0 +1,105 @@
+import type { WritePurger } from '../../actors/storage/write-purger.ts';
+import type { Actors } from '../../actors/supervision/actors.ts';
+import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { resourceHosts } from '../../protocol/sites/resources.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Config } from '../config/config.ts';
+import type { ClusterFronts } from '../front/cluster-fronts.ts';
+import { type EdgeDependencies, edgeOptions } from '../http/cache/context.ts';
+import { PeerSources } from '../http/cluster/peers.ts';
+import { Shields } from '../http/cluster/shield/shields.ts';
+import { Edge } from '../http/edge.ts';
+import { IndexUses } from '../http/watching/uses.ts';
+import { demandOfEdge } from '../ingest/demand.ts';
+import type { Fetchers } from '../replication/fetchers.ts';
+import type { Puller } from '../replication/puller.ts';
+
+import type { PopBase } from './pop-base.ts';
+
+/** The HTTP edge, which fetches misses from other PoPs or from the origin. */
+export function createEdge(
+  config: Pick<Config, 'http' | 'storage'>,
+  { name, region: home }: Identity,
+  pop: PopBase & {
+    readonly fronts: ClusterFronts;
+    readonly puller: Puller;
+    readonly fetchers: Fetchers;
+    readonly writes: WritePurger;
+    readonly platform: Pick<EdgeDependencies, 'origin' | 'memory'> & { yieldTurn(): Promise<void> };
+    actors(): Actors;
+  },
+  world: World,
+): Edge {
+  const { clock, demand, random, log, metrics } = world;
+  const { store, sites, names, operator, geography, peers, puller, nameOf, audience } = pop;
+  const { origin, memory, yieldTurn } = pop.platform;
+  const { replicas: index, blobs } = store;
+  const { fetchTimes, sizeGuesses } = pop;
+  const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
+  const indexUses = new IndexUses(clock, () => pop.actors().watcher);
+  return new Edge(edgeOptions(config, name), {
+    index,
+    blobs,
+    origin,
+    demand,
+    clock,
+    log,
+    metrics,
+    fetchTimes,
+    yieldTurn,
+    ...(memory && { memory }),
+    site: (host) => sites.ofHost(host),
+    lender: pop.fronts.own,
+    written: (changes) => pop.writes.written(changes),
+    hostOf: resourceHosts(() => operator.charters.current(), names),
+    clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
+    cluster: {
+      hasPeers: () => peers.connected().length > 0,
+      audits: store.audits,
+      peers: new PeerSources({
+        sizeGuesses,
+        fetchTimes,
+        clock,
+        puller,
+        peers,
+        replicas: index,
+        audience,
+        metrics,
+        fetchers: pop.fetchers,
+        reconciled: () => store.notices.reconciled,
+      }),
+      shields: new Shields({
+        sizeGuesses,
+        fetchTimes,
+        clock,
+        random,
+        metrics,
+        audience,
+        streams: pop.streams,
+        nameOf,
+        sizeAtHolders: (key16) => index.sizeAtHolders(key16),
+      }),
+    },
+    observe: (served) => {
+      const now = clock.monotonic();
+      pop.traffic.count(served, now);
+      pop.waits.count(served.site.id, served.count ?? 1, now);
+      // A new replica without its first request would seem worthless, and a copy unused.
+      const isNeeded = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
+      const count = served.weight ?? (isNeeded ? 1 : sampler.weigh(now));
+      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names));
+    },
+    waits: pop.waits,
+    observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
+    isExpectedWithin: (key16, periodMs) => store.worth.isExpectedWithin(key16, periodMs, demand.now()),
+    isUnusedCopy: (key16) => store.worth.isUnusedCopy(key16),
+    prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
+    watch: (requested, served) => indexUses.served(requested, served),
+    regionOf: (address) => {
+      const { by, region } = geography.locateText(address);
+      // A client of unknown region is probably near the PoP that it has connected to.
+      return by === 'default' ? home : region;
+    },
+  });
+}

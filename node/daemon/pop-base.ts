@@ -1,0 +1,40 @@
+import type { ObservationBuffer } from '../../actors/demand/observer.ts';
+import type { WaitLedger } from '../../protocol/advice/ledger.ts';
+import type { Geography } from '../../protocol/charter/geography.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import type { Estimates } from '../../protocol/placement/replica-worth.ts';
+import type { Gossip } from '../../protocol/ports/gossip.ts';
+import type { Peers } from '../../protocol/ports/peers.ts';
+import type { Streams } from '../../protocol/ports/streams.ts';
+import type { Transfers } from '../../protocol/ports/transfers.ts';
+import type { Drains } from '../../protocol/routing/drains.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
+import type { Names } from '../../protocol/sites/resources.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
+import type { ClusterDocuments } from '../cluster/documents.ts';
+import type { Network } from '../network/network.ts';
+import type { Store } from '../storage/storage.ts';
+import type { Capacity } from './capacity.ts';
+import type { Traffic } from './traffic.ts';
+
+/** The parts of a PoP on which its edge and its actors are built. */
+export interface PopBase extends Estimates {
+  /** Charter, founders and revocations, as they change while the PoP runs. */
+  readonly operator: ClusterDocuments;
+  readonly sites: Sites;
+  readonly geography: Geography;
+  readonly names: Names;
+  readonly store: Store;
+  readonly gossip: Gossip;
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly network: Network | undefined;
+  readonly transfers: Transfers;
+  readonly drains: Drains;
+  readonly audience: Audience;
+  readonly capacity: Capacity;
+  readonly observations: ObservationBuffer;
+  readonly traffic: Traffic;
+  readonly waits: WaitLedger;
+  nameOf(pop: PopId): string | undefined;
+}

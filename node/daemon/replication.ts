@@ -1,0 +1,103 @@
+import type { World } from '../../protocol/ports/world.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Config } from '../config/config.ts';
+import { serveAsShield } from '../http/cluster/shield/carrier.ts';
+import type { Edge } from '../http/edge.ts';
+import type { Fetchers } from '../replication/fetchers.ts';
+import { OfferValidator } from '../replication/offer-validator.ts';
+import { Puller } from '../replication/puller.ts';
+import { serveReplicas } from '../replication/server.ts';
+import { ReplicaSigner } from '../replication/signer.ts';
+
+import type { PopBase } from './pop-base.ts';
+
+/** Reasons not to store a response that say nothing about the next one. */
+const BY_CHANCE = new Set(['partial', 'overload']);
+
+/** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
+export function createPuller(
+  config: Pick<Config, 'storage' | 'p2p'>,
+  { store, sites, peers, streams, transfers, nameOf, audience, fetchTimes }: PopBase,
+  { clock, demand, log, metrics, tracer }: World,
+): Puller {
+  const { replicas: index, blobs } = store;
+  const { purges, signatures } = store;
+  const offers = new OfferValidator({
+    sites,
+    streams,
+    purges,
+    blobs,
+    signatures,
+    audience,
+    nameOf,
+    clock,
+    demand,
+    log,
+    metrics,
+    versions: index.catalogue.versions,
+    siteOfBlob: (content) => index.catalogue.references.siteOf(content),
+  });
+  const puller = new Puller({
+    offers,
+    index,
+    blobs,
+    streams,
+    peers,
+    transfers,
+    clock,
+    demand,
+    log,
+    metrics,
+    tracer,
+    audience,
+    fetchTimes,
+    site: (id) => sites.ofId(id),
+    maxObjectBytes: config.storage.maxObject,
+    patienceMs: config.p2p.patience,
+  });
+  index.onDamage = (key16) => {
+    const holders = index.holders(key16, peers.connected());
+    puller.pull({ key16, source: 'plan' }, holders).catch(() => undefined);
+  };
+  return puller;
+}
+
+/** Answers requests of other PoPs for replicas. */
+export function servePeers(
+  pop: PopBase & { readonly edge: Edge },
+  puller: Puller,
+  fetchers: Fetchers,
+  { self, privateKey }: Identity,
+  { clock, demand, metrics, tracer, yieldTurn }: World & { yieldTurn(): Promise<void> },
+): void {
+  const { store, streams, transfers, sites, names, edge, audience, fetchTimes } = pop;
+  const { replicas: index, blobs } = store;
+  const { origin } = edge.core.context.deps;
+  serveAsShield({ audience, streams, sites, origin, fetchTimes, clock });
+  serveReplicas({
+    index,
+    blobs,
+    streams,
+    transfers,
+    clock,
+    demand,
+    tracer,
+    self,
+    sites,
+    audience,
+    signer: new ReplicaSigner({ self, privateKey, clock, metrics, yieldTurn }),
+    keyOf: (key16) => names.get(key16),
+    arriving: (key16) => puller.arriving(key16),
+    forwardable: (key16) => puller.forwardable(key16),
+    isFetcher: (file) => fetchers.isOwn(file),
+    fetchSlice: (site, slice, { from, signal }, isCopy) =>
+      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
+    refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
+    fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
+    isDoubted(replica) {
+      const { doubt, followsTwin } = edge.parse(replica);
+      return doubt !== undefined || followsTwin;
+    },
+    isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
+  });
+}
