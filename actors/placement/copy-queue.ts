@@ -5,6 +5,7 @@ import type { CopyRequest, Part } from '../../protocol/placement/replica-worth.t
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Events } from '../../protocol/ports/events.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { Replica, ReplicaSource } from '../../protocol/replica.ts';
 import { Bandwidth } from '../../protocol/replication/bandwidth.ts';
 import { INLINE_BYTES } from '../../protocol/replication/messages.ts';
@@ -187,7 +188,7 @@ export class CopyQueue {
     for (;;) {
       const wait = this.#bandwidth.take(bytes, clock.monotonic());
       if (wait === 0) return;
-      await new Promise<void>((resolve) => void clock.after(wait, resolve));
+      await sleep(clock, wait);
     }
   }
 }

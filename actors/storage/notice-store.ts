@@ -19,6 +19,7 @@ import {
 import type { Disk } from '../../protocol/ports/disk.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import { decode, encode, type MessageSpec } from '../../protocol/wire/codec.ts';
 import { bytes, uint } from '../../protocol/wire/schemas.ts';
 import { Witness } from './witness.ts';
@@ -262,7 +263,7 @@ export class NoticeStore {
     } catch (error) {
       if (codeOf(error) !== 'STORE_FULL') throw error;
       await freeSpace(EVICTED_BYTES).catch(() => undefined);
-      await new Promise<void>((resolve) => clock.after(1.1 * RECOVER_MS, resolve));
+      await sleep(clock, 1.1 * RECOVER_MS);
       await this.#writeAll(batch);
     }
   }

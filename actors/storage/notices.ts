@@ -19,6 +19,7 @@ import type { Gossip } from '../../protocol/ports/gossip.ts';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
@@ -205,7 +206,7 @@ class NoticesActor implements Behavior<Message> {
     const pushes: Promise<NoticesReply>[] = [];
     for (let at = 0; at < notices.length; at += NOTICES_PER_TURN) {
       const call: NoticesCall = { type: 'push', notices: notices.slice(at, at + NOTICES_PER_TURN) };
-      this.#lastTurn = this.#lastTurn.then(() => new Promise((resolve) => clock.after(0, resolve)));
+      this.#lastTurn = this.#lastTurn.then(() => sleep(clock, 0));
       pushes.push(this.#lastTurn.then(() => this.#context.serve(() => this.#requested(from, call))));
     }
     const replies = await Promise.all(pushes);

@@ -5,6 +5,7 @@ import type { Blobs } from '../../protocol/ports/blobs.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Entries, ScannedBatch, ScannedEntry } from '../../protocol/ports/entries.ts';
 import type { Log } from '../../protocol/ports/log.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { replicaOf } from './tables.ts';
 
@@ -91,7 +92,7 @@ export class Scrubber {
   }
 
   #wait(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.#deps.clock.after(ms, resolve));
+    return sleep(this.#deps.clock, ms);
   }
 
   /** Returns the number of bytes of blobs that were read. */

@@ -6,6 +6,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 
 /** Timeout of a request, real ms. It allows for 512 KiB over a slow connection. */
 const DEADLINE_MS = 15_000;
@@ -63,7 +64,7 @@ export class DocumentExchange {
         const found = await this.#ask(peer, wanted, accept);
         if (found !== undefined) return found;
       }
-      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+      await sleep(clock, pauseMs);
       if (this.#closed || !needed()) return undefined;
     }
   }

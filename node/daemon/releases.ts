@@ -1,6 +1,7 @@
 import { ReleaseTables } from '../../actors/releases/tables.ts';
 import type { Releasing } from '../../actors/supervision/parts.ts';
 import type { References } from '../../actors/supervision/references.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -9,7 +10,6 @@ import type { Edge } from '../http/edge.ts';
 import type { Pace } from '../http/fills/fill.ts';
 import type { Network } from '../network/network.ts';
 import { ReleaseCommands } from '../release/commands.ts';
-import { pause } from '../release/concurrency.ts';
 import { releaseDownloads } from '../release/downloads.ts';
 import { Drafts } from '../release/drafts.ts';
 import { FINDINGS } from '../release/findings-table.ts';
@@ -83,7 +83,7 @@ function pacing({ actors }: Needs, { clock }: World, closed: AbortSignal): Pace 
         .copier.ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
         .catch(() => RETRY_MS);
       if (waitMs === 0) credit += bytes;
-      else await pause(clock, waitMs);
+      else await sleep(clock, waitMs);
     }
     credit -= needed;
   };

@@ -1,6 +1,7 @@
 import { coded } from '../../protocol/errors.ts';
 import { type Clearance, REASON_LENGTH_MAX } from '../../protocol/invalidation/fronts.ts';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Deliveries } from './deliveries.ts';
 import type { Lease, Recaller } from './kinds/adapter.ts';
@@ -172,6 +173,6 @@ export class Leases {
   }
 
   #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#deps.clock.after(ms, resolve));
+    return sleep(this.#deps.clock, ms);
   }
 }

@@ -2,6 +2,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import { AGREEING, RoundTrips } from './round-trips.ts';
 
 /** Interval between pings to one peer, real ms. */
@@ -60,7 +61,7 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
     for (let count = 1; count <= FIRST_SAMPLES && samples.has(peer); count += 1) {
       await measure(peer);
       // Until there are enough pings, a distant peer counts as near.
-      if (count >= AGREEING) await new Promise<void>((resolve) => clock.after(FIRST_PAUSE_MS, resolve));
+      if (count >= AGREEING) await sleep(clock, FIRST_PAUSE_MS);
     }
   };
   const tick = () => {

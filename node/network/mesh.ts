@@ -16,6 +16,7 @@ import {
   typedStreams,
 } from '../../protocol/ports/streams.ts';
 import { commonVersion, versionsOf } from '../../protocol/ports/versions.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { opaque } from '../../protocol/wire/codec.ts';
 import { VERSION } from '../platform/version.ts';
@@ -258,7 +259,7 @@ export class Mesh {
       while (!isAdmitted()) {
         if (connection.status !== 'open') throw new PresageError('PEER_REFUSED', 'not admitted');
         if (clock.monotonic() > deadline) throw new PresageError('ADMIT_TIMEOUT');
-        await new Promise<void>((resolve) => clock.after(10, resolve));
+        await sleep(clock, 10);
       }
     };
     return wait();
@@ -383,7 +384,7 @@ export class Mesh {
         return (await this.#node.services.identify.identify(connection)).protocols;
       } catch (error) {
         log.debug('identify failed', { peer, reason: (error as Error).message });
-        await new Promise<void>((resolve) => clock.after(IDENTIFY_RETRY_MS * attempt, resolve));
+        await sleep(clock, IDENTIFY_RETRY_MS * attempt);
       }
     }
     return undefined;

@@ -2,6 +2,7 @@ import { totalmem } from 'node:os';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { TokenBucket } from '../../protocol/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
@@ -87,7 +88,7 @@ export class MemoryMonitor implements Memory {
     this.#countPause();
     this.#rate.spend(now, bytes);
     const delayMs = this.#rate.delayMs(now);
-    return new Promise((resolve) => this.#clock.after(delayMs, resolve));
+    return sleep(this.#clock, delayMs);
   }
 
   onExhausted(shed: () => void): void {

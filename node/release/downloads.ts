@@ -3,6 +3,7 @@ import type { Finding } from '../../actors/releases/tables.ts';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { key16Of, type PopId } from '../../protocol/ids.ts';
 import { rendezvous } from '../../protocol/math/rendezvous.ts';
+import { atMost, sleep } from '../../protocol/ports/waiting.ts';
 import { type FileReply, RELEASE_FILE_PROTOCOL } from '../../protocol/release/messages.ts';
 import { type FailureReason, failure } from '../../protocol/release/progress.ts';
 import { nameOf, type Release } from '../../protocol/release/release.ts';
@@ -11,7 +12,6 @@ import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
 import type { SiteFile } from '../http/ahead/listed-files.ts';
 import { type Claim, FairQueue } from '../platform/fair-queue.ts';
-import { atMost, pause } from './concurrency.ts';
 import type { ReleaseParts } from './parts.ts';
 import { failed, type Outcome, VerifiedFiles } from './verified-files.ts';
 
@@ -152,7 +152,7 @@ class ReleaseDownloads implements Downloads {
       }
       const pauseMs = reply?.kind === 'pending' ? PENDING_PAUSE_MS : RETRIES_MS[retries++];
       if (pauseMs === undefined) break;
-      await pause(clock, pauseMs);
+      await sleep(clock, pauseMs);
     }
     return undefined;
   }

@@ -1,5 +1,5 @@
+import { forEachOf } from '../../protocol/ports/waiting.ts';
 import type { Failure } from '../../protocol/release/progress.ts';
-import { forEachOf } from './concurrency.ts';
 import type { DraftedFile } from './drafts.ts';
 import type { ReleaseParts } from './parts.ts';
 

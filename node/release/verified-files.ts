@@ -4,6 +4,7 @@ import { BoundedMap } from '../../protocol/bounded-map.ts';
 import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import { key16Of, type PopId } from '../../protocol/ids.ts';
+import { forEachOf } from '../../protocol/ports/waiting.ts';
 import { type Failure, failure } from '../../protocol/release/progress.ts';
 import { nameOf, type Release } from '../../protocol/release/release.ts';
 import { type Renewal, renewalOf } from '../../protocol/release/schedule.ts';
@@ -17,7 +18,6 @@ import {
   type SiteFile,
 } from '../http/ahead/listed-files.ts';
 import type { StoredResponse } from '../http/cache/stored-response.ts';
-import { forEachOf } from './concurrency.ts';
 import type { ReleaseParts } from './parts.ts';
 
 /** Slices of one file that are fetched concurrently. */

@@ -2,6 +2,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
@@ -212,7 +213,7 @@ export class Quotas {
     const { starts } = this.#bucketsOf(network, now);
     starts.spend(now, 1);
     const delayMs = starts.delayMs(now);
-    return delayMs > 0 ? new Promise((resolve) => clock.after(Math.ceil(delayMs), resolve)) : undefined;
+    return delayMs > 0 ? sleep(clock, Math.ceil(delayMs)) : undefined;
   }
 
   #inFlightOf(network: string): number {

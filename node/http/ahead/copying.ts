@@ -11,7 +11,7 @@ import type { Lookup } from '../cache/lookup.ts';
 import type { Asked, FillRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { commonFields, fieldsSelecting, madeUpRequest } from '../fills/requests.ts';
+import { backgroundRequest, commonFields, fieldsSelecting } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
@@ -59,7 +59,7 @@ export class Copying {
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
     if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const asked = madeUpRequest(via, site, name, this.#selecting(site, usual ?? [], options));
+    const asked = backgroundRequest(via, site, name, this.#selecting(site, usual ?? [], options));
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
     const replica = await fills.complete(
@@ -117,7 +117,7 @@ export class Copying {
     const fields = fieldsSelecting(file.variant);
     if (!fields) return undefined;
     const name = { key: file.key, key16: key16Of(file.key, site.secret) };
-    const asked = madeUpRequest(this.#context.via, site, name, fields, isAwaited);
+    const asked = backgroundRequest(this.#context.via, site, name, fields, isAwaited);
     return new SliceReader(this.#context, this.#deps.fills, file, withPurpose(asked));
   }
 }

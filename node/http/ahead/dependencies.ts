@@ -11,7 +11,7 @@ import { Lookup, reuseOf } from '../cache/lookup.ts';
 import type { Content } from '../cache/reply.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { madeUpRequest } from '../fills/requests.ts';
+import { backgroundRequest } from '../fills/requests.ts';
 import { headerOf } from '../messages/messages.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import type { Reader } from './reader.ts';
@@ -144,7 +144,7 @@ export class Dependencies {
     if (ranges.has(range) ? now < (ranges.get(range) ?? 0) : ranges.size >= RANGES_MAX) return;
     ranges.set(range, now + REPEAT_MS);
     wanted.readAt = 0;
-    const asked = madeUpRequest(via, site, { key, key16 }, [...fields, ...accept]);
+    const asked = backgroundRequest(via, site, { key, key16 }, [...fields, ...accept]);
     const { resolved } = asked;
     const replicas = await deps.index.load(key16);
     if (replicas.length === 0) return this.#order(resolved, [key], [...fields, ...accept]);

@@ -19,7 +19,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { commonFields, madeUpRequest } from '../fills/requests.ts';
+import { backgroundRequest, commonFields } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
@@ -210,7 +210,7 @@ export class ListedFiles {
     const fields = new Map(commonFields(isHttps));
     if (accept !== undefined) fields.set('accept', accept);
     if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
-    return madeUpRequest(this.#context.via, site, { key, key16: key16Of(key, site.secret) }, [...fields]);
+    return backgroundRequest(this.#context.via, site, { key, key16: key16Of(key, site.secret) }, [...fields]);
   }
 }
 

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache';
 import type { ResourceKey } from '../../../protocol/ids.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
@@ -124,7 +125,7 @@ export class Reader {
       } finally {
         budget.spend(clock.monotonic(), clock.monotonic() - start);
       }
-      await new Promise<void>((resolve) => void clock.after(0, resolve));
+      await sleep(clock, 0);
     }
     return undefined;
   }

@@ -9,7 +9,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import type { FillDetails } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { fieldsSelecting, isSelectable, madeUpRequest } from '../fills/requests.ts';
+import { backgroundRequest, fieldsSelecting, isSelectable } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
@@ -252,7 +252,7 @@ export class Refresher {
     if (!fields || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
     const renewed = await this.#fills.complete(
-      fillFor(purpose, madeUpRequest(via, site, name, fields), details),
+      fillFor(purpose, backgroundRequest(via, site, name, fields), details),
     );
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;

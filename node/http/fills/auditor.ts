@@ -13,7 +13,7 @@ import { whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
 import { fillFor } from './fill-request.ts';
-import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
+import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
@@ -95,10 +95,10 @@ export class Auditor {
   #requestFor(request: Asked, replica: Replica): Asked | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
-    if (isSelected && (request.isMadeUp || sliceOf(replica.key))) return request;
+    if (isSelected && (request.isBackground || sliceOf(replica.key))) return request;
     const common = commonVariant(replica.variant);
     const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''));
-    const madeUp = (own: Fields) => madeUpRequest(this.#context.via, request.resolved.site, replica, own);
+    const madeUp = (own: Fields) => backgroundRequest(this.#context.via, request.resolved.site, replica, own);
     if (fields && common === replica.variant) return madeUp(fields);
     // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);

@@ -8,7 +8,7 @@ import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
-import { detached, fieldsSelecting, madeUpRequest } from './requests.ts';
+import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
 const TRIED_MAX = 16_384;
 /** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
@@ -91,7 +91,7 @@ export class CommonVariants {
     if (this.#tried.has(id)) return undefined;
     this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
-    const asked = madeUpRequest(via, resolved.site, resolved, fields);
+    const asked = backgroundRequest(via, resolved.site, resolved, fields);
     const request = fillFor('commonVariant', detached(asked, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);

@@ -9,7 +9,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { discard } from '../origins/bodies.ts';
 import { underRules } from '../proxy/origin-request.ts';
-import { commonFields, fieldsSelecting, madeUpRequest } from './requests.ts';
+import { backgroundRequest, commonFields, fieldsSelecting } from './requests.ts';
 
 /** Maximum time that clients wait for the origin's verdict, real ms. */
 const PATIENCE_MS = 3_000;
@@ -75,7 +75,7 @@ export class DoubtedResponses {
   async #ask({ site }: Resolved, { replica, status }: StoredResponse): Promise<Verdict> {
     const { deps, via } = this.#context;
     const fields = fieldsSelecting(replica.variant) ?? commonFields(true);
-    const { resolved, path, headers } = madeUpRequest(via, site, replica, fields);
+    const { resolved, path, headers } = backgroundRequest(via, site, replica, fields);
     const signal = new Cancellation();
     const cancel = deps.clock.after(PATIENCE_MS, () => signal.abort(new PresageError('CANCELLED')));
     try {

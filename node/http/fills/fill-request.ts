@@ -16,7 +16,7 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
     hasAuthorization: asked.hasAuthorization,
     needsConsent: asked.needsConsent,
     directives: asked.directives,
-    isMadeUp: asked.isMadeUp,
+    isBackground: asked.isBackground,
     uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
     stored: undefined,
     staleIfError: false,

@@ -90,7 +90,7 @@ export class Fill {
 /** Resolves when `bytes` more may be received. */
 export type Pace = (bytes: number) => Promise<void>;
 
-/** A request to the origin: a `clientRequest` or a `madeUpRequest`. */
+/** A request to the origin: a `clientRequest` or a `backgroundRequest`. */
 export interface Asked {
   readonly resolved: Resolved;
   /** Path and query for the origin. */
@@ -104,7 +104,7 @@ export interface Asked {
   readonly needsConsent: boolean;
   readonly directives: Directives;
   /** Whether no client has sent this request. */
-  readonly isMadeUp: boolean;
+  readonly isBackground: boolean;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
 }
@@ -196,7 +196,7 @@ export function withoutUnkeyed(request: Asked, response: Fields): Asked {
 /** Returns the fields that are stored with the response to `request` in addition to its own `headers`. */
 export function notesFor(request: FillRequest, headers: Fields): Fields {
   // Only a client without unknown headers can lift the restriction of a cleared response.
-  const clearance = request.clearance ?? (request.isMadeUp ? request.stored?.clearance : undefined);
+  const clearance = request.clearance ?? (request.isBackground ? request.stored?.clearance : undefined);
   if (clearance) return firstOf(headers, CLEARED_FIELD) === undefined ? [[CLEARED_FIELD, clearance]] : [];
   const names = unkeyedList(request.lines, headers);
   return names ? [[UNKEYED_FIELD, names]] : [];

@@ -199,8 +199,8 @@ export class Fills {
   }
 
   /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
-  #expectedMs({ resolved, stored, isMadeUp }: FillRequest): number {
-    const isShareable = isMadeUp || (stored?.lifetimeMs ?? 0) > 0 || sliceOf(resolved.key);
+  #expectedMs({ resolved, stored, isBackground }: FillRequest): number {
+    const isShareable = isBackground || (stored?.lifetimeMs ?? 0) > 0 || sliceOf(resolved.key);
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
@@ -245,7 +245,7 @@ export class Fills {
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
-    if (request.isMadeUp && (status === 401 || status === 403)) cacheability.refused(resolved);
+    if (request.isBackground && (status === 401 || status === 403)) cacheability.refused(resolved);
     // Do not record a 408, 429 or 5xx as uncacheable, or waiting peers would give up the URL.
     if (request.purpose === 'warming' && isDistress(status))
       return { ...fetched, kind: 'uncacheable', why: 'status' };

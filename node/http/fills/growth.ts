@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -79,7 +80,7 @@ export class Growth {
       if (running) await running;
       // For a growing file, the stored end would probably be wrong.
       else if (delayMs > 0 && !isGrowing) return reply;
-      else if (delayMs > 0) await new Promise<void>((resolve) => clock.after(Math.ceil(delayMs), resolve));
+      else if (delayMs > 0) await sleep(clock, Math.ceil(delayMs));
       else {
         // A network that is over its quota must not delay others while it has the turn.
         const pause = isCounted ? undefined : permit.beforeFetch();

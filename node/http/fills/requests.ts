@@ -54,7 +54,7 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
     hasAuthorization,
     needsConsent,
     directives,
-    isMadeUp: false,
+    isBackground: false,
     uncollapsed: hasAuthorization || directives.has('no-store'),
   };
 }
@@ -87,7 +87,7 @@ export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'k
 }
 
 /** Returns a request that no client has sent. `isAwaited`: a client of a peer may wait. */
-export function madeUpRequest(
+export function backgroundRequest(
   via: string,
   site: Site,
   name: Pick<Replica, 'key' | 'key16'>,
@@ -107,7 +107,7 @@ export function madeUpRequest(
     path,
     lines,
     headers: [...fields, ['via', via], ['x-forwarded-host', host]],
-    isMadeUp: true,
+    isBackground: true,
     requester: { network: OWN_NETWORK },
     hasAuthorization: false,
     needsConsent: false,

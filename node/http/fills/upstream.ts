@@ -66,12 +66,12 @@ export class Upstream {
     const use = peerUseOf(request);
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, keep) : undefined;
-    if (answer === 'uncacheable' && request.isMadeUp) throw new PresageError('CONTENT_UNCACHEABLE');
+    if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
     let isAudit = request.purpose === 'audit';
     if (found && index.isTrusted(found.replica)) {
       const stored = this.#context.stored(found.replica, request.resolved.site);
-      if (stored.fresh(demand.now()) || request.isMadeUp)
+      if (stored.fresh(demand.now()) || request.isBackground)
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
       // The client's request must go to the origin anyway, so it also serves as the audit.
       else isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
@@ -216,14 +216,15 @@ export class Upstream {
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
-    const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isMadeUp } = request;
+    const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
+      request;
     const { site, ruling } = resolved;
     // This PoP could read the index, and the URL names its hash, so the content is not personal.
     const mayBePublic = purpose === 'published' && namedHashOf(resolved.key) !== undefined;
     // An audit would take the origin's refusal for proof that a replica is wrong.
-    if (isMadeUp && !mayBePublic && needsClient(ruling.settings))
+    if (isBackground && !mayBePublic && needsClient(ruling.settings))
       throw new PresageError('CONTENT_UNCACHEABLE');
-    if (isMadeUp && this.#hasOldRules(resolved))
+    if (isBackground && this.#hasOldRules(resolved))
       throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();

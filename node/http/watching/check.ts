@@ -8,10 +8,11 @@ import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { isExcepted, isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { keyOf } from '../ahead/reader.ts';
-import { madeUpRequest } from '../fills/requests.ts';
+import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex, readIndex } from '../formats/indexes.ts';
 import { hashOf, type Listed, MANIFEST_TYPES } from '../formats/listing.ts';
 import { discard } from '../origins/bodies.ts';
@@ -236,13 +237,18 @@ export class Check {
   #fetch(method: string, key: ResourceKey, conditions: Fields): Promise<OriginResponse> {
     const { origin, via } = this.#deps;
     const site = this.#site;
-    const { resolved, path, headers } = madeUpRequest(via, site, { key, key16: key16Of(key, site.secret) }, [
-      [SCHEME_FIELD, this.#scheme],
-      ['accept', acceptOfIndex(pathOf(key))],
-      ['accept-encoding', namedHashOf(key) || /\/Packages[.\w]*$/.test(key) ? 'identity' : 'gzip'],
-      // The origin may have a cache of its own.
-      ['cache-control', 'max-age=0'],
-    ]);
+    const { resolved, path, headers } = backgroundRequest(
+      via,
+      site,
+      { key, key16: key16Of(key, site.secret) },
+      [
+        [SCHEME_FIELD, this.#scheme],
+        ['accept', acceptOfIndex(pathOf(key))],
+        ['accept-encoding', namedHashOf(key) || /\/Packages[.\w]*$/.test(key) ? 'identity' : 'gzip'],
+        // The origin may have a cache of its own.
+        ['cache-control', 'max-age=0'],
+      ],
+    );
     this.#requests += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);
     // As for a fill, the origin gets the credentials of this PoP.
@@ -260,7 +266,7 @@ export class Check {
   async #pause(): Promise<void> {
     const { clock } = this.#deps;
     if (clock.monotonic() < this.#pauseAt) return;
-    await new Promise<void>((resolve) => void clock.after(SLICE_MS, resolve));
+    await sleep(clock, SLICE_MS);
     this.#signal.throwIfAborted();
     this.#pauseAt = clock.monotonic() + SLICE_MS;
   }

@@ -4,6 +4,7 @@ import type { Actors } from '../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
 import type { Transfers } from '../../../protocol/ports/transfers.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import {
   ANSWER_TTL_SECONDS,
   CLIENTS_LEAVE_MS,
@@ -95,7 +96,7 @@ export const drain = method({
     const until = params.forMs === undefined ? null : next.since + params.forMs;
     const delivered = await announce(daemon, { ...next, since, until, reason: params.reason ?? reason });
     const keepWaiting = async () => {
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+      await sleep(clock, POLL_MS);
       return !signal.aborted && clock.monotonic() < deadline && drains.of(target) !== undefined;
     };
     const clientsLeaveAt = since + delivered.tookMs + CLIENTS_LEAVE_MS;

@@ -14,6 +14,7 @@ import {
   type ScanOptions,
   tagOf,
 } from '../../../protocol/ports/entries.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
 import { BodyCodec } from './body.ts';
 import { Cleaner, type CleanerOptions } from './cleaner.ts';
 import {
@@ -252,7 +253,7 @@ export class SegmentStore implements Entries {
   /** Loads the table from the newest row to the oldest. Only the first row of each key counts. */
   async #load(segments: readonly Segment[]): Promise<void> {
     const { clock, log } = this.#options;
-    const pause = () => new Promise<void>((resolve) => void clock.after(0, resolve));
+    const pause = () => sleep(clock, 0);
     try {
       for (const segment of segments) {
         for await (const rows of segment.rows(true))
@@ -273,7 +274,7 @@ export class SegmentStore implements Entries {
 
   async #waitForTable(): Promise<void> {
     const { clock } = this.#options;
-    const timeout = new Promise<void>((resolve) => void clock.after(LOAD_WAIT_MS, resolve));
+    const timeout = sleep(clock, LOAD_WAIT_MS);
     await Promise.race([this.loaded, timeout]);
   }
 }

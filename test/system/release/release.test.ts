@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { forEachOf } from '../../../node/release/concurrency.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
+import { forEachOf } from '../../../protocol/ports/waiting.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch } from '../../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../../file-origin.ts';

@@ -1,7 +1,7 @@
 import { createCipheriv, hash } from 'node:crypto';
 import { Pool } from 'undici';
-import { forEachOf } from '../../../node/release/concurrency.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
+import { forEachOf } from '../../../protocol/ports/waiting.ts';
 import { presage } from '../../command.ts';
 import type { Daemon } from '../../e2e/daemon.ts';
 import { type FileOrigin, MIB } from '../../file-origin.ts';

@@ -1,4 +1,4 @@
-import type { Clock } from '../../protocol/ports/clock.ts';
+import type { Clock } from './clock.ts';
 
 /** Runs `work` for the items in their order, `limit` at a time. After an error, starts no more, and throws it at the end. */
 export async function forEachOf<T>(
@@ -25,5 +25,6 @@ export function atMost<T>(clock: Clock, ms: number, promise: Promise<T>): Promis
   return Promise.race([promise, late.promise]).finally(cancel);
 }
 
-export const pause = (clock: Clock, ms: number): Promise<void> =>
+/** Resolves after `ms` of real time. */
+export const sleep = (clock: Pick<Clock, 'after'>, ms: number): Promise<void> =>
   new Promise((resolve) => void clock.after(ms, resolve));
