@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
-import type { Signal } from '../../forecasting/signals/signals.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
@@ -30,8 +29,6 @@ import type { EventHub } from '../rpc/events.ts';
 import { ASK_MS, bindMethods, type RpcMethod } from '../rpc/methods/method.ts';
 import { METHODS, type MethodNeeds } from '../rpc/methods/methods.ts';
 import { createRpc, type RpcServer } from '../rpc/server.ts';
-import { SignalRelay } from '../signals/relay.ts';
-import { SignalSources } from '../signals/sources.ts';
 import { openDirectory } from '../storage/disk.ts';
 import type { KnownPeers } from '../storage/known-peers.ts';
 import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
@@ -55,6 +52,7 @@ import { findProblems } from './problems.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { type Phase, whyNotReady } from './readiness.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
+import { openSignals } from './signals.ts';
 import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
 import { openTelemetry } from './telemetry.ts';
@@ -247,42 +245,6 @@ function startTraining(
   onClose('training', () => {
     clearInterval(considering);
     return trainer.close();
-  });
-}
-
-/** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */
-function openSignals(
-  config: Config,
-  parts: Pick<Pop, 'actors' | 'names' | 'sites' | 'operator' | 'gossip' | 'nameOf'>,
-  world: World,
-): Promise<SignalSources> {
-  const { actors, names, sites, operator, gossip, nameOf } = parts;
-  const terms = {
-    regions: () => operator.charters.current().regions,
-    horizonMs: () => operator.charters.current().horizonMs,
-  };
-  const deliver = (list: readonly Signal[]) =>
-    void actors.forecaster.tell({ type: 'signals', signals: list });
-  const relay = new SignalRelay({
-    ...world,
-    ...terms,
-    gossip,
-    deliver,
-    nameOf: (pop) => nameOf(pop) ?? pop,
-    shareable: (key16) => {
-      const site = names.get(key16)?.site;
-      return site !== undefined && sites.ofId(site)?.private === false;
-    },
-  });
-  return SignalSources.open(config.signals, {
-    ...world,
-    ...terms,
-    sites,
-    names,
-    deliver: (list) => {
-      deliver(list);
-      void relay.tell(list);
-    },
   });
 }
 

@@ -1,0 +1,42 @@
+import type { Signal } from '../../forecasting/signals/signals.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import type { Config } from '../config/config.ts';
+import { SignalRelay } from '../signals/relay.ts';
+import { SignalSources } from '../signals/sources.ts';
+import type { Pop } from './pop.ts';
+
+/** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */
+export function openSignals(
+  config: Config,
+  parts: Pick<Pop, 'actors' | 'names' | 'sites' | 'operator' | 'gossip' | 'nameOf'>,
+  world: World,
+): Promise<SignalSources> {
+  const { actors, names, sites, operator, gossip, nameOf } = parts;
+  const terms = {
+    regions: () => operator.charters.current().regions,
+    horizonMs: () => operator.charters.current().horizonMs,
+  };
+  const deliver = (list: readonly Signal[]) =>
+    void actors.forecaster.tell({ type: 'signals', signals: list });
+  const relay = new SignalRelay({
+    ...world,
+    ...terms,
+    gossip,
+    deliver,
+    nameOf: (pop) => nameOf(pop) ?? pop,
+    shareable: (key16) => {
+      const site = names.get(key16)?.site;
+      return site !== undefined && sites.ofId(site)?.private === false;
+    },
+  });
+  return SignalSources.open(config.signals, {
+    ...world,
+    ...terms,
+    sites,
+    names,
+    deliver: (list) => {
+      deliver(list);
+      void relay.tell(list);
+    },
+  });
+}
