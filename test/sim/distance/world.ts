@@ -10,6 +10,7 @@ import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts'
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
+import { SIMULATED_ACME } from '../world/authority.ts';
 import { CoalescingClock, EPOCH_MS, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
 import { ClusterNetwork } from '../world/network.ts';
@@ -31,6 +32,9 @@ const THINK_MS = 30;
 const FIRST_WINDOW_BYTES = 14_480;
 const SUMMARY_MS = 30_000;
 
+/** Returns the place of a PoP, as an index of `ORIGIN_MS`. */
+const placeOf = (pop: number): number => (pop < ORIGIN_MS.length ? pop : NEAR);
+
 /** Returns the body for a path that ends in `~SIZE`. */
 const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
 
@@ -39,6 +43,10 @@ export interface Options {
   readonly audit?: number;
   /** Number of PoPs that start at once. */
   readonly running?: number;
+  /** Number of further PoPs, which are beside the origin like the first. */
+  readonly further?: number;
+  /** Receives each request, reply and gossip message, with the name of its protocol or topic. */
+  readonly sent?: (to: number, name: string, bytes: Uint8Array) => void;
 }
 
 /** Three PoPs and an origin at fixed distances, on virtual time. */
@@ -47,6 +55,10 @@ export class DistantCluster {
   readonly origin = {
     state: 'up' as 'up' | 'down' | 'failing' | 'slow' | 'personal',
     cacheControl: 'max-age=3600',
+    /** Further fields of all responses. */
+    fields: [] as Fields,
+    /** Documents by path. Their ETag follows from their length. */
+    pages: new Map<string, { readonly type: string; readonly body: string }>(),
     /** Whether a body takes a round trip for each doubling of its size. */
     startsSlowly: false,
     requests: 0,
@@ -63,14 +75,16 @@ export class DistantCluster {
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
 
-  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', { mirror, audit = 0 }: Options) {
+  private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', options: Options) {
+    const { mirror, audit = 0, further = 0, sent } = options;
+    const places = Array.from({ length: ORIGIN_MS.length + further }, (_, pop) => placeOf(pop));
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 0, maxMs: 0, stragglers: 0 };
     const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, conditions);
-    for (const from of ORIGIN_MS.keys())
-      for (const to of ORIGIN_MS.keys())
-        links.slow(from, to, (from === NEAR || to === NEAR ? OCEAN_MS : NEIGHBOR_MS) / 2);
+    for (const [from, one] of places.entries())
+      for (const [to, other] of places.entries())
+        links.slow(from, to, ((one === NEAR) !== (other === NEAR) ? OCEAN_MS : NEIGHBOR_MS) / 2);
     const revocations = { read: readRevocations };
     const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
     const base = loadConfig({ env: {}, cwd: '/' });
@@ -83,13 +97,20 @@ export class DistantCluster {
       cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
-    const count = (protocol: string, bytes: Uint8Array) => {
-      this.calls.set(protocol, (this.calls.get(protocol) ?? 0) + 1);
+    const reply = (name: string, bytes: Uint8Array, to: number) => {
+      sent?.(to, name, bytes);
       return bytes;
     };
+    const request: typeof reply = (protocol, bytes, to) => {
+      this.calls.set(protocol, (this.calls.get(protocol) ?? 0) + 1);
+      return reply(protocol, bytes, to);
+    };
     const work = new SharedWork();
-    const charter = charterOf(SUMMARY_MS, 1, { shield: 'auto', ...site });
-    this.#pops = credentialsOf(ORIGIN_MS.length, ORIGIN_MS.length, charter).map(
+    const charter = {
+      ...charterOf(SUMMARY_MS, 1, { shield: 'auto', ...site }),
+      ...(site.certificate && { acme: SIMULATED_ACME }),
+    };
+    this.#pops = credentialsOf(places.length, places.length, charter).map(
       (credentials, index) =>
         new SimulatedPop({
           index,
@@ -103,7 +124,7 @@ export class DistantCluster {
           disk: { minMs: 1, maxMs: 1 },
           speed: 1,
           logLines: 0,
-          lies: { network: { request: count, reply: (_, bytes) => bytes, gossip: (_, bytes) => [bytes] } },
+          lies: { network: { request, reply, gossip: (...message) => [reply(...message)] } },
           happened: () => undefined,
         }),
     );
@@ -128,6 +149,16 @@ export class DistantCluster {
   /** Lets virtual time pass, and returns the result of work that needs no more of it. */
   async pass<T>(ms: number, work?: Promise<T>): Promise<T | undefined> {
     await this.#clock.runSettled(ms);
+    return work;
+  }
+
+  /** Lets virtual time pass until `work` has settled. */
+  async finish<T>(work: T | Promise<T>): Promise<T> {
+    let hasSettled = false;
+    void Promise.allSettled([work]).then(() => {
+      hasSettled = true;
+    });
+    await this.#clock.runSettled(60_000, () => hasSettled);
     return work;
   }
 
@@ -214,12 +245,13 @@ export class DistantCluster {
 
   #originOf(pop: number, clock: Clock): OriginClient {
     const { origin } = this;
+    const originMs = ORIGIN_MS[placeOf(pop)] ?? 0;
     const pause = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
     async function* piecesOf(body: Buffer) {
       let window = origin.startsSlowly ? FIRST_WINDOW_BYTES : Number.POSITIVE_INFINITY;
       for (let at = 0; at < body.length; window *= 2) {
         const piece = body.subarray(at, at + Math.min(window, PIECE_BYTES));
-        if (at > 0) await pause(window <= 4 * PIECE_BYTES ? (ORIGIN_MS[pop] ?? 0) - THINK_MS : PIECE_MS);
+        if (at > 0) await pause(window <= 4 * PIECE_BYTES ? originMs - THINK_MS : PIECE_MS);
         at += piece.length;
         origin.bytes += piece.length;
         yield piece;
@@ -229,9 +261,11 @@ export class DistantCluster {
       const requestedAt = clock.now();
       origin.requests += 1;
       origin.last = { pop, headers };
-      await pause(origin.state === 'slow' ? 3_000 : (ORIGIN_MS[pop] ?? 0));
+      await pause(origin.state === 'slow' ? 3_000 : originMs);
       if (origin.state === 'down') throw new PresageError('ORIGIN_UNREACHABLE');
-      const whole = origin.state === 'failing' ? Buffer.alloc(0) : bodyAt(path);
+      const page = origin.pages.get(path);
+      const whole =
+        origin.state === 'failing' ? Buffer.alloc(0) : page ? Buffer.from(page.body) : bodyAt(path);
       const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
       const body = whole.subarray(range?.start, range?.end);
       origin.open += 1;
@@ -241,7 +275,9 @@ export class DistantCluster {
       return {
         status: origin.state === 'failing' ? 503 : range ? 206 : 200,
         headers: [
-          ['etag', '"1"'],
+          ['etag', `"${page?.body.length ?? 1}"`],
+          ...(page ? [['content-type', page.type] as const] : []),
+          ...origin.fields,
           ['accept-ranges', 'bytes'],
           [
             'cache-control',

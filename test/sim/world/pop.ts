@@ -12,6 +12,7 @@ import type { Founder } from '../../../protocol/membership/founders.ts';
 import type { Cluster, Genesis } from '../../../protocol/membership/genesis.ts';
 import type { PopEvent } from '../../../protocol/ports/events.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
+import type { World } from '../../../protocol/ports/world.ts';
 import { VirtualAuthority } from './authority.ts';
 import { type OpenBlobs, VirtualBlobs } from './blobs.ts';
 import { ask, type ClientRequest, type ClientResponse, type Connections } from './client.ts';
@@ -89,6 +90,7 @@ export class SimulatedPop {
   #life = new ProcessLife();
   #connections: Connections = new Map();
   #pop: Pop | undefined;
+  #world: World | undefined;
   #phases: ShutdownPhase[] = [];
   #up = false;
 
@@ -113,6 +115,15 @@ export class SimulatedPop {
     return this.#pop;
   }
 
+  get identity(): Identity {
+    return identityOf(this.#options.credentials);
+  }
+
+  /** The clocks, log and metrics of the last start. */
+  get world(): World {
+    return this.#world!;
+  }
+
   /** Wall time, Unix ms. */
   get now(): number {
     return lifeClock(this.#life, this.#options.clock, () => this.skewMs).now();
@@ -132,7 +143,6 @@ export class SimulatedPop {
     this.#phases = [];
     const {
       index,
-      credentials,
       config,
       clock: virtual,
       network,
@@ -158,21 +168,22 @@ export class SimulatedPop {
       if (life.alive) this.failure = error;
     };
     let blobs: OpenBlobs | undefined;
-    const pop = await startPop(
-      config,
-      identityOf(credentials),
-      {
-        clock,
-        random,
-        log,
-        metrics,
-        demand: demandClock(clock, { speed }),
-        events: {
-          emit: (type, data) => {
-            if (life.alive) this.#options.happened(this, { type, data } as PopEvent);
-          },
+    this.#world = {
+      clock,
+      random,
+      log,
+      metrics,
+      demand: demandClock(clock, { speed }),
+      events: {
+        emit: (type, data) => {
+          if (life.alive) this.#options.happened(this, { type, data } as PopEvent);
         },
       },
+    };
+    const pop = await startPop(
+      config,
+      this.identity,
+      this.#world,
       {
         database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
         openBlobs: async (hooks) => {

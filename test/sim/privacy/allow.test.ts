@@ -1,0 +1,229 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { PROTOCOLS, TOPICS } from '../../../node/network/protocols.ts';
+import { announce } from '../../../node/rpc/methods/announce.ts';
+import { purge } from '../../../node/rpc/methods/purge.ts';
+import { purges } from '../../../node/rpc/methods/purges.ts';
+import { signal } from '../../../node/rpc/methods/signal.ts';
+import { codeOf } from '../../../protocol/errors.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { RELEASE_PAGE_PROTOCOL } from '../../../protocol/release/messages.ts';
+import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import { addressIn, STALE_HOST } from '../cluster/operator.ts';
+import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
+import { showRelease, startRelease } from '../world/releases.ts';
+import { CALL, openServices } from './services.ts';
+
+/** Each path, tag and body of the site contains this word. */
+const SECRET = 'confidential';
+/** These PoPs are beside the origin, where they would make good shields. The last two join late. */
+const [EXCLUDED, LATE, LATE_EXCLUDED] = [3, 4, 5];
+const ALLOWED = [NEAR, FAR, NEIGHBOR, LATE];
+const FEED = `/${SECRET}/feed`;
+const PAGE = `/${SECRET}/page~1`;
+const pathOf = (name: string, size = 1_000) => `/${SECRET}/${name}~${size}`;
+const urlOf = (path: string) => `http://${STALE_HOST}${path}`;
+const POPULAR = [...'abcdef'].map((name) => pathOf(`popular/${name}`, 100_000));
+const LARGE = pathOf('large', 9_000_000);
+
+let cluster: DistantCluster;
+let release: string;
+const closers: (() => unknown)[] = [];
+const daemons = new Map<number, Awaited<ReturnType<typeof openServices>>>();
+/** The protocols and topics by which PoPs got any message, and one with the secret. */
+const heard = { allowed: new Set<string>(), excluded: new Set<string>() };
+const told = { allowed: new Set<string>(), excluded: new Set<string>() };
+
+function inspect(to: number, name: string, { buffer, byteOffset, length }: Uint8Array): void {
+  const group = ALLOWED.includes(to) ? 'allowed' : 'excluded';
+  heard[group].add(name);
+  if (Buffer.from(buffer, byteOffset, length).includes(SECRET)) told[group].add(name);
+}
+
+async function open(...pops: number[]): Promise<void> {
+  for (const pop of pops)
+    daemons.set(pop, await cluster.finish(openServices(cluster.pop(pop), (_, close) => closers.push(close))));
+}
+
+const at = (pop: number) => daemons.get(pop)!;
+const key16At = (path: string) =>
+  key16Of((STALE_HOST + path) as ResourceKey, at(NEAR).sites.ofHost(STALE_HOST)!.secret);
+const counted = (metric: string, label?: string) =>
+  ALLOWED.reduce((sum, pop) => sum + cluster.pop(pop).metrics.sum(metric, label), 0);
+
+function publish(...paths: string[]): void {
+  const items = paths.map((path) => `<item><link>${path}</link></item>`).join('');
+  cluster.origin.pages.set(FEED, { type: 'text/xml', body: `<rss><channel>${items}</channel></rss>` });
+}
+
+async function serveClients(): Promise<void> {
+  cluster.origin.startsSlowly = true;
+  // An excluded PoP passes requests on, and so learns that it is near the origin.
+  await cluster.get('/open~1000', EXCLUDED);
+  await cluster.warm(`${SECRET}/popular`, 100_000);
+  for (const path of POPULAR) await cluster.get(path, FAR);
+  for (const path of POPULAR) await cluster.get(path, NEAR, NEIGHBOR);
+  cluster.origin.startsSlowly = false;
+  await cluster.get(LARGE, FAR, NEIGHBOR);
+  cluster.origin.pages.set(PAGE, { type: 'text/html', body: `<script src="${pathOf('part')}"></script>` });
+  await cluster.get(PAGE, FAR);
+  // Clients keep asking for files that soon expire.
+  cluster.origin.cacheControl = 'max-age=15';
+  for (let round = 0; round < 25; round += 1) await cluster.get(pathOf('brief'), NEAR, FAR, NEIGHBOR);
+  cluster.origin.cacheControl = 'max-age=3600';
+}
+
+async function foretell(): Promise<void> {
+  publish(pathOf('old'), pathOf('new'));
+  const soon = cluster.pop(NEAR).demandNow + 20_000;
+  await cluster.finish(announce.call({ url: urlOf(pathOf('announced')), at: soon }, at(NEAR), CALL));
+  await cluster.finish(signal.call({ url: urlOf(pathOf('signalled')) }, at(NEAR), CALL));
+  const files = ['a', 'b', 'c', 'd'].map((name) => ({ url: urlOf(pathOf(`release/${name}`)) }));
+  release = (await cluster.finish(startRelease(cluster.pop(NEAR), files))).id;
+  await cluster.wait(35_000);
+}
+
+async function invalidate(): Promise<void> {
+  const write = { host: STALE_HOST, path: pathOf('part'), method: 'DELETE', address: addressIn(FAR, 1) };
+  await cluster.finish(cluster.pop(FAR).request(write));
+  for (const target of [{ url: urlOf(PAGE) }, { prefix: urlOf(`/${SECRET}/brief`) }, { tag: SECRET }])
+    await cluster.finish(purge.call(target, at(NEAR), CALL));
+  await cluster.wait(15_000);
+}
+
+async function burst(): Promise<void> {
+  for (let client = 0; client < 1_200; client += 1) {
+    void cluster
+      .pop(FAR)
+      .request({ host: STALE_HOST, path: pathOf('burst'), address: addressIn(FAR, client) });
+    if (client % 20 === 0) await cluster.wait(100);
+  }
+  await cluster.wait(3_000);
+}
+
+/** Lets the operator of a PoP look at the cluster, and the PoP request the files whose hashes it has heard. */
+async function ask(pop: number): Promise<void> {
+  const { monitor, streams } = at(pop);
+  const [holder, key16] = [cluster.pop(FAR).id, key16At(POPULAR[0]!)];
+  const site = at(pop).sites.ofHost(STALE_HOST)!.id;
+  const options = { deadlineMs: 5_000 };
+  await cluster.finish(
+    Promise.all([
+      monitor.overview(),
+      monitor.spread(key16),
+      purges.call({}, at(pop), CALL),
+      streams
+        .call(holder, RELEASE_PAGE_PROTOCOL, { id: release, site, index: 0, revision: 0 }, options)
+        .catch(codeOf),
+      streams.call(holder, NAME_PROTOCOL, [key16], options),
+      streams.call(holder, REPLICA_PROTOCOL, [{ key16, variant: undefined }], options),
+    ]),
+  );
+}
+
+beforeAll(async () => {
+  // Virtual time would not wait for a module that is being loaded.
+  await Promise.all([
+    import('../../../node/http/formats/feeds.ts'),
+    import('../../../node/http/formats/html.ts'),
+    import('../../../node/monitor/overview.ts'),
+    import('../../../node/monitor/spread.ts'),
+  ]);
+  const site = {
+    allow: ALLOWED.map((pop) => `pop-${pop}`),
+    watch: [FEED],
+    watchInterval: 10_000,
+    certificate: 'auto' as const,
+  };
+  cluster = await DistantCluster.start(site, 'on', { further: 3, running: LATE, audit: 1, sent: inspect });
+  cluster.origin.fields = [['surrogate-key', SECRET]];
+  publish(pathOf('old'));
+  await open(NEAR, FAR, NEIGHBOR, EXCLUDED);
+  await serveClients();
+  await foretell();
+  await invalidate();
+  await burst();
+  for (const pop of [NEIGHBOR, EXCLUDED]) await ask(pop);
+  // A new PoP is warmed only if the peers that it reaches first know any demand.
+  cluster.pop(EXCLUDED).crash();
+  for (const pop of [LATE, LATE_EXCLUDED]) await cluster.add(pop, 12_000);
+  await open(LATE, LATE_EXCLUDED);
+  await ask(LATE_EXCLUDED);
+}, 120_000);
+
+afterAll(() => {
+  for (const close of closers) close();
+  cluster.stop();
+});
+
+describe('A cluster with every feature', () => {
+  it('sends no URL, tag or content of a site to a PoP outside its allow', () => {
+    expect([...told.excluded]).toEqual([]);
+    expect([...heard.excluded]).toEqual(
+      expect.arrayContaining([
+        'announcement',
+        'name',
+        'notices',
+        'purge-log',
+        'release-page',
+        'replica',
+        'report',
+        'signal',
+      ]),
+    );
+  });
+
+  it('does not send it the key of the certificate, or ask it to fetch', () => {
+    const closed = ['certificate-key', 'claim', 'origin-time', 'release-file'];
+    expect(closed.filter((name) => heard.excluded.has(name))).toEqual([]);
+  });
+
+  it('sends them to the allowed PoPs', () => {
+    expect([...told.allowed].sort()).toEqual([
+      'chunk',
+      'name',
+      'publication',
+      'purge-log',
+      'release-page',
+      'replica',
+      'shield',
+      'watch',
+    ]);
+  });
+
+  it('uses each protocol and topic, except those for fronts and for new charters', () => {
+    const unused = [...PROTOCOLS, ...TOPICS]
+      .map(({ name }) => name)
+      .filter((name) => !heard.allowed.has(name));
+    expect(unused.sort()).toEqual(['charter', 'clearance', 'parent']);
+  });
+
+  it.each([
+    ['misses from peers', 'pulled_bytes_total', 'client'],
+    ['shields', 'shielded_requests_total', 'answered'],
+    ['refreshes', 'edge_refreshes_total', 'unchanged'],
+    ['audits', 'audits_total', 'same'],
+    ['watches', 'index_checks_total', 'changed'],
+    ['signals', 'signals_heard_total', 'taken'],
+    ['certificates', 'certificate_orders_total', 'issued'],
+  ])('has run %s', (_, metric, label) => {
+    expect(counted(metric, label)).toBeGreaterThan(0);
+  });
+
+  it.each(['demand', 'parts', 'published', 'announcement', 'purge', 'join'])(
+    'has made copies of the kind %s',
+    (kind) => {
+      const accounts = ALLOWED.flatMap((pop) => at(pop).store.replicas.catalogue.worth.copies);
+      expect(accounts.some((account) => account.kind === kind && account.copies > 0)).toBe(true);
+    },
+  );
+
+  it('has sent slices, applied the write and each purge, and completed the release', async () => {
+    expect(cluster.pop(NEIGHBOR).metrics.sum('pulled_bytes_total')).toBeGreaterThan(SLICE_BYTES);
+    // The purge of the tag counts once for each of the two sites.
+    expect(cluster.pop(EXCLUDED).metrics.sum('purges_applied_total')).toBe(5);
+    const { pops } = await cluster.finish(showRelease(cluster.pop(NEAR), release));
+    expect(pops.map(({ state }) => state)).toEqual(ALLOWED.map(() => 'confirmed'));
+    expect([...told.excluded]).toEqual([]);
+  });
+});

@@ -1,0 +1,47 @@
+import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import { loadConfig } from '../../../node/config/config.ts';
+import type { OnClose } from '../../../node/daemon/pop.ts';
+import { findProblems } from '../../../node/daemon/problems.ts';
+import { openPurgeLog } from '../../../node/daemon/purging.ts';
+import { openSignals } from '../../../node/daemon/signals.ts';
+import { Measurements } from '../../../node/monitor/measurements.ts';
+import { Monitor } from '../../../node/monitor/monitor.ts';
+import type { Memory } from '../../../node/platform/memory.ts';
+import { MetricsRegistry } from '../../../node/platform/metrics.ts';
+import { EventHub } from '../../../node/rpc/events.ts';
+import { status } from '../../../node/rpc/methods/status.ts';
+import type { SimulatedPop } from '../world/pop.ts';
+
+export const CALL = { signal: new AbortController().signal };
+
+/**
+ * Opens the services that a daemon adds to its PoP and that talk to peers: the purge log, signals and the monitor.
+ * Returns what the RPC methods need.
+ */
+export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
+  const { identity, world } = simulated;
+  const pop = simulated.running!;
+  const config = loadConfig({ env: {}, cwd: '/' });
+  const metrics = new MetricsRegistry({ process: false });
+  const examined = {
+    ...pop,
+    ...world,
+    config,
+    identity,
+    metrics,
+    measurements: new Measurements(metrics),
+    memory: { spareBytes: 1 << 30, isExhausted: false } as Memory,
+    origins: { problems: () => [] },
+    reloadProblems: () => [],
+  };
+  const parts = {
+    ...examined,
+    events: new EventHub(() => world.clock.now()),
+    purgeLog: await openPurgeLog(pop, world, onClose),
+    signals: await openSignals(config, pop, world),
+    trainer: { status: { state: 'untrained' } as never },
+    health: () => ({ ready: true, startedAt: 0, addresses: { rpc: [] } }),
+    problems: (forecaster: ForecasterStatus) => findProblems(examined, forecaster),
+  };
+  return { ...parts, monitor: new Monitor({ ...parts, status: async () => status.call({}, parts, CALL) }) };
+}
