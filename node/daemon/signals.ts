@@ -16,8 +16,7 @@ export function openSignals(
     regions: () => operator.charters.current().regions,
     horizonMs: () => operator.charters.current().horizonMs,
   };
-  const deliver = (list: readonly Signal[]) =>
-    void actors.forecaster.tell({ type: 'signals', signals: list });
+  const deliver = (list: readonly Signal[]) => actors.forecaster.notify({ type: 'signals', signals: list });
   const relay = new SignalRelay({
     ...world,
     ...terms,
