@@ -142,6 +142,11 @@ export class Cacheability {
     return this.#streakOf(resource) > 0;
   }
 
+  /** Whether the last response for a similar URL could be reused. */
+  resemblesShareable(resource: Resource): boolean {
+    return this.#streakOf(resource) === CREDIT;
+  }
+
   /** Whether a request would probably wait in vain for the response to another one. */
   skipsCollapsing(asked: Asked): boolean {
     return this.#isRemembered(idOf(asked)) || this.#streakOf(asked.resolved) >= STREAK.noCollapsing;

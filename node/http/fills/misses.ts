@@ -198,7 +198,7 @@ export class Misses {
     }
     // The client's own range is safer, because the origin may answer only once.
     const isDoubted =
-      cacheability.whyUncacheable(resolved.key16) || cacheability.resemblesUnshareable(resolved);
+      cacheability.whyUncacheable(resolved.key16) || !cacheability.resemblesShareable(resolved);
     // With the open range of a player, the origin would fill all buffers for it.
     const opensVideo = opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
     return fillFor('range', own, opensVideo ? details : { ...details, ownRange });

@@ -128,6 +128,8 @@ async function mirroredStart({ origin, pops, newPath }: VideoCluster): Promise<n
 export const player = () =>
   withCluster(5, { site: 'rules = [{ path = ["/ruled/*"], lifetime = "1h" }]' }, async (cluster) => {
     cluster.origin.isStreaming = true;
+    // A PoP opens a video with its head only after a similar one was shareable.
+    await excessOf(cluster, progressive(cluster, false, '/ruled/first.mp4'));
     return {
       unit: 'MiB per opening beyond what was played',
       ours: await excessOf(cluster, progressive(cluster)),
