@@ -1,6 +1,6 @@
 import type { PresageError } from '../../protocol/errors.ts';
 import type { World } from '../../protocol/ports/world.ts';
-import { ActorSystem } from '../kernel/system.ts';
+import type { ActorSystem } from '../kernel/system.ts';
 import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
 import { keeperOf } from './certificates.ts';
@@ -23,11 +23,11 @@ const STOP_DEADLINE_MS = 5_000;
 
 /** Starts the actors of a PoP. Calls `failed` if the root supervisor reaches its restart limit. */
 export async function startActors(
-  world: World & { yieldTurn(): Promise<void> },
+  system: ActorSystem,
+  world: World,
   parts: PopParts,
   failed: (error: PresageError) => void,
 ): Promise<Actors> {
-  const system = new ActorSystem(world);
   const actors = createReferences(system);
   const tree = system.group('pop', 'one-for-one', INTENSITY, [
     superviseStorage(system, actors, parts, world),

@@ -1,51 +1,54 @@
-import { DOCUMENT_PROTOCOL, type WantedDocument } from '../../protocol/charter/messages.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
+import type { ActorRef } from '../../actors/kernel/actor.ts';
+import type { Supervisor } from '../../actors/kernel/supervisor.ts';
+import type { ActorSystem } from '../../actors/kernel/system.ts';
+import { INTENSITY } from '../../actors/supervision/intensity.ts';
+import type { WantedDocument } from '../../protocol/charter/messages.ts';
+import { coded, type PresageError } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Random } from '../../protocol/ports/random.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
+import {
+  Courier,
+  type CourierDeps,
+  type CourierMessage,
+  type DocumentSource,
+  Duties,
+  type Message,
+} from './document-courier.ts';
 
-/** Timeout of a request, real ms. It allows for 512 KiB over a slow connection. */
-const DEADLINE_MS = 15_000;
-/** Maximum number of peers that are queried in one round. */
-const PEERS_PER_ROUND = 8;
-/** Bounds of the exponential backoff between rounds, real ms. */
-const RETRY_MS = 500;
-const RETRY_MAX_MS = 10_000;
+/** How long the actor may take to stop, real ms. */
+const STOP_MS = 1_000;
 
-export interface DocumentExchangeDeps {
-  readonly streams: Streams;
-  readonly peers: Peers;
+export interface DocumentExchangeDeps extends CourierDeps {
+  readonly system: ActorSystem;
   readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  readonly metrics: Metrics;
+  /** Called when the actor reaches its restart limit. */
+  failed(error: PresageError): void;
 }
 
-/** Serves operator documents to peers, and fetches missing ones from them. */
+/**
+ * Serves operator documents to peers, and fetches missing ones from them. Its actor has a supervisor outside the tree of
+ * the PoP, because it starts before that tree.
+ */
 export class DocumentExchange {
-  readonly #deps: DocumentExchangeDeps;
-  readonly #sources: ((wanted: WantedDocument) => Uint8Array | undefined)[] = [];
-  readonly #waiting = new Set<() => void>();
+  readonly #clock: Clock;
+  readonly #actor: ActorRef<CourierMessage>;
+  readonly #supervisor: Supervisor;
+  readonly #started: Promise<void>;
   #closed = false;
 
   constructor(deps: DocumentExchangeDeps) {
-    this.#deps = deps;
-    deps.streams.handle(DOCUMENT_PROTOCOL, async (_from, wanted) => {
-      for (const source of this.#sources) {
-        const signed = source(wanted);
-        if (signed) return signed;
-      }
-      return undefined;
-    });
+    const { system, clock, failed } = deps;
+    const duties = new Duties();
+    this.#clock = clock;
+    this.#actor = system.reference('documents', { capacity: 4_096, overflow: 'refuse' });
+    system.run<CourierMessage, Message>(this.#actor, (context) => new Courier(deps, duties, context));
+    this.#supervisor = system.group('documents', 'one-for-one', INTENSITY, [this.#actor]);
+    this.#supervisor.onFailure = failed;
+    this.#started = this.#supervisor.start().catch((error: unknown) => failed(coded(error)));
   }
 
   /** Adds a source of documents for the requests of peers. */
-  offer(source: (wanted: WantedDocument) => Uint8Array | undefined): void {
-    this.#sources.push(source);
+  offer(source: DocumentSource): void {
+    this.#actor.notify({ type: 'offer', source });
   }
 
   /**
@@ -57,59 +60,29 @@ export class DocumentExchange {
     accept: (signed: Uint8Array) => T,
     needed: () => boolean,
   ): Promise<T | undefined> {
-    const { clock } = this.#deps;
-    for (let pauseMs = RETRY_MS; ; pauseMs = Math.min(2 * pauseMs, RETRY_MAX_MS)) {
-      for (const peer of this.#sample()) {
-        if (this.#closed || !needed()) return undefined;
-        const found = await this.#ask(peer, wanted, accept);
-        if (found !== undefined) return found;
-      }
-      await sleep(clock, pauseMs);
-      if (this.#closed || !needed()) return undefined;
-    }
+    if (this.#closed) return undefined;
+    const { promise, resolve } = Promise.withResolvers<T | undefined>();
+    const take = (signed: Uint8Array) => {
+      const found = accept(signed);
+      if (found !== undefined) resolve(found);
+      return found !== undefined;
+    };
+    this.#actor.notify({
+      type: 'obtain',
+      search: { wanted, needed, accept: take, abandon: () => resolve(undefined) },
+    });
+    return promise;
   }
 
   /** Calls `act` once after `delayMs`, real time, unless closed by then. */
   after(delayMs: number, act: () => void): void {
     if (this.#closed) return;
-    const cancel = this.#deps.clock.after(delayMs, () => {
-      this.#waiting.delete(cancel);
-      act();
-    });
-    this.#waiting.add(cancel);
+    this.#actor.notify({ type: 'after', timer: { dueAt: this.#clock.monotonic() + delayMs, act } });
   }
 
-  /** Cancels the timers of `after`, which would keep the process alive. */
-  close(): void {
+  async close(): Promise<void> {
     this.#closed = true;
-    for (const cancel of this.#waiting) cancel();
-    this.#waiting.clear();
-  }
-
-  async #ask<T>(
-    peer: Peers['self'],
-    wanted: WantedDocument,
-    accept: (signed: Uint8Array) => T,
-  ): Promise<T | undefined> {
-    const { streams, log, metrics } = this.#deps;
-    try {
-      const signed = await streams.call(peer, DOCUMENT_PROTOCOL, wanted, { deadlineMs: DEADLINE_MS });
-      return signed && accept(signed);
-    } catch (error) {
-      const code = codeOf(error);
-      if (error instanceof PresageError && !code.startsWith('PEER_')) metrics.count('errors_total', { code });
-      log.debug('document request failed', { peer, kind: wanted.kind, code });
-      return undefined;
-    }
-  }
-
-  /** Returns a random sample of the connected peers, so that not all PoPs query the same one. */
-  #sample(): Peers['self'][] {
-    const { peers, random } = this.#deps;
-    const order = peers.connected().map((peer) => ({ peer, at: random.float() }));
-    return order
-      .sort((a, b) => a.at - b.at)
-      .slice(0, PEERS_PER_ROUND)
-      .map(({ peer }) => peer);
+    await this.#started;
+    await this.#supervisor.stop(STOP_MS);
   }
 }

@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
+import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
@@ -161,7 +162,11 @@ export async function startPop(
 
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
-  const connections = connect(identity, { operator, store, sites }, network, world, onClose);
+  const connections = connect(identity, { store, sites }, network, world);
+  const system = new ActorSystem({ ...world, yieldTurn });
+  const documents = new DocumentExchange({ ...world, ...connections, system, failed });
+  onClose('operator documents', () => documents.close());
+  operator.connect(documents, (list) => network?.revoke(list), network);
   const { fetchTimes } = estimates;
   fetchTimes.roundTripTo = (pop) => connections.peers.roundTripMs(pop, 'without-stalls');
   fetchTimes.isFailing = (id) => {
@@ -246,7 +251,7 @@ export async function startPop(
       table = next;
     },
   };
-  const actors: Actors = await startActors({ ...world, yieldTurn }, parts, failed);
+  const actors: Actors = await startActors(system, world, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
   onClose('releases', () => releasing.close());
   onClose('leave', () => actors.agreement.ask<void>((reply) => ({ type: 'leave', reply }), LEAVE_MS));
@@ -293,16 +298,11 @@ type Connections = Pick<
 
 function connect(
   { self, name }: Identity,
-  { operator, store, sites }: Pick<Pop, 'operator' | 'store' | 'sites'>,
+  { store, sites }: Pick<Pop, 'store' | 'sites'>,
   network: PopConnection | undefined,
-  world: World,
-  onClose: OnClose,
+  { clock }: World,
 ): Connections {
-  const { clock, random, log, metrics } = world;
   const { gossip, streams, peers, transfers } = network ?? standaloneNetwork(self);
-  const documents = new DocumentExchange({ streams, peers, clock, random, log, metrics });
-  onClose('operator documents', () => documents.close());
-  operator.connect(documents, (list) => network?.revoke(list), network);
   const nameOf = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);
   const drains = new Drains(store.drains, {
     now: () => clock.now(),

@@ -2,6 +2,7 @@ import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { INTENSITY } from '../../../actors/supervision/intensity.ts';
 import { fromPem } from '../../../node/cluster/files.ts';
 import { createFounders, revoke } from '../../../node/cluster/issue.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
@@ -257,6 +258,43 @@ describe('Founders', () => {
     expect(a.errors.join()).toContain('a different list of founders');
     a.documents.decided(NOTHING);
     expect(a.documents.founders.disputed).toBe(false);
+  });
+});
+
+describe('The actor for documents', () => {
+  const fail = ({ exchange }: DocumentPop) =>
+    exchange.after(0, () => {
+      throw new Error('a bug');
+    });
+
+  it('continues to serve, to fetch and to wait after a failure', async () => {
+    const [a, b] = [await cluster.start('a'), await cluster.start('b')];
+    await cluster.charter('a', 2);
+    await a.documents.reread();
+    a.documents.decided(NOTHING);
+    cluster.lies.set(a.identity.self, () => DOCUMENT_PROTOCOL.reply.encode(undefined));
+    b.documents.decided({ ...NOTHING, charter: proposedTerms(a)! });
+    const began = cluster.clock.now();
+    const fired: number[] = [];
+    b.exchange.after(5_000, () => fired.push(cluster.clock.now() - began));
+    await cluster.clock.advance(2_000);
+    for (const pop of [a, b]) fail(pop);
+    await cluster.clock.advance(2_000);
+    expect([a, b].map(({ metrics }) => metrics.counts.get('actor_restarts_total documents'))).toEqual([1, 1]);
+    expect(version(b)).toBe(1);
+    cluster.lies.clear();
+    await cluster.clock.advance(20_000);
+    expect([version(b), fired]).toEqual([2, [5_000]]);
+  });
+
+  it('fails the PoP at the restart limit', async () => {
+    const a = await cluster.start('a');
+    for (let failures = 0; failures <= INTENSITY.restarts; failures += 1) {
+      expect(a.errors).not.toContain('ACTOR_FAILED');
+      fail(a);
+      await cluster.clock.advance(1);
+    }
+    expect(a.errors).toContain('ACTOR_FAILED');
   });
 });
 

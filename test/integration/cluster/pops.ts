@@ -1,5 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { DocumentExchange } from '../../../node/cluster/document-exchange.ts';
 import { ClusterDocuments, type OperatorOperation } from '../../../node/cluster/documents.ts';
 import { type Identity, loadIdentity } from '../../../node/cluster/identity.ts';
@@ -36,6 +38,7 @@ export const NOTHING: Pick<Decision, 'charter' | 'banned' | 'certificate' | 'ros
 export interface DocumentPop {
   readonly identity: Identity;
   readonly documents: ClusterDocuments;
+  readonly exchange: DocumentExchange;
   readonly metrics: CountingMetrics;
   readonly charterFile: string;
   /** Messages logged at level `error`. */
@@ -113,9 +116,9 @@ export class DocumentCluster {
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
     const documents = await ClusterDocuments.open(config, identity, { database, log, metrics });
     const exchange = new DocumentExchange({
+      system: new ActorSystem({ clock: this.clock, log, metrics, yieldTurn: () => setImmediate() }),
+      failed: ({ code }) => void errors.push(code),
       clock: this.clock,
-      log,
-      metrics,
       random: seededRandom(1),
       streams: this.#streams(identity.self),
       peers: {
@@ -144,6 +147,7 @@ export class DocumentCluster {
     const pop: DocumentPop = {
       identity,
       documents,
+      exchange,
       metrics,
       charterFile,
       errors,
@@ -152,7 +156,7 @@ export class DocumentCluster {
       close: async () => {
         this.#running.delete(pop);
         this.#handlers.delete(identity.self);
-        exchange.close();
+        await exchange.close();
         await database.close();
       },
     };
