@@ -12,7 +12,7 @@ import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
 import { showRelease, startRelease } from '../world/releases.ts';
-import { CALL, openServices } from './services.ts';
+import { CALL, openServices } from '../world/services.ts';
 
 /** Each path, tag and body of the site contains this word. */
 const SECRET = 'confidential';

@@ -10,7 +10,7 @@ import type { Memory } from '../../../node/platform/memory.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import { EventHub } from '../../../node/rpc/events.ts';
 import { status } from '../../../node/rpc/methods/status.ts';
-import type { SimulatedPop } from '../world/pop.ts';
+import type { SimulatedPop } from './pop.ts';
 
 export const CALL = { signal: new AbortController().signal };
 
