@@ -151,7 +151,7 @@ describe('Origin failures', () => {
       502,
       'http_',
     ],
-    ['a control character in a field', 'HTTP/1.1 200 OK\r\nX: a\x7fb\r\n\r\n', 502, 'http_protocol_error'],
+    ['a zero byte in a field', 'HTTP/1.1 200 OK\r\nX: a\x00b\r\n\r\n', 502, 'http_protocol_error'],
     ['nothing', '', 502, 'connection_terminated'],
   ])('returns 502 with Proxy-Status if the origin sends %s', async (_what, bytes, status, reason) => {
     origin.handler = (message) => void message.socket.end(bytes, 'latin1');
