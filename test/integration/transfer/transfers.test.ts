@@ -164,7 +164,10 @@ describe('HttpsTransfers', () => {
     const content = await manifestAt(server, await server.blobs.put(chunksOf(1)));
     await client.blobs.delete(manifest.hash);
     await fetchAll(client, server, manifest);
+    // The thread takes its messages in order, so its reply shows that it has the earlier ones.
+    const settled = () => server.transfers.receivers();
     server.transfers.dismiss(client.pop);
+    await settled();
     expect(() => server.transfers.permit(client.pop, content.hash)).toThrow(
       expect.objectContaining({ code: 'PEER_UNKNOWN' }),
     );
@@ -174,6 +177,7 @@ describe('HttpsTransfers', () => {
     });
     await assembler.abort();
     introduce(server, client);
+    await settled();
     await fetchAll(client, server, content);
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { KINDS } from '../../sim/rules/kinds.ts';
-import { reportOf } from '../../sim/rules/run.ts';
-import { runScenario } from '../../sim/rules/scenario.ts';
+import { KINDS } from './kinds.ts';
+import { reportOf } from './run.ts';
+import { runScenario } from './scenario.ts';
 
 const PREFETCHES = ['copies (parts)', 'copies (segments)'];
 
