@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import { IS_LONG } from '../../programs.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
-const SEEDS = Array.from({ length: 16 }, (_, at) => at + 1);
+const SEEDS = Array.from({ length: IS_LONG ? 32 : 12 }, (_, at) => at + 1);
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',

@@ -1,3 +1,5 @@
+import { describe } from 'vitest';
+import { IS_LONG } from '../../programs.ts';
 import { describeContract } from './contract.ts';
 
-describeContract('ats');
+describe.runIf(IS_LONG)('Traffic Server', () => describeContract('ats'));

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { installed } from '../../programs.ts';
+import { IS_LONG, installed } from '../../programs.ts';
 import { APT_PROGRAMS, type AptRepository, debOf, PACKAGES, startAptRepository } from './programs/apt.ts';
 import type { Relay } from './relay.ts';
 import { hitsOf, Site, untilCopied, untilWatched } from './site.ts';
 import { Stage } from './stage.ts';
 
-describe.runIf(installed(...APT_PROGRAMS))('apt with heuristic lifetimes', () => {
+describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('apt with heuristic lifetimes', () => {
   const stage = new Stage();
   let repository: AptRepository;
   let site: Site;

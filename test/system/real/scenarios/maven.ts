@@ -16,6 +16,7 @@ const pom = (content: string) => `<project><modelVersion>4.0.0</modelVersion>${c
  */
 export const maven = repository({
   name: 'Maven',
+  long: true,
   needs: ['mvn', 'zip'],
   rules: `rules = [
     { path = ["*/maven-metadata.xml*", "*-SNAPSHOT/*"], lifetime = "0s" },
