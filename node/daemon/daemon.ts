@@ -292,7 +292,11 @@ async function connect(
         operator.revocations.learned(list);
       },
     },
-  );
+  ).catch(async (error: unknown) => {
+    // The thread would keep the process alive after it has reported the error.
+    await transfers.close();
+    throw error;
+  });
   peers = network.peers;
   // Apply the saved revocations now, so that a restart does not readmit a revoked PoP.
   if (known.revocations) {

@@ -1,7 +1,10 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { startCluster } from '../e2e/cluster.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { installed } from '../programs.ts';
 
@@ -19,6 +22,24 @@ describe('A daemon that starts', () => {
     });
     onTestFinished(async () => void (await daemon.stop('SIGKILL')));
     await expect.poll(() => daemon.log()).toContain('listeners and TLS certificates reloaded');
+  });
+
+  it.each([
+    ['--listen', '/ip4/127.0.0.1/tcp/'],
+    ['--transfer', '127.0.0.1:'],
+    ['--rpc', '127.0.0.1:'],
+    ['--purge-listen', '127.0.0.1:'],
+    ['--http', '127.0.0.1:'],
+    ['--dns', '127.0.0.1:'],
+  ])('exits if the port of %s is taken, although its threads have started', async (flag, prefix) => {
+    const other = createServer().listen(0, '127.0.0.1');
+    onTestFinished(() => void other.close());
+    await once(other, 'listening');
+    const { port } = other.address() as AddressInfo;
+    const flags = () => [flag, `${prefix}${port}`, '--http-threads', '2', '--dns-threads', '2'];
+    await expect(startCluster(scratch(onTestFinished), 1, { origin: FLAGS[1]!, flags })).rejects.toThrow(
+      new RegExp(`exited with [1-9].*${port}`, 's'),
+    );
   });
 
   it.runIf(installed('systemd-notify', 'python3'))('tells systemd that it is ready', async () => {
