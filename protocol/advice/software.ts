@@ -40,8 +40,8 @@ const SOFTWARE = Object.keys(SIGNS) as Software[];
 
 export const softwareOf = (seen: Seen): Software | undefined => SOFTWARE.find((name) => SIGNS[name](seen));
 
-/** Files that a browser loads for a page. */
-const ASSET = /\.(css|m?js|wasm|woff2?|[to]tf|eot|png|jpe?g|gif|webp|avif|svg|ico|mp[34]|webm|ogg)$/i;
+/** Files that a browser loads for a page, or shows in its place. */
+const ASSET = /\.(css|m?js|wasm|woff2?|[to]tf|eot|png|jpe?g|gif|webp|avif|svg|ico|mp[34]|webm|ogg|pdf)$/i;
 const SERVICE_WORKER = /(\bsw(\.min)?|worker)\.js$/i;
 /** Files of pip, conda, cargo, dnf, Go and Maven that have their version in their name, and never change under it. */
 const PACKAGES = [

@@ -98,6 +98,11 @@ describe('A lifetime', () => {
     expect(visits.proposed).toEqual(isProposed ? ['/news/a.html'] : []);
   });
 
+  it('is proposed for documents, but not for those that only one user has fetched', () => {
+    const visits = new Visits().repeat('/docs/a.pdf /docs/b.pdf');
+    expect(visits.repeat('/bills/a.pdf /bills/b.pdf', { cookies: 1 }).proposed).toEqual(['/docs/*.pdf']);
+  });
+
   it('grows with the time for which the content stayed equal', () => {
     const visits = new Visits();
     const lifetimes = [0, 5_000, 70_000, 300_000, 700_000].flatMap((now) => {
