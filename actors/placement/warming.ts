@@ -5,6 +5,7 @@ import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
+import { sleep as delay } from '../../protocol/ports/waiting.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { type Steps, wait } from '../kernel/steps.ts';
@@ -94,5 +95,4 @@ export const copyFromPeers = (deps: WarmingDeps, order: WarmOrder, variant?: str
     return (await deps.copying.pull(pull, holdersOf(deps, key16))) ?? 'failed';
   });
 
-export const sleep = (clock: Clock, ms: number): Steps =>
-  wait(new Promise<void>((resolve) => void clock.after(ms, resolve)));
+export const sleep = (clock: Clock, ms: number): Steps => wait(delay(clock, ms));
