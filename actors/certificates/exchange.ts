@@ -68,7 +68,7 @@ export class CertificateExchange {
     );
   }
 
-  /** Exchanges reports about sites with their PoPs, or only with `peer`. Ends after fetching what is better. */
+  /** Exchanges reports about sites with their PoPs, or only with `peer`. Ends when any better certificate is fetched. */
   *compare(sites: readonly SiteId[], peer?: PopId): Steps {
     const { holdings, peers } = this.#deps;
     if (sites.length === 0) return;

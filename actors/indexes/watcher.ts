@@ -455,7 +455,7 @@ class Watcher implements Behavior<Message> {
     // Queries may contain secrets.
     const index = key.split('?', 1)[0];
     if (published > 0) log.info('an index names new files', { index, files: published });
-    // A pattern also matches what is no index, or is private.
+    // A pattern of `watch` can also match private files, and files that are not indexes.
     if (!this.#entries.has(key) || (isMissing && wasNeverRead && !isNamedInWatch(site, key))) {
       this.#forget(key);
       return;
@@ -531,7 +531,7 @@ class Watcher implements Behavior<Message> {
     const isAllowed = site && audience.allows(site, from) && isCanonicalKey(key, keyingOf(site));
     const entry = isSound && isAllowed && this.#learn(watch, false);
     if (!entry) return false;
-    // A check without the last version would overlook what is new since then.
+    // Wait for the last version of the index. Without it, a check could not tell which files are new.
     if (this.#versions.readAt(key) < readAt) entry.notBefore = clock.monotonic() + CALL_MS;
     return true;
   }
