@@ -98,7 +98,7 @@ export class WritePurger {
   /** Returns the writes that need a purge. */
   #note(change: Change): Write[] {
     const { purges, catalogue, clock, isStandalone } = this.#deps;
-    const { site, key, key16, queries, isReplaced, isCreated, isPosted, isFolder } = change;
+    const { site, key, key16, queries, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
     const hashes = purges.hashesOf(site);
     if (!hashes) return [];
     const at = clock.now();
@@ -106,7 +106,7 @@ export class WritePurger {
     const isStored = catalogue.has(key16) || catalogue.peers.holders(key16).length > 0;
     // The edge drops the responses of this PoP itself, but not their slices.
     const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
-    const own = { hashes, at, isCreated, target: hashes.url(key16), soft: !isReplaced };
+    const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
     const due: Write[] = [];
     if (isStandalone ? isSliced && isReplaced : isStored) due.push(own);
     else if (!isStandalone) purges.writes.watch(own);

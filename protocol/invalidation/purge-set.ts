@@ -347,9 +347,13 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   /** `check` for a replica that is not stored here. It may be older than any write that no purge covers yet. */
-  covers(fence: PurgeFence, resource: Purgeable, handle = this.handle(resource)): Validity {
+  covers(
+    fence: PurgeFence,
+    resource: Purgeable & { readonly status?: number },
+    handle = this.handle(resource),
+  ): Validity {
     const validity = this.check(fence, handle);
-    return validity === 'valid' && this.writes.has(resource.key16) ? 'stale' : validity;
+    return validity === 'valid' && this.writes.outdates(resource.key16, resource.status) ? 'stale' : validity;
   }
 
   /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */

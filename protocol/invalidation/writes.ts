@@ -1,5 +1,6 @@
 import { BoundedMap } from '../bounded-map.ts';
 import type { Key16, ResourceKey, SiteId } from '../ids.ts';
+import { HEAD_STATUS } from '../slices.ts';
 import { isSiteWide, type Purge, type PurgeTarget } from './purge.ts';
 import type { SiteScopes } from './scopes.ts';
 import { someStem } from './stems.ts';
@@ -20,6 +21,8 @@ export interface Change {
   readonly isReplaced: boolean;
   /** Whether the origin has answered that the resource is new. */
   readonly isCreated: boolean;
+  /** Whether its URL names the hash of its content. */
+  readonly namesHash: boolean;
   /** Whether it is the target of a POST, as a page is for its own forms. */
   readonly isPosted: boolean;
   /** Whether all URLs below it have changed too; `unknown` if that would hold in case it is a folder. */
@@ -32,6 +35,7 @@ export interface Write extends Purge {
   /** Real Unix ms. */
   readonly at: number;
   readonly isCreated?: boolean;
+  readonly namesHash?: boolean;
   /** For a prefix: its plain spelling, and the position of the write among the purges of this PoP. */
   readonly stem?: string;
   readonly ordinal?: number;
@@ -39,7 +43,7 @@ export interface Write extends Purge {
 
 /**
  * The writes through this PoP that none of its purges covers yet. No fence can tell whether a replica is older than such
- * a write, so this PoP accepts none from its peers.
+ * a write, so this PoP accepts none from its peers that the write may have changed.
  */
 export class Writes {
   /** By scope, oldest first. */
@@ -93,8 +97,11 @@ export class Writes {
     return this.#watched.get(key16);
   }
 
-  has(key16: Key16): boolean {
-    return this.#watched.has(key16) || this.#due.has(key16);
+  /** Whether a write may have changed a response. A new URL that names its hash can have only one content. */
+  outdates(key16: Key16, status: number | undefined): boolean {
+    const write = this.#watched.get(key16);
+    if (!write) return this.#due.has(key16);
+    return !(write.isCreated && write.namesHash && (status === 200 || status === HEAD_STATUS));
   }
 
   /** Whether a stem of a key has been written after the position `since`. */

@@ -7,6 +7,7 @@ import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import { SAFE_METHODS } from '../messages/messages.ts';
 import { firstOf } from '../semantics/fields.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 
 /** Methods that replace or delete their target, or the destination of a copy. */
@@ -15,7 +16,7 @@ const REPLACING = new Set(['PUT', 'PATCH', 'DELETE', 'MOVE', 'COPY']);
 const RECURSIVE = new Set(['DELETE', 'MOVE', 'COPY']);
 const MULTI_STATUS = 207;
 
-type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'queries'>;
+type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'queries' | 'namesHash'>;
 
 /** Returns the resource that a reference names, if it is on the same host as `base`. */
 export function resourceAt(
@@ -50,7 +51,8 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
       if (!spelled || changes.has(spelled.key16)) continue;
       const { site, key, key16, hasQuery } = spelled;
       const queries = hasQuery && !site.normalise.sortParameters ? `${key}&` : `${withoutQuery(key)}?`;
-      changes.set(key16, { site: site.id, key, key16, queries, ...effect });
+      const namesHash = namedHashOf(key) !== undefined;
+      changes.set(key16, { site: site.id, key, key16, queries, namesHash, ...effect });
     }
   };
   const isDone = status < 300;

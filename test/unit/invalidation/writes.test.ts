@@ -26,6 +26,23 @@ describe('A purge', () => {
   });
 });
 
+describe('A write that no purge covers', () => {
+  const upload = { isCreated: true, namesHash: true };
+
+  it.each([
+    ['may have changed any response of a peer', [{ isCreated: true }], [200, 206, 404]],
+    ['cannot have changed the content of a new URL that names its hash', [upload], [404]],
+    ['may have deleted such a URL', [upload, { namesHash: true }], [200, 206, 404]],
+  ])('%s', (_, writes, expected) => {
+    const [here, blob] = [purgesOf(1), resource('a/blob')];
+    const hashes = here.hashesOf(SITE)!;
+    for (const write of writes)
+      here.writes.watch({ hashes, target: hashes.url(blob.key16), soft: true, at: 0, ...write });
+    const isStale = (status: number) => here.covers(new Map(), { ...blob, status }) === 'stale';
+    expect([200, 206, 404].filter(isStale)).toEqual(expected);
+  });
+});
+
 describe('The purges of writes', () => {
   it('take at most half of what an issuer keeps, and a soft purge of the site makes room', () => {
     const here = purgesOf(1, 100);
