@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { PopId } from '../../protocol/ids.ts';
-import { type PopReport, popReport1 } from '../../protocol/monitoring/messages.ts';
+import { type Figures, figuresOf, type PopReport, popReport1 } from '../../protocol/monitoring/messages.ts';
 
 /** The state of a PoP that survives a restart of this one. Times are Unix ms. */
 export const savedMember = v.object({
@@ -12,6 +12,9 @@ export const savedMember = v.object({
 });
 export type SavedMember = v.InferOutput<typeof savedMember>;
 
+/** Maximum number of reports of one PoP that wait for the history. */
+const UNTAKEN_MAX = 8;
+
 export interface Member extends SavedMember {
   /** Until this time, the PoP counts as up even without a connection. */
   upUntil: number;
@@ -22,6 +25,8 @@ export interface Member extends SavedMember {
 /** Tracks which PoPs are up. In large clusters, most PoPs have no direct connection, so recent reports count too. */
 export class Members {
   readonly #members = new Map<PopId, Member>();
+  /** The rates that each PoP has reported since the last `takeRates`. */
+  readonly #untaken = new Map<PopId, Figures[]>();
   readonly #changed: (pop: PopId, member: Member | undefined) => void;
 
   /** `changed` is called when a PoP is lost or returns, and without a member when it is removed. */
@@ -39,7 +44,28 @@ export class Members {
   }
 
   reported(pop: PopId, report: PopReport, until: number): void {
-    Object.assign(this.#members.get(pop) ?? {}, { report, upUntil: until, currentUntil: until });
+    const member = this.#members.get(pop);
+    if (!member) return;
+    Object.assign(member, { report, upUntil: until, currentUntil: until });
+    this.#untaken.set(pop, [...(this.#untaken.get(pop) ?? []), report.rates].slice(-UNTAKEN_MAX));
+  }
+
+  /**
+   * Returns the mean rates of each PoP since the last call. The rounds of PoPs drift, so the newest report alone would
+   * miss what only the one before it counted.
+   */
+  takeRates(now: number): Map<PopId, Figures> {
+    const means = new Map<PopId, Figures>();
+    for (const [pop, { report, currentUntil }] of this.#members) {
+      if (!report || now >= currentUntil) continue;
+      const all = this.#untaken.get(pop) ?? [report.rates];
+      means.set(
+        pop,
+        figuresOf((name) => all.reduce((sum, rates) => sum + rates[name], 0) / all.length),
+      );
+    }
+    this.#untaken.clear();
+    return means;
   }
 
   /** Stops counting earlier reports as a sign of life. */

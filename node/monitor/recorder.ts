@@ -5,7 +5,7 @@ import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { FULL_MESH } from '../../protocol/membership/topology.ts';
-import { type Figures, popReport, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
+import { popReport, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { TrafficHistory } from '../../protocol/monitoring/traffic-history.ts';
 import type { History } from '../rpc/methods/history.ts';
 import { popName } from '../rpc/results/names.ts';
@@ -179,9 +179,8 @@ export class Recorder implements Behavior<Message> {
   /** Adds the current rates to the history, and saves it. */
   *#record(): Steps {
     const now = this.#parts.clock.now();
-    const rates = new Map<string, Figures>();
-    for (const [pop, { report, currentUntil }] of this.#members.all)
-      if (report && now < currentUntil) rates.set(popName(this.#parts, pop), report.rates);
+    const taken = [...this.#members.takeRates(now)];
+    const rates = new Map(taken.map(([pop, figures]) => [popName(this.#parts, pop), figures]));
     // The clock may have jumped.
     const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#patienceMs), now, rates);
     this.#recordedAt = now;

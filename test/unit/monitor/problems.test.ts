@@ -203,6 +203,16 @@ describe('Members', () => {
     update(35, []);
     expect(changes).toEqual([[false, 20], [true, 30], undefined]);
   });
+
+  it('loses no report that another one follows within a round', () => {
+    const id = 'far' as PopId;
+    const members = new Members(() => undefined);
+    members.update(new Set([id]), new Set(), 0, 10);
+    for (const savedHits of [4, 0])
+      members.reported(id, { ...report(), rates: { ...report().rates, savedHits } }, 10);
+    const taken = [1, 2, 10].map((now) => members.takeRates(now).get(id)?.savedHits);
+    expect(taken).toEqual([2, 0, undefined]);
+  });
 });
 
 describe('Reports', () => {
