@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { HEAD_BYTES } from '../../protocol/slices.ts';
 import { download, HOST, pulledBytes, tagOf, untilStored, withCluster } from '../bench/slices/cluster.ts';
+import { until } from '../e2e/daemon.ts';
 import { MIB } from '../file-origin.ts';
 
 /** A site that excludes a PoP makes the others suspicious of its offers for blobs that they already have. */
@@ -34,6 +35,15 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     // After a soft purge, slices stay valid, also for other PoPs.
     await download(pops[0], path, film);
     await untilStored([pops[0]], path, 10);
+    // The purge ends the claim of the fetcher, so only the slices that it has announced are taken from it.
+    const listed = await pops[0].rpc<{ replicas: { key16: string }[] }>('replicas', { prefix: url });
+    for (const [each, { key16 }] of pops
+      .slice(1)
+      .flatMap((one) => listed.replicas.map((slice) => [one, slice] as const)))
+      await until(
+        'the slice is announced',
+        async () => (await each.rpc<{ holders: unknown[] }>('tag', { resource: key16 })).holders.length > 0,
+      );
     await pop.rpc('purge', { url, soft: true, wait: true });
     await download(pop, path, film);
     expect(origin.sentBytes).toBe(film.length + repeated);
