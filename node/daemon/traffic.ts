@@ -1,6 +1,7 @@
 import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Events } from '../../protocol/ports/events.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
+import { isFromStore } from '../http/cache/source.ts';
 
 /** Seconds over which the rate is averaged. */
 const RATE_SECONDS = 60;
@@ -37,7 +38,7 @@ export class Traffic {
     this.total += count;
     this.bytes += count * bytes;
     this.waitMs += count * waitMs;
-    const isHit = hit === 'hit' || hit === 'stale' || hit === 'revalidated';
+    const isHit = isFromStore(hit);
     if (isHit) this.hits += count;
     else if (hit === 'peer') this.peerFills += 1;
     else this.originFills += count;

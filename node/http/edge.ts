@@ -1,4 +1,5 @@
 import type { SiteId } from '../../protocol/ids.ts';
+import type { ResponseCounts } from '../../protocol/monitoring/response-counts.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
@@ -65,6 +66,8 @@ export class Edge {
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
+  /** Counts all responses, also those of HTTP threads. */
+  readonly responses: ResponseCounts;
   readonly fills: Fills;
   readonly copying: Copying;
   readonly refresher: Refresher;
@@ -91,6 +94,7 @@ export class Edge {
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
     const reports = new Reports(context, this.#ahead);
+    this.responses = reports.responses;
     const admission = new Admission(
       { ...options, via },
       {

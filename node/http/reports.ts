@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../protocol/errors.ts';
+import { NO_SITE, ResponseCounts } from '../../protocol/monitoring/response-counts.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import type { Refusal } from './admission/admission.ts';
@@ -8,6 +9,7 @@ import type { UsualScheme } from './ahead/usual-scheme.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { Reply, Sent } from './cache/reply.ts';
+import { isFromStore } from './cache/source.ts';
 import type { OpenExchange } from './exchanges.ts';
 import { type HttpRequest, hostOf } from './messages/messages.ts';
 import { firstOf } from './semantics/fields.ts';
@@ -24,6 +26,7 @@ export interface Listening {
 /** Passes the source of each reply on: to the demand, the access log, the metrics, and the work ahead. */
 export class Reports {
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
+  readonly responses = new ResponseCounts();
   readonly #context: EdgeContext;
   readonly #ahead: Listening;
   readonly #used = new WeakSet<Replica>();
@@ -61,6 +64,8 @@ export class Reports {
     const { status, bytes, source, count, weight, rule = source.action?.rule.name } = served;
     const { kind, stored } = source;
     const durationMs = deps.clock.monotonic() - startedAt;
+    const waitMs = served.waitMs ?? durationMs;
+    this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
     const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
     this.recorder.finished({
       head: request.head,
@@ -95,7 +100,7 @@ export class Reports {
       askedOrigin:
         kind === 'revalidated' || kind === 'pass' || (kind === 'miss' && source.isCollapsed === false),
       at,
-      waitMs: served.waitMs ?? durationMs,
+      waitMs,
       shareable,
       query: resolved.hasQuery,
       count,
@@ -109,14 +114,17 @@ export class Reports {
     this.countRefusal(error.code);
     if (error.code === 'INTERNAL') deps.log.error('request failed', { reason: error.stack ?? error.message });
     if (!sent) return;
+    const site = deps.site(hostName(hostOf(head).toLowerCase()))?.id;
+    const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
+    this.responses.add(site ?? NO_SITE, sent.status, false, sent.bytes, durationMs);
     this.recorder.finished({
       head,
       client,
-      site: deps.site(hostName(hostOf(head).toLowerCase()))?.id,
+      site,
       status: sent.status,
       bytes: sent.bytes,
       cache: 'none',
-      durationMs: startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt,
+      durationMs,
       mirrored: false,
     });
   }

@@ -16,6 +16,8 @@ import { RecentPeak } from './recent-peak.ts';
 import { type Series, SeriesTable } from './series-table.ts';
 
 const PREFIX = 'presage_';
+/** Maximum series of a histogram by site. Each takes 21 lines of a scrape. */
+const SITE_HISTOGRAMS_MAX = 2_048;
 const NO_LABELS: Labels = {};
 
 /** All series of a gauge, or the value of one without labels. */
@@ -38,7 +40,8 @@ export class MetricsRegistry implements Metrics {
     if (process) collectProcessMetrics(this.#registry, PREFIX);
     for (const name of Object.keys(METRICS) as MetricName[]) {
       const { kind, labels } = METRICS[name];
-      if (kind === 'histogram') this.#histograms.set(name, new SeriesTable(labels, () => new Histogram()));
+      if (kind === 'histogram')
+        this.#histograms.set(name, new SeriesTable(labels, () => new Histogram(), SITE_HISTOGRAMS_MAX));
       else this.#register(name);
     }
   }

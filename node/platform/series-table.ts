@@ -1,9 +1,13 @@
+import { SITES_MAX } from '../../protocol/charter/features.ts';
 import type { Labels } from '../../protocol/ports/metrics.ts';
 
 /** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
 const SERIES_MAX = 256;
-/** The same for metrics by site. Beyond it, only the site becomes `other`, so that ratios stay correct. */
-const SITE_SERIES_MAX = 2_048;
+/**
+ * The same for metrics by site, whose labels come from the charter. All sites fit with all their statuses and cache
+ * results, so bills are exact. Beyond it, only the site becomes `other`, so that ratios stay correct.
+ */
+const SITE_SERIES_MAX = 64 * SITES_MAX;
 /** Maximum length of a label value. Longer values are truncated. */
 const LABEL_LENGTH_MAX = 80;
 const OTHER = 'other';
@@ -24,12 +28,14 @@ export class SeriesTable<Value> {
   readonly all: Series<Value>[] = [];
   readonly #names: readonly string[];
   readonly #initial: () => Value;
+  readonly #siteSeriesMax: number;
   readonly #root: Branch<Value> = { next: new Map() };
 
   /** @param names the names of the labels */
-  constructor(names: readonly string[], initial: () => Value) {
+  constructor(names: readonly string[], initial: () => Value, siteSeriesMax = SITE_SERIES_MAX) {
     this.#names = names;
     this.#initial = initial;
+    this.#siteSeriesMax = siteSeriesMax;
     this.clear();
   }
 
@@ -53,7 +59,8 @@ export class SeriesTable<Value> {
   #bounded(labels: Labels): Series<Value> {
     const cut = mapValues(labels, (value) => value.slice(0, LABEL_LENGTH_MAX));
     const isBySite = 'site' in labels;
-    if (this.all.length < (isBySite ? SITE_SERIES_MAX : SERIES_MAX)) return this.#find(cut) ?? this.#add(cut);
+    if (this.all.length < (isBySite ? this.#siteSeriesMax : SERIES_MAX))
+      return this.#find(cut) ?? this.#add(cut);
     const other = isBySite ? { ...cut, site: OTHER } : mapValues(cut, () => OTHER);
     return this.#find(cut) ?? this.#find(other) ?? this.#add(other);
   }

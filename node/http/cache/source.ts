@@ -16,6 +16,10 @@ export const CACHE_RESULTS = ['hit', 'miss', 'stale', 'revalidated', 'peer', 'pa
 export type CacheResult = (typeof CACHE_RESULTS)[number];
 export type HitKind = Exclude<CacheResult, 'none'>;
 
+/** Whether the body came from the store of this PoP. */
+export const isFromStore = (kind: CacheResult): boolean =>
+  kind === 'hit' || kind === 'stale' || kind === 'revalidated';
+
 /** The reason why the store could not answer a request (RFC 9211 §2.2). */
 export type Forwarded = 'uri-miss' | 'vary-miss' | 'stale' | 'request' | 'partial' | 'method' | 'bypass';
 

@@ -1,4 +1,5 @@
 import { codeOf, type PresageError } from '../../../protocol/errors.ts';
+import { CLIENT_LEFT } from '../../../protocol/monitoring/response-counts.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
@@ -27,8 +28,6 @@ import { withRemovedParameters } from './redirected-query.ts';
 
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
-/** Reported for a request whose client has left, as in nginx. It is never sent. */
-const CLIENT_LEFT = 499;
 const NO_BYTES = new Uint8Array();
 
 export interface DeliveryDeps extends PopNames {

@@ -23,11 +23,17 @@ describe('httpMetrics', () => {
     expect(read('sum{')).toBeCloseTo(90.5);
   });
 
-  it('keeps the cache result of sites beyond the limit on series', async () => {
+  it('counts the requests and bytes of 1,000 sites exactly, and limits only their histograms', async () => {
     const metrics = new MetricsRegistry({ process: false });
     const count = httpMetrics(metrics);
-    for (let site = 0; site < 2_100; site += 1) count(hit(`site-${site}`));
-    expect(await metrics.value('http_requests_total', { cache: 'hit' })).toBe(2_100);
-    expect(await metrics.value('http_requests_total', { site: 'other' })).toBe(52);
+    for (const status of [200, 304, 404])
+      for (let site = 0; site < 1_000; site += 1) count({ ...hit(`site-${site}`), status });
+    expect(await metrics.value('http_requests_total', { site: 'other' })).toBe(0);
+    expect(await metrics.value('http_requests_total', { site: 'site-999' })).toBe(3);
+    expect(await metrics.value('http_response_bytes_total', { site: 'site-999' })).toBe(30);
+    const series = parseMetrics(await metrics.text());
+    expect(series.get('http_request_duration_seconds_count{cache="hit",site="other",status="4xx"}')).toBe(
+      318,
+    );
   });
 });
