@@ -68,6 +68,14 @@ export const ERRORS = {
     'The other side of a join did not respond.',
     'Run `presage keys approve` while `presage join` waits. Both must reach the same bootstrap PoP; start it if it has already joined.',
   ],
+  CLUSTER_UNREACHABLE: [
+    "The operator's machine cannot reach a PoP.",
+    'Name a running PoP with `--via HOST:PORT`, and open its port for peers (7400) to this machine. PoPs also close the connections of a revoked key.',
+  ],
+  OPERATOR_REFUSED: [
+    'A PoP does not accept the key of a command.',
+    "Use the operator's directory of this cluster, or a charter key that has neither expired nor been revoked.",
+  ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',
     'Correct the TOML file of the charter and sign it again with `presage keys charter`.',

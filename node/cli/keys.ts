@@ -7,10 +7,12 @@ import { verifyFounders } from '../../protocol/membership/founders.ts';
 import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
+import { REVOKE_CALL } from '../../protocol/operator/calls.ts';
 import {
   decodeCertificateFile,
   fromPem,
   readCertificate,
+  readDocument,
   readPrivateKey,
   readText,
 } from '../cluster/files.ts';
@@ -45,6 +47,7 @@ import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { inviteCommand } from './invite.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { deliver, type ViaOptions, withVia } from './via.ts';
 
 interface Common {
   readonly dir: string;
@@ -159,7 +162,7 @@ function pastTime(text: string): number {
 }
 
 function revokeCommand(command: Command, print: Print): void {
-  command
+  withVia(command)
     .argument('<POP...>', 'Peer ids or certificate files')
     .option('--reason <TEXT>', 'Reason, for the log', '')
     .option(
@@ -167,11 +170,14 @@ function revokeCommand(command: Command, print: Print): void {
       'Keep trusting the responses that other PoPs received from it before this time, ISO 8601 [trust none]',
       pastTime,
     )
-    .action(async (pops: string[], options: Common & { reason: string; since?: number }) => {
+    .action(async (pops: string[], options: Common & ViaOptions & { reason: string; since?: number }) => {
       const operator = await openOperator(options.dir);
       const ids = await Promise.all(pops.map(popIdFrom));
       const made = await revoke(operator, ids, { ...options, now: Date.now() });
-      print(options, made, `${made.path}: version ${made.version}, ${made.revoked} revoked`);
+      const list = await readDocument('REVOCATIONS', made.path);
+      const { delivered, text, warnings } = await deliver(operator, REVOKE_CALL, list, options);
+      const signed = `${made.path}: version ${made.version}, ${made.revoked} revoked`;
+      print(options, { ...made, delivered }, `${signed}\n${text}`, warnings);
     });
 }
 

@@ -5,6 +5,7 @@ import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
+import { OperatorDesk } from '../../protocol/operator/desk.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
@@ -45,6 +46,7 @@ import { sampleGauges } from './gauges.ts';
 import { openHttp } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
+import { answerOperator } from './operator-calls.ts';
 import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { checkCombinations, preflight } from './preflight.ts';
@@ -126,12 +128,20 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
   const origins = openOrigins(config, world, telemetry.tracer, onClose);
-  const platform = await openPlatform(explained, identity, database, trainer, origins.client, world);
+  const desk = new OperatorDesk();
+  const platform = await openPlatform(
+    explained,
+    identity,
+    { database, trainer, desk },
+    origins.client,
+    world,
+  );
   onClose('memory monitor', () => platform.memory.close());
   const pop = await startPop(config, identity, { ...world, tracer: telemetry.tracer }, platform, {
     onClose,
     failed,
   });
+  answerOperator(desk, pop, identity);
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
@@ -210,8 +220,7 @@ function openMethods(
 async function openPlatform(
   explained: Explained,
   identity: Identity,
-  database: Database,
-  trainer: NetworkTrainer,
+  { database, trainer, desk }: { database: Database; trainer: NetworkTrainer; desk: OperatorDesk },
   origin: OriginClient,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor }> {
@@ -224,7 +233,7 @@ async function openPlatform(
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
     openDisk: (name) => openDirectory(join(config.dataDir, name)),
     connect: (known, operator) =>
-      connect(explained, identity, known, operator, { log, metrics, clock, random }),
+      connect(explained, identity, known, operator, desk, { log, metrics, clock, random }),
     startPlanner,
     certificateAuthority: acmeAuthority,
     neuralNetwork: () => trainer.parameters,
@@ -253,6 +262,7 @@ async function connect(
   identity: Identity,
   known: KnownPeers,
   operator: ClusterDocuments,
+  desk: OperatorDesk,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<Platform['connect']> {
   const { config } = explained;
@@ -279,7 +289,7 @@ async function connect(
   const { listen, announce } = config.p2p;
   const bootstrap = [...config.p2p.bootstrap, ...formerPeers(known.cards, membership, deps.clock.now())];
   const network = await startNetwork(
-    { ...membership, listen, announce, bootstrap, known: known.cards, transfer: transfers },
+    { ...membership, listen, announce, bootstrap, known: known.cards, transfer: transfers, desk },
     {
       ...deps,
       onPeerRecord: ({ certificate: { pop }, transfer }, bytes) => {

@@ -14,6 +14,8 @@ import { systemClock } from '../platform/clock.ts';
 export const POLL_MS = 1000;
 /** Maximum number of connections. Each carries one short call. */
 const CONNECTIONS = 128;
+/** The same for a node that only calls. The operator calls all PoPs at once. */
+const OUTBOUND_CONNECTIONS = 4096;
 
 export type Outcome = JoinReply | ['unreachable', reason: string];
 
@@ -23,10 +25,16 @@ export interface RelayClient {
   close(): Promise<void>;
 }
 
-/** Creates a client that authenticates with `key`, or with a temporary key. It opens no port. */
-export async function openRelayClient(key?: KeyObject): Promise<RelayClient> {
-  const node = await createNode([], key);
+/** Starts a libp2p node that authenticates with `key`, or with a temporary key. It opens no port. */
+export async function createCallingNode(key?: KeyObject): Promise<Libp2p> {
+  const node = await createNode([], OUTBOUND_CONNECTIONS, key);
   await node.start();
+  return node;
+}
+
+/** Creates a client of relays; see `createCallingNode`. */
+export async function openRelayClient(key?: KeyObject): Promise<RelayClient> {
+  const node = await createCallingNode(key);
   return {
     call: (address, call) =>
       callRelay(node, address, call).catch((error): Outcome => ['unreachable', coded(error).message]),
@@ -36,7 +44,7 @@ export async function openRelayClient(key?: KeyObject): Promise<RelayClient> {
 
 /** Serves a relay without a daemon, for the first PoPs of a cluster. Returns a function that stops it. */
 export async function hostRelay(relay: JoinRelay, listen: readonly string[]): Promise<() => Promise<void>> {
-  const node = await createNode(listen);
+  const node = await createNode(listen, CONNECTIONS);
   await serveJoinCalls(node, relay, { clock: systemClock });
   node.addEventListener('connection:open', ({ detail }) => {
     setTimeout(() => detail.abort(new PresageError('PEER_TIMEOUT')), JOIN_CALL_MS).unref();
@@ -52,6 +60,7 @@ export async function hostRelay(relay: JoinRelay, listen: readonly string[]): Pr
 
 function createNode(
   listen: readonly string[],
+  maxConnections: number,
   key = generateKeyPairSync('ed25519').privateKey,
 ): Promise<Libp2p> {
   return createLibp2p({
@@ -62,7 +71,8 @@ function createNode(
     streamMuxers: [guardedYamux({ maxInboundStreams: 2 })],
     connectionMonitor: { enabled: false },
     connectionManager: {
-      maxConnections: CONNECTIONS,
+      maxConnections,
+      maxDialQueueLength: maxConnections,
       maxIncomingPendingConnections: CONNECTIONS,
       inboundConnectionThreshold: CONNECTIONS,
     },

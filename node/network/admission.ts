@@ -30,7 +30,7 @@ interface Handshake {
   /** Whether the peer has accepted this PoP, which may then open streams. */
   ready: boolean;
   started: boolean;
-  readonly cancelDeadline: () => void;
+  cancelDeadline: () => void;
 }
 
 export interface AdmissionDeps {
@@ -119,6 +119,18 @@ export class AdmissionGate {
         const error = new PresageError('ADMIT_TIMEOUT', 'the peer does not support admission', {}, cause);
         if (connection.status === 'open') this.#reject(connection, error);
       });
+  }
+
+  /** Keeps a connection of the operator, who is never admitted, open for `ms` from now. */
+  extend(connection: Connection, ms: number): void {
+    const handshake = this.#handshakes.get(connection.id);
+    if (!handshake || handshake.started) return;
+    this.#waiting.delete(connection);
+    handshake.cancelDeadline();
+    handshake.cancelDeadline = this.#deps.clock.after(ms, () => {
+      connection.abort(new PresageError('PEER_TIMEOUT'));
+      this.closed(connection);
+    });
   }
 
   closed(connection: Connection): void {

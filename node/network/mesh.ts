@@ -7,6 +7,7 @@ import { profileBeforeAdmit2 } from '../../protocol/legacy/profile.ts';
 import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import type { PeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
+import { FORWARD_PROTOCOL } from '../../protocol/operator/orders.ts';
 import { NEAR_MS } from '../../protocol/placement/miss-cost.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import {
@@ -73,6 +74,7 @@ const PROTOCOL_VERSIONS = [
   PING_PROTOCOL,
   WARM_PROTOCOL,
   BROADCAST_PROTOCOL,
+  FORWARD_PROTOCOL,
 ].flatMap(versionsOf<StreamProtocol>);
 
 export const OWN_PROFILE: Profile = {

@@ -8,6 +8,7 @@ import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
+import type { OperatorDesk } from '../../protocol/operator/desk.ts';
 import { type Gossip, typedGossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
@@ -17,6 +18,7 @@ import { createGossip } from './gossip.ts';
 import { serveJoinCalls } from './join-calls.ts';
 import { Mesh, type MeshDeps } from './mesh.ts';
 import { createNode } from './node.ts';
+import { serveOperator } from './operator-calls.ts';
 
 /** Suffix that marks an announced address as that of the transfer port. */
 const HTTPS = '/https';
@@ -38,6 +40,8 @@ export interface NetworkOptions {
   readonly revocations?: Uint8Array;
   /** Signed peer records from an earlier run. Invalid ones are skipped. */
   readonly known?: readonly Uint8Array[];
+  /** Answers the calls of the operator. */
+  readonly desk?: OperatorDesk;
 }
 
 /** The network as actors see it: three ports and the cluster's certificates. */
@@ -92,6 +96,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     clock,
     refused: (code) => metrics.count('errors_total', { code }),
   });
+  if (options.desk) await serveOperator(node, options.desk, { ...options, self }, mesh, deps);
   const gossip = createGossip(node.services.pubsub, genesis, {
     log,
     metrics,

@@ -12,6 +12,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import { JOIN_PROTOCOL } from '../../protocol/joining/relay.ts';
 import { ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import { OPERATOR_PROTOCOL } from '../../protocol/operator/orders.ts';
 import { keepWarm } from '../platform/tcp-options.ts';
 import { gossipOptions } from './gossip.ts';
 import { openConcurrently } from './gossip-streams.ts';
@@ -28,7 +29,7 @@ const WINDOW_BYTES = 4 << 20;
 const READ_BUFFER_BYTES = 8 << 20;
 const WRITE_BUFFER_BYTES = 16 << 20;
 
-const PUBLIC_PROTOCOLS = [...ADMIT_PROTOCOLS, JOIN_PROTOCOL];
+const PUBLIC_PROTOCOLS = [...ADMIT_PROTOCOLS, JOIN_PROTOCOL, OPERATOR_PROTOCOL];
 
 export type Node = Libp2p<{ identify: Identify; pubsub: GossipSub }>;
 

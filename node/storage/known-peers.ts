@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import type { PopId } from '../../protocol/ids.ts';
 import { inspectCertificate } from '../../protocol/membership/certificate.ts';
-import { certificateIn } from '../../protocol/membership/peer-record.ts';
+import { certificateIn, type PeerRecord, verifyPeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Membership } from '../cluster/files.ts';
@@ -56,6 +56,21 @@ export class KnownPeers {
       }
     }
     return pops;
+  }
+
+  /** Returns what is stored now, including the records of revoked and expired peers. Skips unreadable records. */
+  async read({ operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>) {
+    const records: PeerRecord[] = [];
+    for await (const [key, card] of this.#table.entries()) {
+      if (key === REVOCATIONS) continue;
+      try {
+        const { notBefore } = inspectCertificate(certificateIn(card), operatorKey, genesis);
+        records.push(verifyPeerRecord(card, operatorKey, genesis, notBefore));
+      } catch (error) {
+        this.#log.debug('stored peer record is invalid', { pop: key, reason: String(error) });
+      }
+    }
+    return { records, revocations: await this.#table.get(REVOCATIONS) };
   }
 
   put(pop: PopId, card: Uint8Array): void {

@@ -1,0 +1,42 @@
+import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
+import {
+  REVOKE_CALL,
+  SURVEY_CALL,
+  SURVEYED_ADDRESSES,
+  SURVEYED_POPS,
+  type Survey,
+} from '../../protocol/operator/calls.ts';
+import type { OperatorDesk } from '../../protocol/operator/desk.ts';
+import type { Membership } from '../cluster/files.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Network } from '../network/network.ts';
+import { VERSION } from '../platform/version.ts';
+import type { Pop } from './pop.ts';
+
+/** Answers the calls with which the operator manages the members of a cluster. */
+export function answerOperator(desk: OperatorDesk, pop: Pop, { membership }: Identity): void {
+  const { network } = pop;
+  if (!network || !membership) return;
+  desk.handle(SURVEY_CALL, () => survey(pop, network, membership));
+  desk.handle(REVOKE_CALL, (list) => network.revoke(list));
+}
+
+async function survey({ known }: Pop, network: Network, membership: Membership): Promise<Survey> {
+  const own = {
+    signed: membership.certificate,
+    addresses: network
+      .addresses()
+      .map((address) => address.replace(/\/p2p\/[^/]+$/, ''))
+      .slice(0, SURVEYED_ADDRESSES),
+    release: VERSION,
+    features: CHARTER_FEATURES,
+  };
+  const { records, revocations } = await known.read(membership);
+  const others = records.map(({ certificate, certificateBytes, addresses, version }) => ({
+    signed: certificateBytes,
+    addresses,
+    release: version,
+    features: network.profileOf(certificate.pop)?.features,
+  }));
+  return { pops: [own, ...others].slice(0, SURVEYED_POPS), revocations };
+}
