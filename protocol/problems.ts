@@ -45,7 +45,7 @@ const KINDS = {
   NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
   FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
   RESTART_NEEDED: { meaning: 'The charter has a change that needs a restart.' },
-  CHARTER_UNREADABLE: { meaning: 'The decided charter needs a newer release.' },
+  CHARTER_UNREADABLE: { meaning: 'The charter of the cluster needs a newer release.' },
   CHARTER_MISSING: { meaning: 'No peer has sent the decided charter yet.' },
   NO_SITE: { meaning: 'No site is configured.', unready: 'no site' },
   NO_PEER: { meaning: 'No peer is connected.', followsLoss: true },
@@ -58,7 +58,6 @@ const KINDS = {
   MEMORY_SHORT: { meaning: 'Memory is short.' },
   PEER_LEFT_BEHIND: { meaning: 'The release of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
-  CHARTER_READERS_UNKNOWN: { meaning: 'A new charter waits for PoPs whose release is unknown.' },
   PRESET_OUTDATED: { meaning: 'A preset has been corrected since it was signed.', subject: 'site' },
   FRONT_FAILING: { meaning: 'The front does not work correctly.', hasOneColon: true },
   FRONT_NOT_CLEARED: {

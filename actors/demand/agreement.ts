@@ -1,4 +1,5 @@
 import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../protocol/agreement/messages.ts';
+import { quorumOf } from '../../protocol/agreement/quorum.ts';
 import type {
   AgreementInput,
   AgreementRecords,
@@ -23,6 +24,10 @@ import { MachineShell, type Performers } from '../kernel/machine.ts';
 const SEND_DEADLINE_MS = 10_000;
 /** Longest wait for the members to accept this PoP's leave request, ms. */
 const LEAVE_MS = 1_500;
+/** Longest wait for the decision on it, if that needs this PoP's vote, ms. */
+const HAND_OVER_MS = 3_500;
+/** Size of the roster up to which the connections of a PoP show how many members run. */
+const COUNTED_MEMBERS = 8;
 /** Number of heights for which a leave request is valid. Later, the PoP may have rejoined. */
 const LEAVE_HEIGHTS = 8;
 
@@ -40,14 +45,14 @@ export type AgreementMessage =
   | { readonly type: 'propose' }
   /** An operation, such as a new charter, that this PoP proposes until it is decided. */
   | { readonly type: 'operation'; readonly operation: Uint8Array; readonly purpose: string }
-  /** This PoP is shutting down. Replies when the leave request has been sent. */
+  /** This PoP is shutting down. Replies when the other members no longer need it. */
   | { readonly type: 'leave'; readonly reply: Reply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
   | AgreementMessage
   | Extract<AgreementInput, { type: 'tick' | 'peer' }>
-  | { readonly type: 'leave-timeout'; readonly reply: Reply<void> };
+  | { readonly type: 'left' | 'leave-timeout'; readonly reply: Reply<void> };
 
 /** The state machine, which may run in another thread. `now` is monotonic time and `at` Unix time, both real ms. */
 export interface AgreementMachine {
@@ -61,6 +66,8 @@ export interface AgreementDeps {
   readonly self: PopId;
   /** Records of another cluster, or of an earlier generation of this one, are dropped. */
   readonly genesis: Genesis;
+  /** The members before the first decision. */
+  readonly founders: readonly PopId[];
   readonly machine: AgreementMachine;
   readonly database: Database;
   readonly gossip: Gossip;
@@ -143,6 +150,8 @@ class AgreementActor {
   readonly #unwatch: () => void;
   readonly #shell: MachineShell<AgreementInput, MachineEffect>;
   #decision: Decision | undefined;
+  /** Set while this PoP waits for the decision on its leave request. */
+  #leaving: { readonly reply: Reply<void>; readonly lastHeight: number } | undefined;
   #cancelTimer: (() => void) | undefined;
 
   constructor(deps: AgreementDeps, context: ActorContext<Message>) {
@@ -172,9 +181,11 @@ class AgreementActor {
   }
 
   receive(message: Exclude<Message, { type: 'enter' }>): void {
-    if (message.type === 'leave') this.#leave(message.reply);
-    else if (message.type === 'leave-timeout') message.reply.ok();
-    else this.#shell.step(message);
+    if (!('reply' in message)) this.#shell.step(message);
+    else if (message.type === 'leave') this.#leave(message.reply);
+    else if (message.type === 'left')
+      this.#context.pipe(this.#shell.settled('send'), () => message.reply.ok());
+    else message.reply.ok();
   }
 
   stop(): Promise<void> {
@@ -185,18 +196,33 @@ class AgreementActor {
     this.#unwatch();
   }
 
-  /** Sends a leave request, unless this PoP is not a member. A founder may leave before the first decision. */
+  /**
+   * Sends a leave request, unless this PoP is not a member, or the others could not decide without it even afterwards.
+   * They could then not admit it again. If they need its vote for the request itself, it waits for the decision.
+   */
   #leave(reply: Reply<void>): void {
-    const decision = this.#decision;
-    if (decision && !decision.roster.includes(this.#deps.self)) {
+    const { self, founders, peers } = this.#deps;
+    const roster = this.#decision?.roster ?? founders;
+    const others = peers.connected().filter((pop) => roster.includes(pop)).length;
+    const canDecide = (size: number) => roster.length > COUNTED_MEMBERS || others >= quorumOf(size).quorum;
+    if (!roster.includes(self) || roster.length < 2 || !canDecide(roster.length - 1)) {
       reply.ok();
       return;
     }
-    const from = (decision?.height ?? 0) + 1;
-    this.#shell.step({ type: 'leaving', operation: this.#deps.leave(from, from + LEAVE_HEIGHTS) }, () => {
-      this.#context.pipe(this.#shell.settled('send'), () => reply.ok());
-      this.#context.schedule(LEAVE_MS, { type: 'leave-timeout', reply });
+    const from = (this.#decision?.height ?? 0) + 1;
+    const isUrgent = !canDecide(roster.length);
+    const operation = this.#deps.leave(from, from + LEAVE_HEIGHTS);
+    this.#shell.step({ type: 'leaving', operation, isUrgent }, () => {
+      if (isUrgent) this.#leaving = { reply, lastHeight: from + 1 };
+      else this.#context.send({ type: 'left', reply });
+      this.#context.schedule(isUrgent ? HAND_OVER_MS : LEAVE_MS, { type: 'leave-timeout', reply });
     });
+  }
+
+  #followLeave({ height, roster }: Decision): void {
+    const leaving = this.#leaving;
+    if (leaving && (height >= leaving.lastHeight || !roster.includes(this.#deps.self)))
+      this.#context.send({ type: 'left', reply: leaving.reply });
   }
 
   #performers(): Performers<AgreementInput, MachineEffect> {
@@ -217,6 +243,7 @@ class AgreementActor {
         metrics.gauge('agreement_height', decision.height);
         metrics.count('agreement_decisions_total');
         this.#deps.decided(decision);
+        this.#followLeave(decision);
       },
       degraded: ({ degraded, height }) => {
         metrics.gauge('agreement_degraded', degraded ? 1 : 0);

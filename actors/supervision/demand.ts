@@ -126,6 +126,7 @@ function agreementOf(
         streams,
         peers,
         genesis: membership.setup.genesis,
+        founders: membership.setup.founders.map(({ certificate }) => certificate.pop),
         joining: membership.joining,
         machine: machineOf(membership),
         leave: (from, to) => membership.leave(from, to),

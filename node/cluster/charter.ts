@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
+import { CHARTER_BYTES, openCharter, type SignedCharter, termsOf } from '../../protocol/charter/document.ts';
 import type { WantedDocument } from '../../protocol/charter/messages.ts';
+import type { Standing } from '../../protocol/charter/standing.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
@@ -12,7 +13,7 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
 
-/** Table with the decided charter and the founders received from a peer, under the keys `charter` and `founders`. */
+/** Table with the charter in effect and the founders received from a peer, under the keys `charter` and `founders`. */
 export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
   name: 'operatorDocuments',
   encode: (encoded) => encoded,
@@ -23,6 +24,10 @@ export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
 };
 const RECORD = 'charter';
 
+/** Orders charters. Between two with one version, the hash chooses until the cluster has decided. */
+const outranks = (a: Standing['charter'], b: Standing['charter']): boolean =>
+  a.version > b.version || (a.version === b.version && a.hash > b.hash);
+
 export interface ActiveCharterOptions {
   /** The charter from `cluster.charter`, or the unsigned one of a standalone PoP. */
   readonly own: Charter | SignedCharter;
@@ -30,8 +35,6 @@ export interface ActiveCharterOptions {
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
   /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
-  /** Whether the founders are known, so that charters are decided. */
-  readonly agreeing: boolean;
 }
 
 export interface ActiveCharterDeps {
@@ -41,11 +44,11 @@ export interface ActiveCharterDeps {
 }
 
 /**
- * Tracks the active charter. A PoP with a newer charter file proposes it. After the decision, the other PoPs fetch the
- * document from their peers and verify it against the decided hash.
+ * Tracks the active charter. Signature and version order charters, so a newer one takes effect without a decision,
+ * whether it comes from the file or from a peer. Only one that adds a feature waits, for `CharterGate`.
  *
- * Without founders there is no agreement, so a newer file takes effect immediately. At startup, the newer of the
- * charters in the file and in the database is active, unless the file adds a feature: that waits for the decision.
+ * The cluster also decides on the terms of each charter. That sets the epoch and the committees of the agreement, chooses
+ * between two charters with one version, and reaches PoPs of releases that take a charter in no other way.
  */
 export class ActiveCharter {
   readonly #options: ActiveCharterOptions;
@@ -56,28 +59,33 @@ export class ActiveCharter {
   #charter: Charter;
   /** Undefined for a standalone PoP. */
   #active: SignedCharter | undefined;
-  /** A newer charter from this PoP's file, not decided yet. */
+  /** The active charter, unless it has waited for `release` since the start. Only then do peers get it. */
+  #shared: SignedCharter | undefined;
+  /** A charter that adds features, and waits for `release`. It is also the active one if this PoP has no other. */
   #candidate: SignedCharter | undefined;
+  /** The charter that lost against another one with its version. The cluster may still decide for it. */
+  #displaced: SignedCharter | undefined;
   /** The terms that were decided last. */
   #decided: CharterTerms = NO_CHARTER;
   #documents: DocumentExchange | undefined;
   /** Epoch and horizon at startup. They stay fixed, because models and demand windows depend on them. */
   #timing: Pick<Charter, 'epochMs' | 'horizonMs'> | undefined;
   #fetching = false;
-  #agreeing: boolean;
-  /** Why this release cannot read the decided charter. */
-  #unreadable: string | undefined;
+  /** The newest charter that a peer has sent and this release cannot read. */
+  #unreadable: { readonly version: number; readonly reason: string } | undefined;
+  #onCandidate: () => void = () => undefined;
+  #onStanding: () => void = () => undefined;
 
   private constructor(options: ActiveCharterOptions, table: Table<Uint8Array>, deps: ActiveCharterDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#table = table;
-    this.#agreeing = options.agreeing;
     this.#active = 'charter' in options.own ? options.own : undefined;
     this.#charter = 'charter' in options.own ? options.own.charter : options.own;
+    if (this.#active?.features.length) this.#candidate = this.#active;
   }
 
-  /** Restores the last decided charter. Skips it if it is damaged or belongs to another cluster. */
+  /** Restores the charter that was last in effect. Skips it if it is damaged or belongs to another cluster. */
   static async open(options: ActiveCharterOptions, deps: ActiveCharterDeps): Promise<ActiveCharter> {
     const table = deps.database.table(OPERATOR_DOCUMENTS);
     const charters = new ActiveCharter(options, table, deps);
@@ -90,12 +98,13 @@ export class ActiveCharter {
           charters.#reportConflict(own);
         const isNewest = signed.terms.version >= (own?.version ?? 0);
         const addsFeature = charters.#active?.features.some((name) => !signed.features.includes(name));
-        if (!isNewest && addsFeature && options.agreeing) charters.#candidate = charters.#active;
+        if (isNewest || !addsFeature) charters.#candidate = undefined;
         if (isNewest || charters.#candidate) charters.#put(signed);
       } catch (error) {
         deps.log.warn('stored charter is damaged or belongs to another cluster', { code: codeOf(error) });
       }
     }
+    if (charters.#candidate !== charters.#active) charters.#shared = charters.#active;
     const { epochMs, horizonMs } = charters.#charter;
     charters.#timing = { epochMs, horizonMs };
     charters.#report();
@@ -123,28 +132,52 @@ export class ActiveCharter {
 
   /** Returns the decided version while its document is being fetched. */
   missingVersion(): number | undefined {
-    return this.#fetching ? this.#decided.version : undefined;
+    return this.#fetching && this.#lacksDecided() ? this.#decided.version : undefined;
   }
 
-  /** Returns why this release cannot read the decided charter, if a peer has sent it. */
+  /** Returns why this release cannot read a newer charter that a peer has sent. */
   unreadable(): string | undefined {
-    return this.#fetching ? this.#unreadable : undefined;
+    const newest = this.#unreadable;
+    return newest && newest.version > this.terms().version ? newest.reason : undefined;
   }
 
-  /** Returns the features of the decided charter, which every PoP must be able to read. */
-  decidedFeatures(): readonly string[] {
-    return this.#active?.terms.hash === this.#decided.hash ? this.#active.features : [];
+  /** Returns the features of the cluster's charter, which every PoP must be able to read. */
+  featuresInUse(): readonly string[] {
+    return this.#shared?.features ?? [];
   }
 
-  /** Returns this PoP's newest charter if it is undecided, with the features that it adds to the decided one. */
-  undecided(): { readonly version: number; readonly features: readonly string[] } | undefined {
-    const newest = this.#candidate ?? this.#active;
-    if (newest === undefined || newest.terms.version <= this.#decided.version) return undefined;
-    const inUse = this.decidedFeatures();
-    return {
-      version: newest.terms.version,
-      features: newest.features.filter((name) => !inUse.includes(name)),
-    };
+  /** Returns the charter that waits for `release`, with the features that it adds. */
+  candidate(): { readonly version: number; readonly features: readonly string[] } | undefined {
+    const candidate = this.#candidate;
+    return candidate && { version: candidate.terms.version, features: this.#addedBy(candidate) };
+  }
+
+  /** Sets the function that is called with each new candidate. */
+  onCandidate(review: () => void): void {
+    this.#onCandidate = review;
+  }
+
+  /** Lets the candidate take effect, here and on the other PoPs. */
+  release(): void {
+    if (this.#candidate) this.#activate(this.#candidate);
+  }
+
+  standing(): Pick<Standing, 'charter' | 'charterSeen'> {
+    const { version, hash } = this.terms();
+    return { charter: { version, hash }, charterSeen: Math.max(version, this.#unreadable?.version ?? 0) };
+  }
+
+  /** Sets the function that is called when there is something to tell the other PoPs. */
+  onStanding(spread: () => void): void {
+    this.#onStanding = spread;
+  }
+
+  /** Returns the signed charter of the cluster, if a peer with that standing would take it. */
+  newerThan({ charter, charterSeen }: Pick<Standing, 'charter' | 'charterSeen'>): Uint8Array | undefined {
+    const shared = this.#shared;
+    const isUnread =
+      charterSeen > charter.version && shared !== undefined && shared.terms.version <= charterSeen;
+    return shared && !isUnread && outranks(shared.terms, charter) ? shared.encoded : undefined;
   }
 
   /** Calls `listener` whenever a charter takes effect. Returns a function that removes the listener. */
@@ -160,35 +193,42 @@ export class ActiveCharter {
     this.#fetch();
   }
 
-  /** Makes newer charter files wait for a decision from now on. */
-  agree(): void {
-    this.#agreeing = true;
-  }
-
-  /** Returns the operation that proposes this PoP's newest charter, if it is newer than the decided one. */
+  /** Returns the operation that proposes the charter in effect, if it is newer than the decided one. */
   operationFor(decided: CharterTerms): Uint8Array | undefined {
-    const newest = this.#candidate ?? this.#active;
-    if (newest === undefined || newest.terms.version <= decided.version) return undefined;
-    return encodeOperation({ kind: 'charter', terms: newest.signedTerms });
+    const shared = this.#shared;
+    if (shared === undefined || shared.terms.version <= decided.version) return undefined;
+    return encodeOperation({ kind: 'charter', terms: shared.signedTerms });
   }
 
-  /** Activates the decided charter, fetching it first if necessary. Call this after every decision. */
+  /** Activates the decided charter unless a newer one is in effect, fetching it if necessary. Call this after every decision. */
   decided(terms: CharterTerms): void {
-    this.#agreeing = true;
     if (terms.version === 0 || this.#options.trust === undefined) return;
     if (terms.hash === this.#decided.hash && terms.version === this.#decided.version) return;
     this.#decided = terms;
-    const candidate = this.#candidate;
-    if (candidate && candidate.terms.version <= terms.version) this.#candidate = undefined;
-    if (candidate?.terms.hash === terms.hash) this.#activate(candidate);
+    if (this.#candidate?.terms.hash === terms.hash) this.release();
     else if (this.#active?.terms.hash === terms.hash) this.#store(this.#active);
+    else if (this.#displaced?.terms.hash === terms.hash && this.#lacksDecided())
+      this.#activate(this.#displaced);
     else {
-      if (candidate?.terms.version === terms.version) this.#reportConflict(terms);
+      if ((this.#candidate ?? this.#active)?.terms.version === terms.version) this.#reportConflict(terms);
       this.#fetch();
     }
   }
 
-  /** Reloads `cluster.charter` on SIGHUP. A newer version is proposed or, without agreement, activated. */
+  /** Activates a charter that is in effect on a peer, if it is newer. Throws `CHARTER_INVALID`. */
+  receive(encoded: Uint8Array): void {
+    const signed = this.#open(encoded);
+    const active = this.terms();
+    if (!signed || !outranks(signed.terms, active)) return;
+    if (signed.terms.version === active.version) {
+      if (active.hash === this.#decided.hash) return;
+      this.#reportConflict(active);
+      this.#displaced = this.#active;
+    }
+    this.#activate(signed);
+  }
+
+  /** Reloads `cluster.charter` on SIGHUP. */
   async reread(): Promise<void> {
     const { file, trust } = this.#options;
     if (file === undefined || trust === undefined) return;
@@ -199,19 +239,20 @@ export class ActiveCharter {
     }
   }
 
-  /** Takes a verified charter as this PoP's own. */
+  /** Takes a verified charter from the operator. A newer one takes effect at once, unless it adds a feature. */
   consider(signed: SignedCharter): void {
     const { version, hash } = signed.terms;
     const active = this.terms();
-    if (version < active.version || hash === active.hash) this.#candidate = undefined;
-    else if (version === active.version || version <= this.#decided.version)
-      this.#reportConflict(signed.terms);
-    else if (this.#agreeing) {
+    if (version < active.version || hash === active.hash) {
+      if (this.#shared) this.#candidate = undefined;
+    } else if (version === active.version) this.#reportConflict(signed.terms);
+    else if (this.#addedBy(signed).length === 0) {
+      this.#candidate = undefined;
+      this.#activate(signed);
+    } else {
       this.#candidate = signed;
-      this.#deps.log.info('newer charter loaded; it takes effect once the cluster has decided it', {
-        version,
-      });
-    } else this.#activate(signed);
+      this.#onCandidate();
+    }
   }
 
   /** Activates the unsigned charter of a standalone PoP. Returns whether it differs from the previous one. */
@@ -222,7 +263,7 @@ export class ActiveCharter {
     return true;
   }
 
-  /** Reports two different charters with the same version. The active one stays. */
+  /** Reports two different charters with the same version. */
   #reportConflict({ version }: CharterTerms): void {
     const message = 'cluster.charter conflicts with another charter: raise the version and sign it again';
     this.#deps.log.error(message, { version });
@@ -230,50 +271,71 @@ export class ActiveCharter {
 
   #offer(wanted: WantedDocument): Uint8Array | undefined {
     if (wanted.kind !== 'charter') return undefined;
-    return [this.#active, this.#candidate].find((signed) => signed?.terms.hash === wanted.hash)?.encoded;
+    return [this.#active, this.#candidate, this.#displaced].find(
+      (signed) => signed?.terms.hash === wanted.hash,
+    )?.encoded;
+  }
+
+  #addedBy({ features }: SignedCharter): string[] {
+    const inUse = this.featuresInUse();
+    return features.filter((name) => !inUse.includes(name));
+  }
+
+  /** Verifies a charter from a peer. Returns undefined if this release cannot read it. Throws `CHARTER_INVALID`. */
+  #open(encoded: Uint8Array): SignedCharter | undefined {
+    const { trust } = this.#options;
+    if (!trust) return undefined;
+    try {
+      return openCharter(encoded, trust.operatorKey, trust.genesis);
+    } catch (error) {
+      if (codeOf(error) !== 'CHARTER_TOO_NEW') throw error;
+      const { version } = termsOf(encoded, trust.operatorKey, trust.genesis);
+      if (version > (this.#unreadable?.version ?? 0))
+        this.#unreadable = { version, reason: coded(error).message };
+      return undefined;
+    }
+  }
+
+  #lacksDecided(): boolean {
+    const { version, hash } = this.#decided;
+    const active = this.terms();
+    return version > 0 && active.hash !== hash && active.version <= version;
   }
 
   #fetch(): void {
     const documents = this.#documents;
-    const { trust } = this.#options;
-    if (!documents || !trust || this.#fetching) return;
-    const needed = () => {
-      const { version, hash } = this.#decided;
-      const active = this.#active?.terms;
-      return version > 0 && active?.hash !== hash && (active === undefined || active.version <= version);
-    };
-    if (!needed()) return;
+    if (!documents || this.#fetching || !this.#lacksDecided()) return;
     const { log } = this.#deps;
     const { hash, version } = this.#decided;
     this.#fetching = true;
-    this.#unreadable = undefined;
-    const accept = (encoded: Uint8Array): SignedCharter => {
-      try {
-        const signed = openCharter(encoded, trust.operatorKey, trust.genesis);
-        if (signed.terms.hash === hash) return signed;
-      } catch (error) {
-        if (codeOf(error) === 'CHARTER_TOO_NEW') this.#unreadable = coded(error).message;
-        throw error;
-      }
+    const accept = (encoded: Uint8Array): SignedCharter | undefined => {
+      const signed = this.#open(encoded);
+      if (!signed || signed.terms.hash === hash) return signed;
       throw new PresageError('CHARTER_INVALID', 'the peer sent a different charter than requested');
     };
     log.info('fetching the decided charter from peers', { version });
     void documents
-      .obtain({ kind: 'charter', hash }, accept, () => needed() && this.#decided.hash === hash)
+      .obtain({ kind: 'charter', hash }, accept, () => this.#lacksDecided() && this.#decided.hash === hash)
       .then((signed) => {
         this.#fetching = false;
         // Fetch again only for a new decision. A closed exchange returns immediately, so retries would never end.
         if (this.#decided.hash !== hash) this.#fetch();
-        else if (signed) this.#activate(signed);
+        else if (signed && this.#lacksDecided()) this.#activate(signed);
       });
   }
 
   /** Activates and stores a charter, and notifies the listeners. */
   #activate(signed: SignedCharter): void {
+    const isNew = signed !== this.#active;
+    if (this.#candidate && this.#candidate.terms.version <= signed.terms.version) this.#candidate = undefined;
     this.#put(signed);
+    this.#shared = signed;
     this.#store(signed);
-    this.#report();
-    this.#notify();
+    if (isNew) {
+      this.#report();
+      this.#notify();
+    }
+    this.#onStanding();
   }
 
   #notify(): void {
@@ -298,8 +360,10 @@ export class ActiveCharter {
   }
 
   #store(signed: SignedCharter): void {
-    this.#table.put(RECORD, signed.encoded).catch((error: unknown) => {
-      this.#deps.log.warn('charter could not be stored', { reason: String(error) });
-    });
+    this.#table
+      .batch([{ type: 'put', key: RECORD, value: signed.encoded }], { sync: true })
+      .catch((error: unknown) => {
+        this.#deps.log.warn('charter could not be stored', { reason: String(error) });
+      });
   }
 }

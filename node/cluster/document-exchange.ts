@@ -2,8 +2,11 @@ import type { ActorRef } from '../../actors/kernel/actor.ts';
 import type { Supervisor } from '../../actors/kernel/supervisor.ts';
 import type { ActorSystem } from '../../actors/kernel/system.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
+import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { WantedDocument } from '../../protocol/charter/messages.ts';
+import type { Standing } from '../../protocol/charter/standing.ts';
 import { coded, type PresageError } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import {
   Courier,
@@ -13,24 +16,36 @@ import {
   Duties,
   type Message,
 } from './document-courier.ts';
+import {
+  CALL_MS,
+  type DocumentHolder,
+  Spreader,
+  type Message as SpreaderInput,
+  type SpreaderMessage,
+} from './document-spreader.ts';
 
-/** How long the actor may take to stop, real ms. */
+/** How long the actors may take to stop, real ms. */
 const STOP_MS = 1_000;
+/** Maximum number of peers whose standing is kept. */
+const PEERS = 1_024;
 
 export interface DocumentExchangeDeps extends CourierDeps {
   readonly system: ActorSystem;
   readonly clock: Clock;
-  /** Called when the actor reaches its restart limit. */
+  readonly holder: DocumentHolder;
+  /** Called when the actors reach their restart limit. */
   failed(error: PresageError): void;
 }
 
 /**
- * Serves operator documents to peers, and fetches missing ones from them. Its actor has a supervisor outside the tree of
- * the PoP, because it starts before that tree.
+ * Spreads operator documents, serves them to peers, and fetches missing ones from them. Its actors have a supervisor
+ * outside the tree of the PoP, because they start before that tree.
  */
 export class DocumentExchange {
   readonly #clock: Clock;
   readonly #actor: ActorRef<CourierMessage>;
+  readonly #spreader: ActorRef<SpreaderMessage>;
+  readonly #standings = new BoundedMap<PopId, Standing>(PEERS);
   readonly #supervisor: Supervisor;
   readonly #started: Promise<void>;
   #closed = false;
@@ -41,9 +56,27 @@ export class DocumentExchange {
     this.#clock = clock;
     this.#actor = system.reference('documents', { capacity: 4_096, overflow: 'refuse' });
     system.run<CourierMessage, Message>(this.#actor, (context) => new Courier(deps, duties, context));
-    this.#supervisor = system.group('documents', 'one-for-one', INTENSITY, [this.#actor]);
+    this.#spreader = system.reference('spreader', { capacity: 4_096, overflow: 'refuse' });
+    const spreading = { ...deps, standings: this.#standings };
+    system.run<SpreaderMessage, SpreaderInput>(this.#spreader, (context) => new Spreader(spreading, context));
+    this.#supervisor = system.group('documents', 'one-for-one', INTENSITY, [this.#actor, this.#spreader]);
     this.#supervisor.onFailure = failed;
     this.#started = this.#supervisor.start().catch((error: unknown) => failed(coded(error)));
+  }
+
+  /** Tells the connected peers that the standing of this PoP has changed. */
+  spread(): void {
+    if (!this.#closed) this.#spreader.notify({ type: 'changed' });
+  }
+
+  /** Returns what a peer has reported last. Undefined if it has not been connected, or its release does not report it. */
+  standingOf(peer: PopId): Standing | undefined {
+    return this.#standings.get(peer);
+  }
+
+  /** Gives a peer the documents that it lacks, and returns its standing after that. Throws `PEER_*`. */
+  compare(peer: PopId): Promise<Standing> {
+    return this.#spreader.ask((reply) => ({ type: 'compare', peer, reply }), 2 * CALL_MS + 1_000);
   }
 
   /** Adds a source of documents for the requests of peers. */

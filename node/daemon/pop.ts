@@ -123,8 +123,8 @@ export type PopConfig = Pick<
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
 
 const SAMPLE_MS = 500;
-/** Longest wait for the leave request to be sent, real ms. */
-const LEAVE_MS = 2_000;
+/** Longest wait for this PoP to leave the agreement, real ms. */
+const LEAVE_MS = 4_000;
 /** Longest wait for the purge of a write to be on disk, real ms. */
 const PURGE_MS = 4_000;
 
@@ -164,7 +164,7 @@ export async function startPop(
   if (network) onClose('network', () => network.close());
   const connections = connect(identity, { store, sites }, network, world);
   const system = new ActorSystem({ ...world, yieldTurn });
-  const documents = new DocumentExchange({ ...world, ...connections, system, failed });
+  const documents = new DocumentExchange({ ...world, ...connections, system, failed, holder: operator });
   onClose('operator documents', () => documents.close());
   operator.connect(documents, (list) => network?.revoke(list), network);
   const { fetchTimes } = estimates;

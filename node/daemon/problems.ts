@@ -46,7 +46,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...siteProblems(pop),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),
-    ...(forecaster ? agreementProblems(forecaster) : []),
+    ...(forecaster ? agreementProblems(pop, forecaster) : []),
     ...pop.reloadProblems(),
     ...pop.origins.problems(pop.sites.all, pop.identity.name),
     ...pop.certificates.problems(),
@@ -150,21 +150,13 @@ function* versionProblems(pop: Examined): Iterable<Problem> {
   }
   const withheld = operator.withheldCharter();
   if (!withheld) return;
-  const { version, features, lacking, unknown } = withheld;
+  const { version, features, lacking } = withheld;
   const waits = `version ${version} of the charter waits, because it uses ${features.join(', ')}`;
-  const otherwise = 'or sign a higher version without that';
-  if (lacking.length > 0)
-    yield problem(
-      'CHARTER_WITHHELD',
-      `${waits}, which ${lacking.map(name).join(', ')} cannot read`,
-      `upgrade every such PoP, ${otherwise}`,
-    );
-  if (unknown.length > 0)
-    yield problem(
-      'CHARTER_READERS_UNKNOWN',
-      `${waits}, and the release of ${unknown.map(name).join(', ')} is unknown`,
-      `start or revoke every such PoP, ${otherwise}`,
-    );
+  yield problem(
+    'CHARTER_WITHHELD',
+    `${waits}, which ${lacking.map(name).join(', ')} cannot read`,
+    'upgrade every such PoP, or sign a higher version without that',
+  );
 }
 
 function* peerProblems(pop: Examined): Iterable<Problem> {
@@ -215,7 +207,10 @@ function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iter
 }
 
 /** Yields the reasons why this PoP does not plan from the cluster's decisions. */
-function* agreementProblems({ agreement: state, planned }: ForecasterStatus): Iterable<Problem> {
+function* agreementProblems(
+  pop: Examined,
+  { agreement: state, planned }: ForecasterStatus,
+): Iterable<Problem> {
   if (!state) return;
   if (state.diverged)
     yield problem(
@@ -233,9 +228,10 @@ function* agreementProblems({ agreement: state, planned }: ForecasterStatus): It
     yield problem(
       'NO_QUORUM',
       'the cluster has decided nothing for three epochs',
-      'too few members are connected, see `presage peers`',
+      'start the members that `presage peers` lacks; charters and purges work without them',
     );
-  if (planned.charterDiffers)
+  const isAhead = pop.operator.charters.terms().version > (state.decision?.charter.version ?? 0);
+  if (planned.charterDiffers && !isAhead)
     yield problem(
       'CHARTER_DIFFERS',
       'this PoP does not have the decided charter yet',

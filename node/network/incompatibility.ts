@@ -25,6 +25,6 @@ export function incompatibilityOf(
   if (!takesPurges(profile)) return `${release} cannot exchange purges with this one`;
   const protocols = missingProtocols(profile);
   if (protocols.length > 0) return `${release} has no common version of ${protocols.join(', ')}`;
-  const features = operator.charters.decidedFeatures().filter((name) => !profile.features.includes(name));
+  const features = operator.charters.featuresInUse().filter((name) => !profile.features.includes(name));
   return features.length > 0 ? `${release} cannot read ${features.join(', ')} in the charter` : undefined;
 }

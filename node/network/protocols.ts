@@ -2,6 +2,7 @@ import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../protocol/agreement/me
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../protocol/certificates/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
+import { STANDING_PROTOCOL } from '../../protocol/charter/standing.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
@@ -48,6 +49,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   RELEASE_PAGE_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
+  STANDING_PROTOCOL,
   WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */

@@ -65,7 +65,7 @@ export async function migrate(
   });
   const trust = identity.membership;
   const charters = await ActiveCharter.open(
-    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter, agreeing: false },
+    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter },
     { database, log, metrics },
   );
   const migration: Migration = { ...world, config, identity, database, sites: new Sites(charters.current()) };

@@ -30,6 +30,8 @@ export class Agreement {
   readonly #limiter = new RateLimiter();
   #effects: AgreementEffect[] = [];
   #timer = NEVER;
+  /** This PoP hurries to leave, and is still a member. */
+  #isHandingOver = false;
 
   constructor(options: AgreementOptions) {
     this.#options = options;
@@ -95,7 +97,7 @@ export class Agreement {
         heights.inputReady(now);
         break;
       case 'leaving':
-        this.#leave(input.operation);
+        this.#leave(input.operation, input.isUrgent === true, now);
         break;
       case 'joining':
         heights.joinRequests.operation = input.operation;
@@ -120,6 +122,7 @@ export class Agreement {
     this.#requestJoin(now);
     this.#heights.checkDegraded(now);
     this.#heights.run(now);
+    this.#handOver();
     this.#setTimer();
     const effects = this.#effects;
     this.#effects = [];
@@ -146,13 +149,22 @@ export class Agreement {
   }
 
   /** Sends the leave request without waiting for the disk, which may be slow or broken. */
-  #leave(operation: Uint8Array): void {
+  #leave(operation: Uint8Array, isUrgent: boolean, now: number): void {
     // The last member cannot leave, because only members can admit new PoPs.
     if (this.roster.length < 2) return;
     this.#heights.joinRequests.operation = undefined;
     this.#heights.operations.add(operation, 'leave');
     const bytes = encodeAgreement({ kind: 'join', operation });
     for (const to of this.#peers()) this.#effects.push({ type: 'send', to, bytes });
+    this.#isHandingOver = isUrgent;
+    if (isUrgent) this.#heights.hurry(now);
+  }
+
+  /** Sends the decision by which this PoP has left. Its last gossip may be lost, and it will not repeat it. */
+  #handOver(): void {
+    if (!this.#isHandingOver || this.#heights.isMember(this.#options.self)) return;
+    this.#isHandingOver = false;
+    for (const peer of this.#peers()) this.#sendDecision(peer, this.height);
   }
 
   #receiveGossip(from: PopId, bytes: Uint8Array, now: number): Verdict {

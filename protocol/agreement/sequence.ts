@@ -58,6 +58,8 @@ export class HeightSequence {
   #proposedAt = Number.NEGATIVE_INFINITY;
   /** The next proposal was ready while the height before was still active. */
   #isInputWaiting = false;
+  /** The last height of `hurry`. */
+  #hurryThrough = 0;
   /** Messages of the next height. */
   #early: { readonly from: PopId; readonly message: AgreementGossip }[] = [];
   /** By peer, the highest `seq` of this PoP's votes that it holds for the active height. */
@@ -222,6 +224,12 @@ export class HeightSequence {
     else this.#proposeAt = Math.min(this.#proposeAt, now);
   }
 
+  /** Proposes without waiting for the epoch, at this height and the next. One of them carries what is pending now. */
+  hurry(now: number): void {
+    this.#hurryThrough = this.height + 1;
+    this.#proposeAt = Math.min(this.#proposeAt, now);
+  }
+
   /** Reports that the cluster has decided nothing for too long. */
   checkDegraded(now: number): void {
     if (now < this.#degradedAt) return;
@@ -272,7 +280,8 @@ export class HeightSequence {
     const stored = this.#storedVotes;
     const isStored = stored?.height === height && stored.size === roster.length;
     this.#active = new ActiveHeight(height, me, quorum, coin, isStored ? stored : undefined);
-    if (this.#isInputWaiting) this.#proposeAt = Math.min(this.#proposeAt, now);
+    if (this.#isInputWaiting || height <= this.#hurryThrough)
+      this.#proposeAt = Math.min(this.#proposeAt, now);
     if (this.#active.votes.proposal) this.#active.graceAt = now + graceMs(this.#epochMs);
     this.#storedVotes = undefined;
     for (const { from, message } of early) if (message.height === height) this.#count(from, message, now);

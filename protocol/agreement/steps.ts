@@ -111,9 +111,9 @@ export type AgreementInput =
   | { readonly type: 'operation'; readonly operation: Uint8Array; readonly purpose?: string }
   /**
    * This PoP leaves the cluster. Its signed leave request is sent to all members immediately, and they propose it. The
-   * process may exit after the sends.
+   * process may exit after the sends. With `isUrgent`, the others need its vote, so it proposes at once.
    */
-  | { readonly type: 'leaving'; readonly operation: Uint8Array }
+  | { readonly type: 'leaving'; readonly operation: Uint8Array; readonly isUrgent?: boolean }
   /** The `join` operation of a PoP that is not in the roster; undefined to stop requesting admission. */
   | { readonly type: 'joining'; readonly operation: Uint8Array | undefined }
   /** The last `timer` has expired. */

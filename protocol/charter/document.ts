@@ -188,6 +188,10 @@ export function openCharter(encoded: Uint8Array, operatorKey: Uint8Array, genesi
   return { charter, terms, features: featuresOf(charter), signedTerms, encoded };
 }
 
+/** Verifies only the terms of a charter, which every release can read. Throws `CHARTER_INVALID`. */
+export const termsOf = (encoded: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): CharterTerms =>
+  openTerms(parts(encoded)[0], operatorKey, genesis);
+
 function parts(encoded: Uint8Array): [signedTerms: Uint8Array, document: Uint8Array] {
   try {
     const spec = { name: 'charter', maxBytes: CHARTER_BYTES, depth: 1, elements: 3, schema: envelope };

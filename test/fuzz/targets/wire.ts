@@ -11,6 +11,7 @@ import {
 } from '../../../protocol/catalogue/messages.ts';
 import { variantId } from '../../../protocol/catalogue/versions.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
+import { STANDING_PROTOCOL } from '../../../protocol/charter/standing.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
@@ -356,6 +357,17 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [DOCUMENT_PROTOCOL.reply.encode(Uint8Array.of(1, 2)), DOCUMENT_PROTOCOL.reply.encode(undefined)],
     run: roundTrip(DOCUMENT_PROTOCOL.reply.decode, DOCUMENT_PROTOCOL.reply.encode),
+  },
+  {
+    name: 'standing',
+    shape,
+    seeds: [
+      STANDING_PROTOCOL.request.encode({
+        standing: { charter: { version: 2, hash: digest }, charterSeen: 3 },
+        enclosed: { charter: Uint8Array.of(1, 2) },
+      }),
+    ],
+    run: called(STANDING_PROTOCOL),
   },
   {
     name: 'admission',

@@ -90,6 +90,7 @@ export class Member {
       createAgreement(() => ({
         self: this.self,
         genesis,
+        founders: founders.map(({ certificate }) => certificate.pop),
         database,
         gossip,
         streams,

@@ -53,48 +53,104 @@ describe('A charter that adds a feature', () => {
     return { a: a!, b: b!, c: c!, decision };
   }
 
-  it('is proposed only when all members are known to read it, and blocks no later version', async () => {
-    const { a, b, c, decision } = await prepare();
+  it('waits for a running PoP that cannot read it, and blocks no later version', async () => {
+    const { a, b, c } = await prepare();
     reads(b);
-    await a.documents.reread();
-    const [lacking, unknown] = [[b.identity.self], [c.identity.self]];
-    expect(a.documents.withheldCharter()).toEqual({ version: 2, features: [FEATURE], lacking, unknown });
-    reads(b, FEATURE);
-    a.documents.decided(decision);
-    expect(proposedTerms(a)).toBeUndefined();
-
     reads(c, FEATURE);
-    a.documents.decided(decision);
-    a.documents.decided({ ...decision, charter: proposedTerms(a)! });
-    expect([version(a), a.documents.charters.decidedFeatures()]).toEqual([2, [FEATURE]]);
+    await a.documents.reread();
+    await cluster.clock.advance(20_000);
+    const lacking = [b.identity.self];
+    expect(a.documents.withheldCharter()).toEqual({ version: 2, features: [FEATURE], lacking });
+    expect([version(a), proposedTerms(a)]).toEqual([1, undefined]);
 
-    cluster.profiles.clear();
+    reads(b, FEATURE);
+    await cluster.clock.advance(20_000);
+    expect([proposedTerms(a)?.version, a.documents.charters.featuresInUse()]).toEqual([2, [FEATURE]]);
+
+    reads(b);
     await cluster.charter('a', 3, WITH_FEATURE);
     await a.documents.reread();
     expect(proposedTerms(a)?.version).toBe(3);
   });
 
+  it('does not wait for dead members', async () => {
+    const { a } = await prepare();
+    await a.documents.reread();
+    await cluster.clock.advance(4_000);
+    expect(version(a)).toBe(2);
+  });
+
   it('does not take effect through a restart', async () => {
     const { a, b, c, decision } = await prepare();
     await a.close();
-    const again = await cluster.start('a');
     reads(b);
     reads(c, FEATURE);
+    const again = await cluster.start('a');
     again.documents.decided(decision);
+    await cluster.clock.advance(20_000);
     expect([version(again), proposedTerms(again)]).toEqual([1, undefined]);
     reads(b, FEATURE);
-    again.documents.decided(decision);
-    again.documents.decided({ ...decision, charter: proposedTerms(again)! });
+    await cluster.clock.advance(20_000);
     expect(version(again)).toBe(2);
   });
 
-  it('founds a cluster although a founder has not started', async () => {
-    const { decision } = await prepare();
+  it('is not spread by a new PoP that has no other', async () => {
+    const { a, c } = await prepare();
     await cluster.charter('b', 2, WITH_FEATURE);
     await cluster.stop();
-    const b = await cluster.start('b');
-    b.documents.decided({ ...decision, charter: NOTHING.charter });
-    expect(proposedTerms(b)?.version).toBe(2);
+    cluster.spreads = true;
+    reads(a);
+    const [b, again] = [await cluster.start('b'), await cluster.start('c')];
+    await cluster.clock.advance(20_000);
+    expect([version(b), version(again)]).toEqual([2, 1]);
+    reads(a, FEATURE);
+    await cluster.clock.advance(20_000);
+    expect(b.documents.standingOf(c.identity.self)?.charter.version).toBe(2);
+  });
+});
+
+describe('Without a decision', () => {
+  beforeEach(() => {
+    cluster.spreads = true;
+  });
+
+  it('a charter takes effect at once, reaches the peers, and stays after a restart', async () => {
+    const [a, b] = [await cluster.start('a'), await cluster.start('b')];
+    await cluster.charter('a', 2, site('films'));
+    await a.documents.reread();
+    expect(version(a)).toBe(2);
+    await cluster.clock.advance(1_000);
+    expect(a.documents.standingOf(b.identity.self)).toEqual(a.documents.standing());
+    await cluster.stop();
+
+    const [again, c] = [await cluster.start('b'), await cluster.start('c')];
+    expect(await again.documents.compare(c.identity.self)).toEqual(a.documents.standing());
+    expect(c.documents.charters.current().sites.map(({ id }) => id)).toEqual(['films']);
+  });
+
+  it('PoPs choose the same of two charters with one version, until the cluster decides for the other', async () => {
+    await cluster.charter('b', 1, site('other'));
+    cluster.spreads = false;
+    const pops = [await cluster.start('a'), await cluster.start('b')];
+    const hashes = () => pops.map(({ documents }) => documents.charters.terms().hash);
+    const [lower, higher] = pops
+      .map(({ documents }) => documents.charters.terms())
+      .sort((one, other) => (one.hash < other.hash ? -1 : 1));
+    cluster.spreads = true;
+    pops[0]!.exchange.spread();
+    await cluster.clock.advance(1_000);
+    expect(hashes()).toEqual([higher?.hash, higher?.hash]);
+    for (const { documents } of pops) documents.decided({ ...NOTHING, charter: lower! });
+    await cluster.clock.advance(60_000);
+    expect(hashes()).toEqual([lower?.hash, lower?.hash]);
+  });
+
+  it('a forged charter changes nothing', async () => {
+    const a = await cluster.start('a');
+    const forged = fromPem('CHARTER', await readFile(await cluster.charter('b', 2), 'utf8'), 'b');
+    const charter = forged.map((byte, at) => (at === forged.length - 3 ? byte ^ 1 : byte));
+    expect(() => a.documents.take({ charter })).toThrow('signed hash');
+    expect(version(a)).toBe(1);
   });
 });
 
@@ -107,7 +163,6 @@ describe('ActiveCharter', () => {
     for (const pop of [a!, b!, c!]) pop.documents.decided({ ...NOTHING, charter: first });
     await cluster.charter('a', 2, site('films'));
     await a!.documents.reread();
-    expect(version(a!)).toBe(1);
     const second = proposedTerms(a!)!;
     expect(second.version).toBe(2);
 
@@ -180,22 +235,17 @@ describe('ActiveCharter', () => {
     expect(proposedTerms(again)).toBeUndefined();
   });
 
-  it('ignores an unreadable file, and withdraws an undecided charter when the old file is restored', async () => {
+  it('ignores an unreadable file, and an older one', async () => {
     const a = await cluster.start('a');
-    a.documents.decided(NOTHING);
-    const first = proposedTerms(a)!;
-    a.documents.decided({ ...NOTHING, charter: first });
     const before = await readFile(a.charterFile);
     await cluster.charter('a', 2);
     await a.documents.reread();
-    expect(a.documents.charters.operationFor(first)).toBeDefined();
     await rm(a.charterFile);
     await a.documents.reread();
     expect(a.errors.join()).toContain('cannot be read');
     await writeFile(a.charterFile, before);
     await a.documents.reread();
-    expect(a.documents.charters.operationFor(first)).toBeUndefined();
-    expect(version(a)).toBe(1);
+    expect(version(a)).toBe(2);
   });
 
   it('applies a new epoch and horizon only after a restart', async () => {

@@ -15,6 +15,7 @@ import {
 } from '../../../node/cluster/issue.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { openLevel } from '../../../node/storage/level.ts';
+import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
 import { NO_CHARTER } from '../../../protocol/charter/terms.ts';
 import type { Decision } from '../../../protocol/decision/decision.ts';
 import { PresageError } from '../../../protocol/errors.ts';
@@ -23,7 +24,7 @@ import type { Profile } from '../../../protocol/membership/profile.ts';
 import type { Database } from '../../../protocol/ports/database.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
-import { type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
+import { type CallHandler, type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
 
 /** A decision without a charter or revocations. */
@@ -58,7 +59,9 @@ export class DocumentCluster {
   /** Profiles of the PoPs that count as connected. */
   readonly profiles = new Map<PopId, Profile>();
   readonly #files = new Map<string, PopFiles>();
-  readonly #handlers = new Map<PopId, (request: Uint8Array) => Promise<Uint8Array>>();
+  readonly #handlers = new Map<PopId, Map<string, CallHandler<Uint8Array, Uint8Array>>>();
+  /** Whether the PoPs compare their documents. Otherwise, they are like releases that only fetch decided ones. */
+  spreads = false;
   readonly #running = new Set<DocumentPop>();
 
   private constructor(operator: OperatorFiles) {
@@ -115,18 +118,20 @@ export class DocumentCluster {
     const log: Log = { ...silentLog, error: (message) => void errors.push(message), child: () => log };
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
     const documents = await ClusterDocuments.open(config, identity, { database, log, metrics });
+    const peers = {
+      self: identity.self,
+      connected: () => [...this.#handlers.keys()].filter((pop) => pop !== identity.self),
+      roundTripMs: () => undefined,
+      watch: () => () => undefined,
+    };
     const exchange = new DocumentExchange({
       system: new ActorSystem({ clock: this.clock, log, metrics, yieldTurn: () => setImmediate() }),
       failed: ({ code }) => void errors.push(code),
       clock: this.clock,
       random: seededRandom(1),
       streams: this.#streams(identity.self),
-      peers: {
-        self: identity.self,
-        connected: () => [...this.#handlers.keys()].filter((pop) => pop !== identity.self),
-        roundTripMs: () => undefined,
-        watch: () => () => undefined,
-      },
+      peers,
+      holder: documents,
     });
     const proposed: OperatorOperation[] = [];
     const revoked: Uint8Array[] = [];
@@ -138,6 +143,7 @@ export class DocumentCluster {
         documents.revocations.learned(list);
       },
       {
+        peers,
         known: () => [...this.profiles.keys()],
         isLinked: (pop) => this.profiles.has(pop),
         profileOf: (pop) => this.profiles.get(pop),
@@ -169,16 +175,22 @@ export class DocumentCluster {
   }
 
   #streams(self: PopId): Streams {
-    return typedStreams({
-      call: async (peer, _protocol, request) => {
-        const answer = this.#handlers.get(peer);
-        if (!answer) throw new PresageError('PEER_UNKNOWN');
-        const honest = await answer(request);
-        return this.lies.get(peer)?.(honest) ?? honest;
+    return typedStreams(
+      {
+        call: async (peer, { id }, request) => {
+          const answer = this.#handlers.get(peer)?.get(id);
+          if (!answer) throw new PresageError('PEER_UNKNOWN');
+          const honest = await answer(self, request, new AbortController().signal);
+          return this.lies.get(peer)?.(honest) ?? honest;
+        },
+        handle: ({ id }, handler) => {
+          this.#handlers.set(self, new Map(this.#handlers.get(self)).set(id, handler));
+        },
       },
-      handle: (_protocol, handler) => {
-        this.#handlers.set(self, (request) => handler(self, request, new AbortController().signal));
+      {
+        connect: async (_peer, deadlineMs) => deadlineMs,
+        speaks: (_peer, id) => this.spreads || id === DOCUMENT_PROTOCOL.id,
       },
-    });
+    );
   }
 }
