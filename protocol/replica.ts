@@ -174,7 +174,7 @@ export interface ReplicaIndex {
    * Loads all stored variants of a resource. Never rejects; unreadable variants count as missing. If the result
    * `isForOneUse`, it stays in memory only in place of less valuable replicas.
    */
-  load(key16: Key16, isForOneUse?: boolean): Promise<readonly Replica[]>;
+  load(key16: Key16, isForOneUse?: boolean): readonly Replica[] | Promise<readonly Replica[]>;
   validity(replica: Replica): Validity;
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;

@@ -34,7 +34,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return this.replicas.get(key16) ?? [];
   }
 
-  async load(key16: Key16): Promise<readonly Replica[]> {
+  load(key16: Key16): readonly Replica[] | Promise<readonly Replica[]> {
     return this.get(key16);
   }
 

@@ -192,7 +192,7 @@ export class SiteWarming {
   /** Returns the variants that no client has brought back in the meantime. */
   *#missing({ key16, variants }: Job): Steps<string[]> {
     const { replicas } = this.#deps;
-    const valid = (yield* wait(replicas.load(key16))).filter(
+    const valid = (yield* wait(Promise.resolve(replicas.load(key16)))).filter(
       (replica) => replicas.validity(replica) === 'valid',
     );
     return variants.filter((variant) => !valid.some((replica) => replica.variant === variant));

@@ -200,7 +200,7 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.get(key16);
   }
 
-  async load(key16: Key16, isForOneUse = false): Promise<readonly HeldReplica[]> {
+  load(key16: Key16, isForOneUse = false): readonly HeldReplica[] | Promise<readonly HeldReplica[]> {
     const held = this.catalogue.get(key16);
     if (this.#entries.countOf(key16) <= held.length) return held;
     let load = this.#loads.get(key16);

@@ -2,6 +2,7 @@ import { BriefMap } from '../../protocol/brief-map.ts';
 import { coded } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
+import { after, type Soon } from '../platform/eventual.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
@@ -65,13 +66,13 @@ export class Exchanges {
     );
   }
 
-  /** Runs `serve` within the quotas of the client's network. Calls `refuse` if they or `serve` fail. Never rejects. */
-  async run(
+  /** Runs `serve` within the quotas of the client's network. Calls `refuse` if they or `serve` fail. */
+  run(
     admitted: Admitted,
     channel: Channel,
-    serve: (exchange: OpenExchange) => Promise<void>,
+    serve: (exchange: OpenExchange) => Soon<void>,
     refuse: (refusal: Refusal, loan: Loan | undefined, startedAt: number) => void,
-  ): Promise<void> {
+  ): void {
     const { clock, lender } = this.#context.deps;
     const { client, request } = admitted;
     const startedAt = clock.monotonic();
@@ -80,20 +81,28 @@ export class Exchanges {
       : undefined;
     const serial = this.#serial++;
     let exchange: OpenExchange | undefined;
-    try {
-      exchange = this.#begin(admitted, channel, loan, startedAt);
-      this.#open.set(serial, exchange);
-      const { permit } = exchange;
-      if (permit.turn) await permit.turn;
-      if (!permit.turn || !permit.signal.aborted) await serve(exchange);
-    } catch (failure) {
-      const error = coded(failure);
-      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
-    } finally {
+    const end = () => {
       this.#open.delete(serial);
       if (exchange) this.#end(exchange);
       loan?.end();
+    };
+    const fail = (failure: unknown) => {
+      const error = coded(failure);
+      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
+      end();
+    };
+    let served: Soon<void>;
+    try {
+      const begun = this.#begin(admitted, channel, loan, startedAt);
+      const { turn, signal } = begun.permit;
+      exchange = begun;
+      this.#open.set(serial, begun);
+      served = turn ? turn.then(() => (signal.aborted ? undefined : serve(begun))) : serve(begun);
+    } catch (failure) {
+      fail(failure);
+      return;
     }
+    after(served, end, fail);
   }
 
   /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */

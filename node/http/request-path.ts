@@ -1,9 +1,10 @@
+import { after, type Soon } from '../platform/eventual.ts';
 import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
-import type { Cache } from './cache/cache.ts';
+import type { Cache, Found } from './cache/cache.ts';
 import type { Loan } from './cache/lender.ts';
-import { orElse, ownReply, type Reply, type Sent } from './cache/reply.ts';
-import { type Channel, type Delivery, sendPrepared, type Unsent } from './delivery/delivery.ts';
+import { orElse, ownReply, type Reply } from './cache/reply.ts';
+import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';
 import { fixedReply } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { DoubtedResponses } from './fills/doubted-responses.ts';
@@ -71,43 +72,56 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
   else {
     // 3. Wait for the client's turn.
     const run = () => exchanges.run(received, channel, (exchange) => serve(parts, exchange), refuse);
-    void reports.recorder.around(message, run);
+    reports.recorder.around(message, run);
   }
 }
 
-async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
-  const { misses, slices, delivery, reports } = parts;
-  let reply: Reply | undefined = await choose(parts, exchange);
-  if (exchange.request.range !== undefined) reply = await misses.growth.follow(exchange, reply);
-  misses.unshared.observe(exchange, reply);
-  for (;;) {
-    if (reply.file) reply = await slices.complete(exchange, reply);
-    reply = reports.watched(exchange, reply);
-    // 6. Deliver. If the body fails before its first byte, the client can still get another reply.
-    const sent: Sent | Unsent = await delivery.send(reply, exchange, exchange);
-    if (!('failure' in sent)) {
-      reply.ended?.(sent);
-      // 7. Report.
-      return reports.delivered(exchange, reply, sent);
-    }
-    reply = await reply.fallback?.(sent.failure);
-    if (!reply) throw sent.failure;
-  }
+/** Each step continues at once if it has nothing to wait for, so a plain pass creates no promise. */
+function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
+  const { growth, unshared } = parts.misses;
+  return after(choose(parts, exchange), (chosen) =>
+    after(exchange.request.range === undefined ? chosen : growth.follow(exchange, chosen), (reply) => {
+      unshared.observe(exchange, reply);
+      return deliver(parts, exchange, reply);
+    }),
+  );
 }
 
-async function choose(
-  { proxy, authorizer, cache, doubted, misses }: Parts,
-  exchange: Exchange,
-): Promise<Reply> {
+function choose(parts: Parts, exchange: Exchange): Soon<Reply> {
+  const { proxy, authorizer, cache, doubted } = parts;
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   if (exchange.bypass) return proxy.forward(exchange);
-  const refusal = exchange.request.needsConsent && (await authorizer.refusalOf(exchange));
-  if (refusal) return refusal;
-  // 4. Look up.
-  let found = await cache.lookUp(exchange);
-  if (found.stale?.stored.doubt) found = await doubted.resolve(exchange, found.stale);
+  return after(exchange.request.needsConsent ? authorizer.refusalOf(exchange) : undefined, (refusal) => {
+    if (refusal) return refusal;
+    // 4. Look up.
+    const found = after(cache.lookUp(exchange), (first) =>
+      first.stale?.stored.doubt ? doubted.resolve(exchange, first.stale) : first,
+    );
+    return after(found, (certain) => fetchIfNeeded(parts, exchange, certain));
+  });
+}
+
+function fetchIfNeeded({ misses }: Parts, exchange: Exchange, found: Found): Soon<Reply> {
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
   if (!found.reply) return misses.fetch(exchange, found);
   if (found.stale) void misses.revalidate(exchange, found.stale);
   return orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
+}
+
+function deliver(parts: Parts, exchange: OpenExchange, chosen: Reply): Soon<void> {
+  const { slices, delivery, reports } = parts;
+  return after(chosen.file ? slices.complete(exchange, chosen) : chosen, (complete) => {
+    const reply = reports.watched(exchange, complete);
+    // 6. Deliver. If the body fails before its first byte, the client can still get another reply.
+    return after(delivery.send(reply, exchange, exchange), (sent) => {
+      if ('failure' in sent)
+        return after(reply.fallback?.(sent.failure), (other) => {
+          if (!other) throw sent.failure;
+          return deliver(parts, exchange, other);
+        });
+      reply.ended?.(sent);
+      // 7. Report.
+      return reports.delivered(exchange, reply, sent);
+    });
+  });
 }

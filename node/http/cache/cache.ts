@@ -1,4 +1,6 @@
 import { exceeds } from '../../../protocol/ports/metrics.ts';
+import type { Replica } from '../../../protocol/replica.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { EdgeContext } from './context.ts';
@@ -27,14 +29,19 @@ export class Cache {
     this.#lookup = lookup;
   }
 
-  async lookUp(requested: ResolvedRequest): Promise<Found> {
+  lookUp(requested: ResolvedRequest): Soon<Found> {
     const { deps, limits } = this.#context;
     const { request, resolved } = requested;
     // `parseRanges` enforces this limit.
     if (request.range) exceeds(limits.ranges, request.range.split(',').length);
     // Threads learn where a response is on disk only from a replica that stays in memory.
-    const replicas = await deps.index.load(resolved.key16, !this.#context.threads);
-    const now = deps.demand.now();
+    const loaded = deps.index.load(resolved.key16, !this.#context.threads);
+    return after(loaded, (replicas) => this.#find(requested, replicas));
+  }
+
+  #find(requested: ResolvedRequest, replicas: readonly Replica[]): Found {
+    const { request, resolved } = requested;
+    const now = this.#context.deps.demand.now();
     const why = replicas.length > 0 ? 'vary-miss' : 'uri-miss';
     let selected = this.#lookup.select(resolved, request.lines, replicas);
     if (!selected?.stored.fresh(now)) {

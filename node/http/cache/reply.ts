@@ -1,6 +1,7 @@
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
+import type { Soon } from '../../platform/eventual.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import type { Tunnel } from '../messages/origin-call.ts';
@@ -86,7 +87,7 @@ export const ownReply = (
 });
 
 /** Lets a request continue with `next` if a reply fails, and has no replacement of its own. */
-export const orElse = (reply: Reply, next: () => Promise<Reply>): Reply => ({
+export const orElse = (reply: Reply, next: () => Soon<Reply>): Reply => ({
   ...reply,
   fallback: async (error) => (await reply.fallback?.(error)) ?? next(),
 });

@@ -3,6 +3,7 @@ import { CLIENT_LEFT } from '../../../protocol/monitoring/response-counts.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Soon } from '../../platform/eventual.ts';
 import type { Loan } from '../cache/lender.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
@@ -50,6 +51,8 @@ export interface Unsent {
   readonly failure: unknown;
 }
 
+type Sending = { -readonly [Name in keyof Sent]: Sent[Name] };
+
 /** Writes replies to the connections of clients. */
 export class Delivery {
   /** The port of a TLS listener, for redirects. */
@@ -61,18 +64,18 @@ export class Delivery {
   }
 
   /**
-   * Sends a reply, and resolves after the last write. A failure after the head aborts the response, so that the client
+   * Sends a reply. The result is there after the last write. A failure after the head aborts the response, so that the client
    * can detect the truncation.
    */
-  async send(
+  send(
     chosen: Reply,
     { message, response }: Channel,
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
-  ): Promise<Sent | Unsent> {
-    const { clock, metrics, clientTimeoutMs } = this.#deps;
+  ): Soon<Sent | Unsent> {
+    const { clock, clientTimeoutMs } = this.#deps;
     const reply = this.#shaped(chosen, to);
     const { status, body, source, tunnel } = reply;
-    const sent = { status, bytes: 0, isComplete: false, headAt: undefined as number | undefined };
+    const sent: Sending = { status, bytes: 0, isComplete: false, headAt: undefined };
     const head = () => {
       sent.headAt = clock.monotonic();
       return headOf(this.#deps, reply, to);
@@ -86,7 +89,6 @@ export class Delivery {
       response.destroy();
       return source.error === 'CANCELLED' ? { ...sent, status: CLIENT_LEFT } : sent;
     }
-    let pieces: AsyncIterator<Uint8Array> | undefined;
     try {
       const omitsBody = !body.isPassed && (message.method === 'HEAD' || bodiless(status));
       if (tunnel) switchProtocols(message.socket, head(), tunnel, clientTimeoutMs);
@@ -94,33 +96,54 @@ export class Delivery {
       else if (body.whole && body.whole.length <= WHOLE_MAX) {
         response.writeHead(status, head()).end(body.whole);
         sent.bytes = body.whole.length;
-      } else {
-        pieces = body.read()[Symbol.asyncIterator]();
-        // Until the first piece is there, another reply could take over. None can for one that is passed on.
-        const first = body.isPassed ? undefined : await pieces.next();
-        response.writeHead(status, head());
-        // The client must not have to wait for the first event to get the head.
-        if (body.isPassed && hasEvents(reply.fields)) response.write(NO_BYTES);
-        let next = first ?? (await pieces.next());
-        while (!next.done && !response.destroyed) {
-          sent.bytes += next.value.length;
-          if (!response.write(next.value)) await drained(response, clientTimeoutMs);
-          // Reading on could fetch another slice.
-          if (!response.destroyed) next = await pieces.next();
-        }
-        if (!next.done || sent.bytes !== (body.size ?? sent.bytes)) response.destroy();
-        if (response.destroyed) return sent;
-        addTrailers(response, body.trailers?.() ?? []);
-        response.end();
-      }
+      } else return this.#sendPieces(reply, response, head, sent);
       sent.isComplete = true;
+      return sent;
     } catch (failure) {
-      if (!response.headersSent) return { failure };
-      if (!response.destroyed) metrics.count('edge_cut_total', { code: codeOf(failure) });
-      response.destroy();
+      return this.#cut(response, sent, failure);
+    }
+  }
+
+  async #sendPieces(
+    reply: Reply,
+    response: HttpResponse,
+    head: () => string[],
+    sent: Sending,
+  ): Promise<Sent | Unsent> {
+    const { clientTimeoutMs } = this.#deps;
+    const { status, body } = reply;
+    let pieces: AsyncIterator<Uint8Array> | undefined;
+    try {
+      pieces = body.read()[Symbol.asyncIterator]();
+      // Until the first piece is there, another reply could take over. None can for one that is passed on.
+      const first = body.isPassed ? undefined : await pieces.next();
+      response.writeHead(status, head());
+      // The client must not have to wait for the first event to get the head.
+      if (body.isPassed && hasEvents(reply.fields)) response.write(NO_BYTES);
+      let next = first ?? (await pieces.next());
+      while (!next.done && !response.destroyed) {
+        sent.bytes += next.value.length;
+        if (!response.write(next.value)) await drained(response, clientTimeoutMs);
+        // Reading on could fetch another slice.
+        if (!response.destroyed) next = await pieces.next();
+      }
+      if (!next.done || sent.bytes !== (body.size ?? sent.bytes)) response.destroy();
+      if (response.destroyed) return sent;
+      addTrailers(response, body.trailers?.() ?? []);
+      response.end();
+      sent.isComplete = true;
+      return sent;
+    } catch (failure) {
+      return this.#cut(response, sent, failure);
     } finally {
       if (pieces) await pieces.return?.();
     }
+  }
+
+  #cut(response: HttpResponse, sent: Sent, failure: unknown): Sent | Unsent {
+    if (!response.headersSent) return { failure };
+    if (!response.destroyed) this.#deps.metrics.count('edge_cut_total', { code: codeOf(failure) });
+    response.destroy();
     return sent;
   }
 

@@ -27,6 +27,15 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
   };
 }
 
+/** Whether a client's request concerns neither other clients, nor other PoPs, nor a stored response. */
+export const isSolitary = ({
+  purpose,
+  uncollapsed,
+  skipsPeers,
+  stored,
+  needsConsent,
+}: FillRequest): boolean => purpose === 'client' && uncollapsed && skipsPeers && !stored && !needsConsent;
+
 /** Returns how a fill uses other PoPs, or `undefined` if it does not. */
 export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undefined {
   const { peers } = PURPOSES[purpose];

@@ -159,6 +159,9 @@ export type Outcome =
   | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable })
   | { readonly kind: 'failed'; readonly error: PresageError };
 
+/** A result that leaves nothing to store. */
+export type Unfilled = Extract<Outcome, { kind: 'uncacheable' | 'failed' }>;
+
 /** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
 export interface Streaming extends Aged {
   readonly kind: 'streaming';

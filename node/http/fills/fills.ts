@@ -1,16 +1,18 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { BriefMap } from '../../../protocol/brief-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { hash32 } from '../../../protocol/math/rendezvous.ts';
 import { isDistress, isServerError } from '../../../protocol/origin-statuses.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import type { Requester } from '../admission/quotas.ts';
+import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, isReusable, lifetimeRuleOf, storedFields } from '../cache/stored-response.ts';
+import { Cancellation } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { bornAtOf, whyNotStored } from '../semantics/terms.ts';
@@ -20,18 +22,20 @@ import { Auditor } from './auditor.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
-import { Fill, type FillRequest, type Outcome, type Uncacheable } from './fill.ts';
+import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
 import { fillFor, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Patience } from './patience.ts';
 import { PURPOSES } from './purposes.ts';
 import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
-import { Upstream } from './upstream.ts';
+import { type Obtained, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 
 /** Maximum number of resources whose Vary names are remembered. */
 const REMEMBERED_MAX = 16_384;
+/** Number of groups of resources whose last change is remembered. */
+const CHANGE_GROUPS = 4_096;
 /** Fields without which a head cannot name its slices. */
 const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'vary']);
 
@@ -46,6 +50,9 @@ export class Fills {
   readonly #running = new BriefMap<string, Fill>();
   readonly #all = new BriefMap<Key16, readonly Fill[]>();
   readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
+  /** The number of changes by unsafe requests, and its value at the last one of each group of resources. */
+  #changes = 0;
+  readonly #changedAt = new Float64Array(CHANGE_GROUPS);
 
   constructor(context: EdgeContext) {
     this.#context = context;
@@ -91,10 +98,46 @@ export class Fills {
       this.withdraw(running);
     }
     const ticket = this.#upstream.ticket(request.resolved);
-    const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
+    const fill = this.#begin(request, ticket, async (begun) =>
+      this.#conclude(begun, request, await this.#upstream.obtain(begun, request)),
+    );
     if (!request.copying) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
+  }
+
+  /**
+   * Sends a request that `isSolitary`. Its response will hardly be stored, so a fill begins only if the head allows that.
+   * Never rejects.
+   */
+  fetchAlone(request: FillRequest): PromiseLike<Fill | Unfilled> {
+    const { resolved, requester } = request;
+    const changes = this.#changes;
+    const startedAt = this.#context.deps.clock.monotonic();
+    const cancellation = new Cancellation();
+    const cancel = () => cancellation.abort(ABANDONED);
+    requester.signal?.addEventListener('abort', cancel);
+    const received = (fetched: Fetched): Fill | Unfilled => {
+      const { ticket, response, requestedAt, receivedAt } = fetched;
+      requester.signal?.removeEventListener('abort', cancel);
+      const why = whyNotStored(request, this.#context.termsOf(resolved, response, response.receivedAt));
+      if (why) {
+        this.#notStorable(request, response.status, why);
+        return { kind: 'uncacheable', why, ticket, response, requestedAt, receivedAt };
+      }
+      const fill = this.#begin(request, ticket, async (begun) =>
+        this.#conclude(begun, request, await this.#upstream.adopt(begun, request, fetched)),
+      );
+      fill.invalidated = (this.#changedAt[groupOf(resolved.key16)] ?? 0) > changes;
+      fill.patience.start(startedAt);
+      fill.hurry();
+      if (fill.waiters.signal.aborted) cancel();
+      else fill.waiters.signal.addEventListener('abort', cancel);
+      return fill;
+    };
+    return this.#upstream
+      .send(request, cancellation)
+      .then(received, (error): Unfilled => ({ kind: 'failed', error: coded(error) }));
   }
 
   /** Runs or joins a fill without a client. Returns `undefined` if nothing was stored. Throws if the origin fails. */
@@ -143,6 +186,7 @@ export class Fills {
   /** Marks the fills of a changed resource as outdated. They still serve their waiting clients, but store nothing. */
   invalidate(key16: Key16): void {
     this.#context.partials.invalidate(key16);
+    this.#changedAt[groupOf(key16)] = ++this.#changes;
     for (const fill of this.#of(key16)) {
       fill.invalidated = true;
       this.withdraw(fill);
@@ -204,8 +248,7 @@ export class Fills {
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
-  async #run(fill: Fill, request: FillRequest): Promise<Outcome> {
-    const obtained = await this.#upstream.obtain(fill, request);
+  #conclude(fill: Fill, request: FillRequest, obtained: Obtained): Outcome {
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
@@ -220,6 +263,14 @@ export class Fills {
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
       void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
     return outcome;
+  }
+
+  #notStorable(request: FillRequest, status: number, why: Uncacheable): void {
+    const { resolved, hasAuthorization, directives } = request;
+    this.cacheability.explain(resolved.key16, why);
+    // A client must not be able to disable collapsing for other clients with its own request headers.
+    const clientMade = hasAuthorization || directives.has('no-store');
+    if (status < 500 && !clientMade && !sliceOf(resolved.key)) this.cacheability.notReusable(request, status);
   }
 
   #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
@@ -259,9 +310,7 @@ export class Fills {
       (fetched.shield && terms.lifetimeMs === 0 ? 'freshness' : undefined) ??
       (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
     if (why) {
-      // A client must not be able to disable collapsing for other clients with its own request headers.
-      const clientMade = request.hasAuthorization || request.directives.has('no-store');
-      if (status < 500 && !clientMade && !isSlice) cacheability.notReusable(request, status);
+      this.#notStorable(request, status, why);
       return uncacheable(why);
     }
     const end = endOf(response, terms);
@@ -308,3 +357,5 @@ export class Fills {
     });
   }
 }
+
+const groupOf = (key16: Key16): number => hash32(key16) % CHANGE_GROUPS;

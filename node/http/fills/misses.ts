@@ -1,6 +1,7 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';
@@ -16,8 +17,8 @@ import { isManifest } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
-import type { FillRequest } from './fill.ts';
-import { fillFor } from './fill-request.ts';
+import { Fill, type FillRequest } from './fill.ts';
+import { fillFor, isSolitary } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
@@ -54,7 +55,7 @@ export class Misses {
   }
 
   /** `isDelayed` is set once the request has waited for the miss rate of its network. Throws `HTTP_*` or `ORIGIN_*`. */
-  async fetch(exchange: Exchange, { why, stale }: Found, isDelayed = false): Promise<Reply> {
+  fetch(exchange: Exchange, { why, stale }: Found, isDelayed = false): Soon<Reply> {
     const { request } = exchange;
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError(
@@ -112,36 +113,40 @@ export class Misses {
   }
 
   /** Tries fills until the request can use one. It continues here if that reply fails before its first byte. */
-  async #try(miss: Miss): Promise<Reply> {
-    let reply = miss.attempts === 0 ? await this.#awaitEnding(miss) : undefined;
-    while (!reply) reply = await this.#attempt(miss);
-    const { stored } = reply.source;
-    if (!reply.fallback) return reply;
-    return orElse(reply, () => {
-      if (stored) miss.stale = undefined;
-      miss.attempts ||= 1;
-      return this.#try(miss);
-    });
+  #try(miss: Miss): Soon<Reply> {
+    const until = (reply: Reply | undefined): Soon<Reply> => {
+      if (!reply) return after(this.#attempt(miss), until);
+      if (!reply.fallback) return reply;
+      const { stored } = reply.source;
+      return orElse(reply, () => {
+        if (stored) miss.stale = undefined;
+        miss.attempts ||= 1;
+        return this.#try(miss);
+      });
+    };
+    return after(miss.attempts === 0 ? this.#awaitEnding(miss) : undefined, until);
   }
 
   /** Waits for a complete response that is being stored, if no fill could be shared. It may also provide a validator. */
-  async #awaitEnding(miss: Miss): Promise<Reply | undefined> {
+  #awaitEnding(miss: Miss): Promise<Reply | undefined> | undefined {
     const { request, resolved } = miss.exchange;
+    const ending = miss.stale ? undefined : this.#fills.ending(resolved.key16);
+    if (!ending) return undefined;
     const isParticular =
       this.#fills.cacheability.skipsCollapsing({ resolved, lines: request.lines }) ||
       this.#fills.varies(resolved.key16) ||
       !request.directives.empty;
-    const ending = isParticular && !miss.stale && this.#fills.ending(resolved.key16);
-    if (!ending) return undefined;
-    await ending.done;
-    miss.stale = this.#lookup.select(resolved, request.lines);
-    const now = this.#context.deps.demand.now();
-    if (!miss.stale || reuseOf(miss.stale, request, now) !== 'fresh') return undefined;
-    return this.#cache.storedReply(miss.stale.stored, { kind: 'hit' }, now);
+    if (!isParticular) return undefined;
+    return ending.done.then(() => {
+      miss.stale = this.#lookup.select(resolved, request.lines);
+      const now = this.#context.deps.demand.now();
+      if (!miss.stale || reuseOf(miss.stale, request, now) !== 'fresh') return undefined;
+      return this.#cache.storedReply(miss.stale.stored, { kind: 'hit' }, now);
+    });
   }
 
   /** Starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
-  async #attempt(miss: Miss): Promise<Reply | undefined> {
+  #attempt(miss: Miss): Soon<Reply | undefined> {
     const { exchange, why } = miss;
     const { request, resolved, permit } = exchange;
     // The fill that this request has waited for may have shown that its URL is not shareable.
@@ -156,7 +161,15 @@ export class Misses {
     const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
     if (permit.signal.aborted) throw permit.signal.reason;
-    return this.#outcomes.replyOf(miss, wanted, this.#fills.join(wanted));
+    if (miss.overdue || !isSolitary(wanted))
+      return this.#outcomes.replyOf(miss, wanted, this.#fills.join(wanted));
+    return this.#fills
+      .fetchAlone(wanted)
+      .then((result) =>
+        result instanceof Fill
+          ? this.#outcomes.replyOf(miss, wanted, { fill: result, leader: true })
+          : this.#outcomes.replyWithoutFill(miss, wanted, result),
+      );
   }
 
   /** The response may have been stored in the meantime. */

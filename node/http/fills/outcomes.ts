@@ -2,6 +2,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { commonVariant } from '../../../protocol/replica.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
@@ -19,7 +20,7 @@ import { forwardRead, passRange } from '../proxy/reads.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
-import type { Fill, FillRequest, Outcome, Streaming } from './fill.ts';
+import type { Fill, FillRequest, Outcome, Streaming, Unfilled } from './fill.ts';
 import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
@@ -109,10 +110,17 @@ export class Outcomes {
       case 'streaming':
         return this.#ofStreaming(miss, joined, outcome);
       case 'uncacheable':
-        return leader ? this.#ofUncacheable(miss, joined, outcome) : undefined;
+        return leader ? this.#ofUncacheable(miss, wanted, outcome) : undefined;
       case 'failed':
-        return this.#ofFailure(miss, joined, outcome);
+        return this.#ofFailure(miss, wanted, outcome);
     }
+  }
+
+  /** Like `replyOf`, for a request whose response has needed no fill. */
+  replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Soon<Reply | undefined> {
+    return outcome.kind === 'failed'
+      ? this.#ofFailure(miss, wanted, outcome)
+      : this.#ofUncacheable(miss, wanted, outcome);
   }
 
   /** Takes the response that a request has stopped waiting for, if it comes before its own and suits it. */
@@ -182,7 +190,7 @@ export class Outcomes {
     return !needsOwn;
   }
 
-  #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Reply | Promise<Reply> | undefined {
+  #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Soon<Reply> | undefined {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
@@ -192,7 +200,7 @@ export class Outcomes {
     // An origin that has ignored the range would do so again.
     if (!(leader && wanted.ownRange) && farAhead(exchange.request, streaming)) {
       const ahead = forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
-      return ahead.then((reply) => ({
+      return after(ahead, (reply) => ({
         ...reply,
         ended: (sent) => {
           reply.ended?.(sent);
@@ -252,11 +260,7 @@ export class Outcomes {
     return false;
   }
 
-  async #ofUncacheable(
-    miss: Miss,
-    { wanted }: Joined,
-    outcome: Of<'uncacheable'>,
-  ): Promise<Reply | undefined> {
+  #ofUncacheable(miss: Miss, wanted: FillRequest, outcome: Of<'uncacheable'>): Soon<Reply | undefined> {
     const { exchange } = miss;
     const { response } = outcome;
     const { key16 } = exchange.resolved;
@@ -271,8 +275,8 @@ export class Outcomes {
     this.unsliced.delete(key16);
     if (extentOf(wanted) === 'head' && (response.status === 206 || response.status === 416)) {
       // If the body fails, the range is requested again.
-      await this.#context.partials.keep(exchange, outcome).catch(() => undefined);
-      return this.#withoutSlices(miss);
+      const kept = this.#context.partials.keep(exchange, outcome).catch(() => undefined);
+      return kept.then(() => this.#withoutSlices(miss));
     }
     if (exchange.request.range !== undefined && wasteful(response)) {
       // The client wants only a range, and the large body cannot be stored. Retry with the range.
@@ -318,7 +322,7 @@ export class Outcomes {
     };
   }
 
-  #ofFailure({ stale, why }: Miss, { wanted }: Joined, { error }: Of<'failed'>): Reply | undefined {
+  #ofFailure({ stale, why }: Miss, wanted: FillRequest, { error }: Of<'failed'>): Reply | undefined {
     // The request has joined a copy that gave up without asking the origin.
     if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
     const { deps, pop } = this.#context;

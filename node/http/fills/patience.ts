@@ -39,8 +39,8 @@ export class Patience {
   }
 
   /** Reports that the origin is being asked. Until then, the deadlines for other PoPs limit the wait. */
-  start(): void {
-    this.#startedAt ??= this.#clock.monotonic();
+  start(at = this.#clock.monotonic()): void {
+    this.#startedAt ??= at;
     this.#schedule();
   }
 

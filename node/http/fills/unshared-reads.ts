@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
@@ -70,27 +71,22 @@ export class UnsharedReads {
   }
 
   /** Stores nothing, because the response may depend on the restored parts. Throws `HTTP_*` or `ORIGIN_*`. */
-  async forward(exchange: Exchange, why: Forwarded): Promise<Reply> {
+  forward(exchange: Exchange, why: Forwarded): Soon<Reply> {
     const context = this.#context;
     const { request, resolved, interim } = exchange;
-    const asked = { resolved, lines: request.lines };
     const hadCookies = request.removedCookies.length > 0;
     request.restore();
-    const { response } = await askOrigin(context, exchange, {
-      ...originRequest(context, exchange, false),
-      interim,
-    });
-    const { status, headers, receivedAt } = response;
-    const whole = { status: status === 206 || status === 304 ? 200 : status, headers };
-    const refusal = whyNotStored(request, context.termsOf(resolved, whole, receivedAt));
-    // With its cookies, a response can look shareable although one without them would set them again.
-    if (refusal || hadCookies) this.#cacheability.stillUnshareable(asked);
-    if (refusal || varyNames(headers).includes('cookie')) this.#harmless.delete(resolved.key16);
-    else this.#harmless.set(resolved.key16, true);
-    return passedReply(context, exchange, response, {
-      why,
-      originStatus: status,
-      detail: refusal ?? 'unchanged',
+    const unchanged = originRequest(context, exchange, false, interim);
+    return after(askOrigin(context, exchange, unchanged), ({ response }) => {
+      const { status, headers, receivedAt } = response;
+      const whole = { status: status === 206 || status === 304 ? 200 : status, headers };
+      const refusal = whyNotStored(request, context.termsOf(resolved, whole, receivedAt));
+      // With its cookies, a response can look shareable although one without them would set them again.
+      if (refusal || hadCookies) this.#cacheability.stillUnshareable({ resolved, lines: request.lines });
+      if (refusal || varyNames(headers).includes('cookie')) this.#harmless.delete(resolved.key16);
+      else this.#harmless.set(resolved.key16, true);
+      const source = { why, originStatus: status, detail: refusal ?? 'unchanged' };
+      return passedReply(context, exchange, response, source);
     });
   }
 }

@@ -10,7 +10,8 @@ import type { HedgedPull, PeerFill, PeerUse, ShieldRoute } from '../cache/cluste
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
-import type { OriginResponse } from '../origins/origin.ts';
+import type { Signal } from '../messages/cancellation.ts';
+import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { retryDelayMs } from '../semantics/date.ts';
@@ -36,8 +37,13 @@ const PEERS_TIMEOUT_MS = 10_000;
 const STALL_MS = 3_000;
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
-type Obtained =
+export type Obtained =
   Extract<Outcome, { kind: 'stored' }> | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
+
+/** Those on whose behalf an origin request is sent. */
+interface Sender extends Pick<Fill, 'ticket'> {
+  readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
+}
 
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
 export class Upstream {
@@ -87,11 +93,21 @@ export class Upstream {
       const origin = this.#askOrigin(fill, request, request.stored);
       return reserve ? this.#hedged(origin, request, reserve) : origin;
     }
-    const head = () => this.#send(request, [], fill, 'HEAD');
+    const head = async () => this.#send(request, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
       : this.#askOrigin(fill, request, undefined);
+  }
+
+  /** Sends a request that has no fill yet. */
+  send(request: FillRequest, signal: Signal): PromiseLike<Fetched> {
+    return this.#send(request, [], { ticket: this.ticket(request.resolved), waiters: { signal } });
+  }
+
+  /** Continues with the response to `send`, once it has a fill. */
+  adopt(fill: Fill, request: FillRequest, fetched: Fetched): Promise<Obtained> {
+    return this.#askOrigin(fill, request, undefined, fetched);
   }
 
   /** Takes only a replica that the client can get as it is, because its request must not reach the origin again. */
@@ -116,12 +132,17 @@ export class Upstream {
   }
 
   /** Fetches a resource, or revalidates `held`. Repeats the request only after a response that could be stored. */
-  async #askOrigin(fill: Fill, request: FillRequest, held: StoredResponse | undefined): Promise<Obtained> {
+  async #askOrigin(
+    fill: Fill,
+    request: FillRequest,
+    held: StoredResponse | undefined,
+    first?: Fetched,
+  ): Promise<Obtained> {
     // Unknown headers must not change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     let stored = isUnkeyed ? undefined : held;
     for (let repeated = 0; ; ) {
-      const fetched = await this.#fetch(request, stored, fill);
+      const fetched = (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
       const { response } = fetched;
       if (response.status === 304 && stored) {
         response.body.destroy();
@@ -170,7 +191,7 @@ export class Upstream {
     return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
   }
 
-  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
+  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): PromiseLike<Fetched> {
     const slice = sliceOf(request.resolved.key);
     const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
     const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
@@ -209,12 +230,12 @@ export class Upstream {
     };
   }
 
-  async #send(
+  #send(
     request: FillRequest,
     fields: Fields,
-    { ticket, waiters }: Fill,
+    { ticket, waiters }: Sender,
     method: 'GET' | 'HEAD' = 'GET',
-  ): Promise<Fetched> {
+  ): PromiseLike<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
       request;
@@ -223,13 +244,15 @@ export class Upstream {
     const mayBePublic = purpose === 'published' && namedHashOf(resolved.key) !== undefined;
     // An audit would take the origin's refusal for proof that a replica is wrong.
     if (isBackground && !mayBePublic && needsClient(ruling.settings))
-      throw new PresageError('CONTENT_UNCACHEABLE');
+      return Promise.reject(new PresageError('CONTENT_UNCACHEABLE'));
     if (isBackground && this.#hasOldRules(resolved))
-      throw new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned');
+      return Promise.reject(
+        new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned'),
+      );
     const requestedAt = demand.now();
     const startedAt = clock.monotonic();
     const ruled = underRules(resolved, path, fields.length > 0 ? [...headers, ...fields] : headers);
-    const response = await origin.fetch({
+    const sent = origin.fetch({
       site,
       host: ruled.host,
       settings: ruling.settings,
@@ -240,16 +263,18 @@ export class Upstream {
       network: requester.network,
       isDispensable: staleIfError || source !== 'client',
       signal: waiters.signal,
-      queued: (claim) => waiters.queued(claim),
+      queued: (claim) => waiters.queued?.(claim),
       interim,
     });
-    if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-    request.copying?.responded?.({
-      status: response.status,
-      firstByteMs: clock.monotonic() - startedAt,
-      retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
+    return sent.then((response) => {
+      if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+      request.copying?.responded?.({
+        status: response.status,
+        firstByteMs: clock.monotonic() - startedAt,
+        retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
+      });
+      return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
     });
-    return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
   }
 
   #hasOldRules({ name, key, ruling }: Resolved): boolean {

@@ -33,12 +33,40 @@ export interface Attempt extends Routed {
   readonly clientHost: string;
 }
 
-/** One duty on the way to the origin. Each wraps the next. */
-export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginResponse>;
+/** One duty on the way to the origin. Each wraps the next, and creates no promise for a request that does not need it. */
+export type Send<R extends Routed = Attempt> = (request: R) => PromiseLike<OriginResponse>;
+
+const NO_SERVER: Server = { url: '' };
 
 export function routed(request: OriginRequest): Routed {
   const { site, host, path, settings = rulingOf(site, host, path).settings } = request;
-  return { settings, origins: originsOf(site, settings), ...request };
+  return copyOf(request, settings, originsOf(site, settings));
+}
+
+/** Names all members, so that requests from all callers have one shape. A spread would take as long as the parser. */
+function copyOf(request: OriginRequest, settings: Settings, origins: readonly string[]) {
+  return {
+    site: request.site,
+    method: request.method,
+    path: request.path,
+    host: request.host,
+    headers: request.headers,
+    body: request.body,
+    upgrade: request.upgrade,
+    isGrpc: request.isGrpc,
+    isDispensable: request.isDispensable,
+    fills: request.fills,
+    signal: request.signal,
+    signIn: request.signIn,
+    network: request.network,
+    queued: request.queued,
+    interim: request.interim,
+    settings,
+    origins,
+    server: NO_SERVER,
+    basePath: '',
+    clientHost: request.host,
+  } satisfies Record<keyof Attempt, unknown>;
 }
 
 const partsOf = memoized((origin) => {
@@ -52,14 +80,12 @@ export function attemptAt(origin: string, request: Routed): Attempt {
   const { settings, site } = request;
   const { originHost = (settings.origin ? undefined : site.originHost) ?? request.host, originTls } =
     settings;
-  return {
-    server: { url, tls: originTls },
-    basePath,
-    clientHost: request.host,
-    ...request,
-    path: basePath + request.path,
-    host: originHost === OWN_HOST ? host : originHost,
-  };
+  const attempt = copyOf(request, settings, request.origins);
+  attempt.server = { url, tls: originTls };
+  attempt.basePath = basePath;
+  attempt.path = basePath + request.path;
+  attempt.host = originHost === OWN_HOST ? host : originHost;
+  return attempt;
 }
 
 /** Whether a request may be sent again after it has reached a server. */

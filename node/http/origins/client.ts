@@ -1,5 +1,6 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
 import type { World } from '../../../protocol/ports/world.ts';
+import { Eventual } from '../../platform/eventual.ts';
 import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
@@ -33,7 +34,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const followed = withClientLocations(new Redirects(clock, signed).fetch);
   const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
-    fetch: (request) => fetch(routed(request)),
+    fetch: (request) => Eventual.of(() => fetch(routed(request))),
     conditionOf: (origins) => health.conditionOf(origins),
     share(counts) {
       connections.share(counts);

@@ -4,8 +4,10 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
+import { Eventual } from '../../platform/eventual.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
+import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
@@ -61,28 +63,38 @@ export class ServerConnections {
     for (const [key, { queue }] of this.#pools) counts.add(key, queue.active);
   }
 
-  readonly fetch: Send = async (request) => {
-    const pool = this.#poolOf(request.server);
-    if (request.isGrpc) return this.#attempt(pool, request);
-    const claim = this.#claim(pool.queue, request);
-    const { release } = claim instanceof Promise ? await claim : claim;
+  readonly fetch: Send = (request) =>
+    Eventual.of(() => {
+      const pool = this.#poolOf(request.server);
+      if (request.isGrpc) return this.#attempt(pool, request);
+      const claim = this.#claim(pool.queue, request);
+      return claim instanceof Promise
+        ? claim.then((granted) => this.#occupy(pool, request, granted))
+        : this.#occupy(pool, request, claim);
+    });
+
+  /** Sends a request, and releases its claim when the connection is free again. */
+  #occupy(pool: OriginPool, request: Attempt, { release }: Claim): PromiseLike<OriginResponse> {
     const { clock, metrics } = this.#deps;
     const startedAt = clock.monotonic();
-    try {
-      const response = await this.#attempt(pool, request);
-      const { body } = response;
-      if (body instanceof Readable) abortIfSilent(body, this.#options.bodyTimeoutMs);
-      // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
-      if (response.body.whole || body.destroyed || hasEvents(response.headers)) release();
-      else body.once('close', release);
-      return response;
-    } catch (error) {
-      release();
-      throw error;
-    } finally {
-      metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
-    }
-  };
+    const observe = () => metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
+    return this.#attempt(pool, request).then(
+      (response) => {
+        const { body } = response;
+        observe();
+        if (body instanceof Readable) abortIfSilent(body, this.#options.bodyTimeoutMs);
+        // Event streams have their own limit. Otherwise, a few hundred subscribers would block all misses.
+        if (response.body.whole || body.destroyed || hasEvents(response.headers)) release();
+        else body.once('close', release);
+        return response;
+      },
+      (error) => {
+        observe();
+        release();
+        throw error;
+      },
+    );
+  }
 
   /** Returns a promise if the request must wait for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
   #claim(queue: FairQueue, request: OriginRequest): Claim | Promise<Claim> {
@@ -124,8 +136,8 @@ export class ServerConnections {
     }
   }
 
-  async #attempt(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
-    const { clock, metrics } = this.#deps;
+  #attempt(pool: OriginPool, request: Attempt): PromiseLike<OriginResponse> {
+    const { clock } = this.#deps;
     const { responseTimeoutMs, passTimeoutMs } = this.#options;
     const requestedAt = clock.now();
     const flat: string[] = ['host', request.host];
@@ -142,41 +154,46 @@ export class ServerConnections {
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
       onInfo: request.interim && forwardInterim(request.interim),
     };
-    try {
-      const response = await (request.isGrpc ? pool.grpc : pool.pool).request(call);
-      const { headers: raw, body, tunnel } = response;
-      const { length, chunked } = framing(raw);
-      const count = ({ length: bytes }: Buffer) =>
-        metrics.count('origin_bytes_total', { site: request.site.id }, bytes);
-      // Without `pause`, the listener would start the flow before the caller reads.
-      if (body instanceof Readable) body.on('error', ignore).pause().on('data', count);
-      else if (body.whole.length > 0) count(body.whole);
-      metrics.count('origin_responses_total', {
-        class: `${Math.floor(response.statusCode / 100)}xx`,
-      });
-      const headers = endToEnd(raw);
-      return {
-        status: response.statusCode === 200 && isPart(request, headers, length) ? 206 : response.statusCode,
-        headers,
-        body,
-        tunnel,
-        trailers: () => trailingFields(response.trailers),
-        length,
-        framed: chunked || length !== undefined,
-        requestedAt,
-        receivedAt: clock.now(),
-      };
-    } catch (error) {
-      const failure = originError(error, request.signal?.aborted === true);
-      if (failure.code !== 'CANCELLED') {
-        metrics.count('origin_failures_total', { code: failure.code });
-        this.#deps.log.debug('origin request failed', {
-          origin: request.server.url,
-          reason: failure.message,
-        });
-      }
-      throw failure;
+    return Eventual.of(() => (request.isGrpc ? pool.grpc : pool.pool).request(call)).then(
+      (response) => this.#received(request, response, requestedAt),
+      (error) => {
+        throw this.#failure(request, error);
+      },
+    );
+  }
+
+  #received(request: Attempt, response: RawResponse, requestedAt: number): OriginResponse {
+    const { clock, metrics } = this.#deps;
+    const { statusCode, headers: raw, body, tunnel } = response;
+    const { length, chunked } = framing(raw);
+    const count = ({ length: bytes }: Buffer) =>
+      metrics.count('origin_bytes_total', { site: request.site.id }, bytes);
+    // Without `pause`, the listener would start the flow before the caller reads.
+    if (body instanceof Readable) body.on('error', ignore).pause().on('data', count);
+    else if (body.whole.length > 0) count(body.whole);
+    metrics.count('origin_responses_total', { class: `${Math.floor(statusCode / 100)}xx` });
+    const headers = endToEnd(raw);
+    return {
+      status: statusCode === 200 && isPart(request, headers, length) ? 206 : statusCode,
+      headers,
+      body,
+      tunnel,
+      trailers: () => trailingFields(response.trailers),
+      length,
+      framed: chunked || length !== undefined,
+      requestedAt,
+      receivedAt: clock.now(),
+    };
+  }
+
+  #failure({ signal, server }: Attempt, error: unknown): PresageError {
+    const { metrics, log } = this.#deps;
+    const failure = originError(error, signal?.aborted === true);
+    if (failure.code !== 'CANCELLED') {
+      metrics.count('origin_failures_total', { code: failure.code });
+      log.debug('origin request failed', { origin: server.url, reason: failure.message });
     }
+    return failure;
   }
 
   #poolOf(server: Server): OriginPool {

@@ -115,7 +115,7 @@ export class Failover {
     }
   }
 
-  #watched(origin: string, request: Routed): Promise<OriginResponse> {
+  #watched(origin: string, request: Routed): PromiseLike<OriginResponse> {
     return this.#health.watch(origin, request, () => this.#send(attemptAt(origin, request)));
   }
 

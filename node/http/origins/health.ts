@@ -4,6 +4,7 @@ import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { Eventual } from '../../platform/eventual.ts';
 import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 
 const ORIGINS_MAX = 4_096;
@@ -96,11 +97,11 @@ export class OriginHealth {
   }
 
   /** Records how a request ends. */
-  async watch(
+  watch(
     origin: string,
     { isGrpc }: Pick<OriginRequest, 'isGrpc'>,
-    send: () => Promise<OriginResponse>,
-  ): Promise<OriginResponse> {
+    send: () => PromiseLike<OriginResponse>,
+  ): PromiseLike<OriginResponse> {
     const { clock } = this.#deps;
     const state = this.#stateOf(origin);
     const { responses, goodResponses } = state;
@@ -109,13 +110,13 @@ export class OriginHealth {
     const failed = (reason: string, hangs: boolean) => {
       if (state.goodResponses === goodResponses) this.#failed(state, reason, hangs);
     };
-    try {
-      const response = await send();
+    const responded = (response: OriginResponse) => {
       this.#responded(origin, state);
       if (UNAVAILABLE.has(response.status)) failed(`status ${response.status}`, response.status === 504);
       else this.#succeeded(state, isGrpc ? undefined : clock.monotonic() - startedAt);
       return response;
-    } catch (error) {
+    };
+    return Eventual.of(send).then(responded, (error) => {
       const failure = coded(error);
       // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
       if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;
@@ -125,7 +126,7 @@ export class OriginHealth {
       } else if (failure.code === 'CANCELLED' && clock.monotonic() - startedAt >= SILENT_MS)
         failed('ORIGIN_TIMEOUT', true);
       throw error;
-    }
+    });
   }
 
   #succeeded(state: State, tookMs: number | undefined): void {

@@ -28,15 +28,15 @@ const OF_PATHS = new Map<string, Translation>([
 /** Translates the URLs in headers between the client's address and paths, and those of the origin. */
 export const withClientLocations =
   (send: Send): Send =>
-  async (attempt) => {
-    const response = await send(isRepeatable(attempt) ? attempt : withOriginDestination(attempt));
-    const translations = attempt.basePath || attempt.settings.rewrite ? OF_PATHS : OF_LOCATIONS;
-    if (!response.headers.some(([name]) => translations.has(name))) return response;
-    const headers = response.headers.map(
-      ([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value] as const,
-    );
-    return { ...response, headers };
-  };
+  (attempt) =>
+    send(isRepeatable(attempt) ? attempt : withOriginDestination(attempt)).then((response) => {
+      const translations = attempt.basePath || attempt.settings.rewrite ? OF_PATHS : OF_LOCATIONS;
+      if (!response.headers.some(([name]) => translations.has(name))) return response;
+      const headers = response.headers.map(
+        ([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value] as const,
+      );
+      return { ...response, headers };
+    });
 
 /** Applies a translation to the second group of a pattern. */
 function within(pattern: RegExp, translate: Translation): Translation {

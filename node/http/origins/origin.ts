@@ -23,22 +23,22 @@ export interface OriginRequest {
   /** The host that the client has requested. It is the value of Host, unless `originHost` is set. */
   readonly host: string;
   readonly headers: Fields;
-  readonly body?: Readable;
+  readonly body?: Readable | undefined;
   /** Protocols to which the origin may switch. */
-  readonly upgrade?: readonly string[];
+  readonly upgrade?: readonly string[] | undefined;
   /** Whether to use HTTP/2 without timeouts. The caller must limit such requests, and end them with `signal`. */
-  readonly isGrpc?: boolean;
+  readonly isGrpc?: boolean | undefined;
   /** Whether no client depends on the response, because none waits or a stale one may be served. */
-  readonly isDispensable?: boolean;
+  readonly isDispensable?: boolean | undefined;
   /** Set if the response is meant for the store. The caller checks the version of a slice. */
-  readonly fills?: 'resource' | 'slice';
-  readonly signal?: Signal;
+  readonly fills?: 'resource' | 'slice' | undefined;
+  readonly signal?: Signal | undefined;
   /** Set if the request must use a connection that belongs to its client. */
   readonly signIn?: SignIn | undefined;
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
-  readonly network?: string;
+  readonly network?: string | undefined;
   /** Called if the request has to wait for a connection. */
-  readonly queued?: (claim: Claim) => void;
+  readonly queued?: ((claim: Claim) => void) | undefined;
   /** Receives interim responses (1xx other than 100 and 101). */
   readonly interim?: ((status: number, headers: Fields) => void) | undefined;
 }
@@ -73,7 +73,7 @@ export type Condition = 'well' | 'failing' | 'hanging';
  * a request that must not get the credentials of this PoP.
  */
 export interface OriginClient {
-  fetch(request: OriginRequest): Promise<OriginResponse>;
+  fetch(request: OriginRequest): PromiseLike<OriginResponse>;
   /** See `OriginHealth.conditionOf`. If absent, all origins count as well. */
   conditionOf?(origins: readonly string[]): Condition;
   /**

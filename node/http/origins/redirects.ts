@@ -81,7 +81,7 @@ export class Redirects {
   }
 
   /** Only the origin itself can lead back to the origin with credentials. Another host could name any of its paths. */
-  #hop(attempt: Attempt, url: URL, isFromOrigin = false): Promise<OriginResponse> {
+  async #hop(attempt: Attempt, url: URL, isFromOrigin = false): Promise<OriginResponse> {
     const path = url.pathname + url.search;
     if (isFromOrigin && isOrigin(attempt, url)) return this.#send({ ...attempt, path });
     return this.#send({ ...elsewhere(attempt, url), headers: anonymous(attempt) });
@@ -104,10 +104,10 @@ export function elsewhere(attempt: Attempt, url: URL): Attempt {
     headers: [],
     origins: [],
     settings: settings.originTimeout ? { originTimeout: settings.originTimeout } : {},
-    ...(network && { network }),
-    ...(signal && { signal }),
-    ...(queued && { queued }),
-    ...(isDispensable && { isDispensable }),
+    network,
+    signal,
+    queued,
+    isDispensable,
   };
 }
 

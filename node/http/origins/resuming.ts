@@ -36,7 +36,7 @@ interface Resumption {
   readonly pauseMs: number;
   readonly attempts: number;
   /** Repeats the request with these further fields. */
-  send(range: Fields): Promise<OriginResponse>;
+  send(range: Fields): PromiseLike<OriginResponse>;
 }
 
 /** Returns the response with a body that continues by ranges after a failure, if that is safe. */
@@ -60,7 +60,7 @@ export function resumable(
     const rest = await send([
       ['range', `bytes=${start}-${end - 1}`],
       ['if-range', validator],
-    ]).catch(ignore);
+    ]).then(undefined, ignore);
     if (rest && !body.destroyed && continues(rest, response, start)) return rest.body;
     rest?.body.destroy();
     return undefined;

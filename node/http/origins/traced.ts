@@ -1,11 +1,11 @@
-import type { Tracer } from '../../../protocol/ports/tracer.ts';
+import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
 import { type Send, withField } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
 
 /** Records a span for each request to a server. It names neither path nor headers, which may contain credentials. */
-export const traced =
-  (tracer: Tracer, send: Send): Send =>
-  (attempt) =>
+export function traced(tracer: Tracer, send: Send): Send {
+  if (tracer === NO_TRACER) return send;
+  return (attempt) =>
     tracer.call<OriginResponse>(
       {
         name: 'origin request',
@@ -15,5 +15,6 @@ export const traced =
         },
         describe: ({ status }) => ({ 'http.response.status_code': status }),
       },
-      (traceparent) => send(traceparent ? withField(attempt, 'traceparent', traceparent) : attempt),
+      async (traceparent) => send(traceparent ? withField(attempt, 'traceparent', traceparent) : attempt),
     );
+}

@@ -27,7 +27,7 @@ export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Pro
   const body = bodyOf(exchange, (bytes) => stream.count('in', bytes));
   const response = await origin
     .fetch({ ...originRequest(context, exchange, true), isGrpc: true, body })
-    .catch((error: unknown) => {
+    .then(undefined, (error: unknown) => {
       countCall([]);
       throw error;
     });

@@ -59,14 +59,21 @@ export function originRequest(
   context: Pick<EdgeContext, 'via'>,
   exchange: Exchange,
   isNeverShared: boolean,
+  interim?: OriginRequest['interim'],
 ): OriginRequest {
   const { request, resolved, permit } = exchange;
   const path = isNeverShared && !resolved.site.private ? resolved.verbatim : request.path;
+  const ruled = underRules(resolved, path, forwarded(context, exchange, false, isNeverShared));
   return {
+    site: ruled.site,
+    host: ruled.host,
+    settings: resolved.ruling.settings,
+    path: ruled.path,
+    headers: ruled.headers,
     method: request.method,
     network: permit.network,
     signal: permit.signal,
     signIn: exchange.signIn,
-    ...underRules(resolved, path, forwarded(context, exchange, false, isNeverShared)),
+    interim,
   };
 }

@@ -1,4 +1,5 @@
 import { coded } from '../../../protocol/errors.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply, Sent } from '../cache/reply.ts';
@@ -18,26 +19,25 @@ export interface Tap {
 }
 
 /** Sends a client's request to the origin, including its body. Throws `HTTP_*` or `ORIGIN_*`. */
-export async function askOrigin(
-  context: EdgeContext,
-  exchange: Exchange,
-  request: OriginRequest,
-): Promise<Fetched> {
+export function askOrigin(context: EdgeContext, exchange: Exchange, request: OriginRequest): Soon<Fetched> {
   const { index, demand, origin } = context.deps;
   const { key, key16, site, ruling } = exchange.resolved;
   const ticket = index.begin(key, key16, site.id, ruling.recipe);
   const requestedAt = demand.now();
-  await exchange.permit.beforeFetch();
-  const upload = exchange.hasBody ? new Upload(context, exchange) : undefined;
-  const [length] = exchange.request.lines('content-length');
-  const headers: Fields = length ? [...request.headers, ['content-length', length]] : request.headers;
-  const response = await origin
-    .fetch(upload ? { ...request, headers, body: upload.body } : request)
-    .catch((error) => Promise.reject(upload?.failure ?? error));
-  const keyed = exchange.bypass
-    ? response
-    : { ...response, headers: withRuledVary(response, ruling.settings.key) };
-  return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
+  const received = (response: OriginResponse): Fetched => {
+    const headers = exchange.bypass ? response.headers : withRuledVary(response, ruling.settings.key);
+    const keyed = headers === response.headers ? response : { ...response, headers };
+    return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
+  };
+  return after(exchange.permit.beforeFetch(), () => {
+    if (!exchange.hasBody) return origin.fetch(request).then(received);
+    const upload = new Upload(context, exchange);
+    const [length] = exchange.request.lines('content-length');
+    const headers: Fields = length ? [...request.headers, ['content-length', length]] : request.headers;
+    return origin
+      .fetch({ ...request, headers, body: upload.body })
+      .then(received, (error) => Promise.reject(upload.failure ?? error));
+  });
 }
 
 /** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for too many event streams. */
@@ -52,7 +52,7 @@ export function passedReply(
     status,
     fields: headers,
     body: passed,
-    source: { ...source, kind: 'pass' },
+    source: { kind: 'pass', ...source },
     ended: (sent) => tap?.ended?.(sent),
   });
   const { whole } = body;
@@ -65,7 +65,7 @@ export function passedReply(
       size: undefined,
       isPassed: true,
       whole: pause ? undefined : whole,
-      read: () => after(pause, whole),
+      read: () => delayed(pause, whole),
     });
   }
   const { signal } = permit;
@@ -88,7 +88,7 @@ export function passedReply(
   return replyWith({ size: undefined, isPassed: true, read, trailers });
 }
 
-async function* after(pause: Promise<void> | undefined, whole: Buffer): AsyncGenerator<Uint8Array> {
+async function* delayed(pause: Promise<void> | undefined, whole: Buffer): AsyncGenerator<Uint8Array> {
   await pause;
   yield whole;
 }

@@ -1,6 +1,8 @@
 import { PassThrough } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import type { Change } from '../../../protocol/invalidation/writes.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -39,25 +41,33 @@ export class OriginProxy {
   }
 
   /** Throws `HTTP_*` or `ORIGIN_*`. */
-  async forward(exchange: Exchange): Promise<Reply> {
+  forward(exchange: Exchange): Soon<Reply> {
     const context = this.#context;
-    const { request, bypass, action } = exchange;
+    const { request, bypass } = exchange;
     if (bypass === 'upgrade')
-      return openTunnel(context, exchange, (response) => this.#invalidate(exchange, response));
+      return openTunnel(context, exchange, async (response) => this.#invalidate(exchange, response));
     if (isGrpcCall(request)) return forwardGrpc(context, exchange);
-    const fetched = await askOrigin(context, exchange, originRequest(context, exchange, true));
-    await this.#invalidate(exchange, fetched.response);
+    return after(askOrigin(context, exchange, originRequest(context, exchange, true)), (fetched) =>
+      after(this.#invalidate(exchange, fetched.response), () => this.#replyOf(exchange, fetched)),
+    );
+  }
+
+  #replyOf(exchange: Exchange, fetched: Fetched): Reply {
+    const { bypass, action } = exchange;
     const detail = bypass === 'method' || bypass === 'rule' ? undefined : bypass;
     const source = { why: bypass === 'method' ? bypass : ('bypass' as const), detail, action };
     const tap = this.#isForGet(exchange, fetched.response) ? this.#store(exchange, fetched) : undefined;
-    return passedReply(context, exchange, fetched.response, source, tap);
+    return passedReply(this.#context, exchange, fetched.response, source, tap);
   }
 
   /** After a successful unsafe request, drops all variants of what it has changed, and of equivalent URLs. */
-  async #invalidate(exchange: Exchange, response: OriginResponse): Promise<void> {
-    const { deps, equivalentUrls } = this.#context;
+  #invalidate(exchange: Exchange, response: OriginResponse): Promise<void> | undefined {
     const changes = changesOf(this.#resolver, exchange, response);
-    if (changes.length === 0) return;
+    return changes.length > 0 ? this.#drop(changes) : undefined;
+  }
+
+  async #drop(changes: readonly Change[]): Promise<void> {
+    const { deps, equivalentUrls } = this.#context;
     const purged = deps.written?.(changes);
     const keys = new Set(
       changes.flatMap((one) => [one, ...equivalentUrls.of(one.key, one.key16)]).map(({ key16 }) => key16),

@@ -3,6 +3,7 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { isServerError } from '../../../protocol/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { World } from '../../../protocol/ports/world.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -13,7 +14,7 @@ import { failureReply } from '../delivery/errors.ts';
 import { createOrigin } from '../origins/client.ts';
 import { OriginHealth } from '../origins/health.ts';
 import type { OriginOptions } from '../origins/options.ts';
-import type { OriginClient } from '../origins/origin.ts';
+import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { originRequest } from '../proxy/origin-request.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { isEventStream } from '../semantics/media-types.ts';
@@ -65,37 +66,33 @@ export class Passes {
   }
 
   /** Throws `HTTP_*` only before the origin has got the request. */
-  async forward(exchange: Exchange): Promise<Reply> {
-    const { request, resolved, permit, action, interim } = exchange;
-    const { options, pop } = this.#context;
-    const why = action ? 'bypass' : 'uri-miss';
-    const delay = permit.beforeFetch();
-    try {
-      if (delay) await delay;
-      if (request.isReduced && !action) request.restore();
-      const asked = originRequest(this.#context, exchange, action !== undefined);
-      const response = await this.#origin.fetch(action ? asked : { interim, ...asked });
-      const { status, length = 0, receivedAt } = response;
-      if (isServerError(status)) this.#relayToMainThread();
-      if (action) return passedReply(this.#context, exchange, response, { why, action });
-      const { site, ruling, key, key16 } = resolved;
-      const detail = whyNotStored(
-        request,
-        termsOf(response, ruleOf(site, ruling, key, options.heuristic), receivedAt),
-      );
-      if (detail === undefined || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
-      const headers = withRuledVary(response, ruling.settings.key);
-      return passedReply(
-        this.#context,
-        exchange,
-        { ...response, headers },
-        { why, originStatus: status, detail },
-      );
-    } catch (failure) {
+  forward(exchange: Exchange): Soon<Reply> {
+    const { request, permit, action, interim } = exchange;
+    const failed = (failure: unknown): Reply => {
       const error = coded(failure);
       if (error.code !== 'CANCELLED') this.#relayToMainThread();
-      return failureReply(error, pop, why);
-    }
+      return failureReply(error, this.#context.pop, action ? 'bypass' : 'uri-miss');
+    };
+    return after(permit.beforeFetch(), () => {
+      if (request.isReduced && !action) request.restore();
+      return this.#origin
+        .fetch(originRequest(this.#context, exchange, action !== undefined, action ? undefined : interim))
+        .then((response) => this.#replyOf(exchange, response))
+        .then(undefined, failed);
+    });
+  }
+
+  #replyOf(exchange: Exchange, response: OriginResponse): Reply {
+    const { request, resolved, action } = exchange;
+    const { status, length = 0, receivedAt } = response;
+    if (isServerError(status)) this.#relayToMainThread();
+    if (action) return passedReply(this.#context, exchange, response, { why: 'bypass', action });
+    const { site, ruling, key, key16 } = resolved;
+    const rule = ruleOf(site, ruling, key, this.#context.options.heuristic);
+    const detail = whyNotStored(request, termsOf(response, rule, receivedAt));
+    if (detail === undefined || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
+    const keyed = { ...response, headers: withRuledVary(response, ruling.settings.key) };
+    return passedReply(this.#context, exchange, keyed, { why: 'uri-miss', originStatus: status, detail });
   }
 
   #relayToMainThread(): void {

@@ -197,7 +197,7 @@ export class Replay {
     const replica = index.get(key16).find((held) => held.variant === variant);
     if (!replica) {
       // Only a replica in this memory is refreshed before it expires, and scanned for parts.
-      if (this.#loads.take(clock.monotonic())) index.load(key16).catch(() => undefined);
+      if (this.#loads.take(clock.monotonic())) void index.load(key16);
       return undefined;
     }
     const stored = context.stored(replica, site);

@@ -1,4 +1,5 @@
 import { tagOf } from '../../../protocol/ports/entries.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import { readShelved, type ShelfPaths } from '../../storage/shelf.ts';
 import type { Verdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
@@ -31,7 +32,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly log: RequestLog;
 }
 
-type Serve = (exchange: OpenExchange) => Promise<void>;
+type Serve = (exchange: OpenExchange) => Soon<void>;
 
 /** Serves a request that its connection has not answered from memory. */
 export function handleInThread(parts: ThreadParts, channel: Channel): void {
@@ -51,7 +52,7 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
   const serve = admitted && choose(parts, admitted);
   // Near a quota, requests must wait or be refused in one order, which the main thread keeps.
   if (serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections))
-    void exchanges.run(admitted, channel, serve, forward);
+    exchanges.run(admitted, channel, serve, forward);
   else forward();
 }
 
@@ -100,19 +101,21 @@ async function read(
   sendPrepared(hit, response);
 }
 
-async function pass(
+function pass(
   { context, delivery, relay, log }: ThreadParts,
   passes: Passes,
   exchange: OpenExchange,
-): Promise<void> {
+): Soon<void> {
   const { client, at, startedAt, response } = exchange;
-  const reply = await passes.forward(exchange);
-  relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
-  const sent = await delivery.send(reply, exchange, exchange);
-  // The origin has got the request, so the main thread must not send it again.
-  if ('failure' in sent) return response.destroy();
-  const { status, bytes, headAt } = sent;
-  const waitMs = headAt === undefined ? undefined : headAt - startedAt;
-  const served = { status, bytes, size: bytes, source: reply.source, waitMs };
-  log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
+  return after(passes.forward(exchange), (reply) => {
+    relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
+    return after(delivery.send(reply, exchange, exchange), (sent) => {
+      // The origin has got the request, so the main thread must not send it again.
+      if ('failure' in sent) return response.destroy();
+      const { status, bytes, headAt } = sent;
+      const waitMs = headAt === undefined ? undefined : headAt - startedAt;
+      const served = { status, bytes, size: bytes, source: reply.source, waitMs };
+      log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
+    });
+  });
 }

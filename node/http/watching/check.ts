@@ -234,7 +234,7 @@ export class Check {
     throw new PresageError(code, `the origin responded to ${key} with status ${status}`);
   }
 
-  #fetch(method: string, key: ResourceKey, conditions: Fields): Promise<OriginResponse> {
+  #fetch(method: string, key: ResourceKey, conditions: Fields): PromiseLike<OriginResponse> {
     const { origin, via } = this.#deps;
     const site = this.#site;
     const { resolved, path, headers } = backgroundRequest(

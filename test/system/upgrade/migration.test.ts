@@ -340,7 +340,7 @@ describe('The migration of a directory of the first release', () => {
       await old.store({ path: '/large', body: randomBytes(1_030_000) });
     });
     await upgrade(config);
-    const replicas = await withStore(config, ({ replicas }) => replicas.load(old.key16('/small')));
+    const replicas = await withStore(config, async ({ replicas }) => replicas.load(old.key16('/small')));
     expect(replicas.map(({ variant }) => variant).sort()).toEqual(variants);
   });
 

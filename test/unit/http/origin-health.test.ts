@@ -11,13 +11,13 @@ function setUp() {
   const clock = { ...systemClock, monotonic: () => 0 };
   const origins = new OriginHealth({ clock, log: { ...silentLog, info: note, error: note } });
   /** Sends a request that fails with `code`, or succeeds without one. */
-  const send = (code?: ErrorCode, after?: Promise<unknown>, isGrpc = false) => {
+  const send = (code?: ErrorCode, after?: PromiseLike<unknown>, isGrpc = false) => {
     const fetch = async () => {
       await after;
       if (code) throw new PresageError(code);
       return { status: 200 } as OriginResponse;
     };
-    return origins.watch('http://a.example', { isGrpc }, fetch).catch(() => undefined);
+    return origins.watch('http://a.example', { isGrpc }, fetch).then(undefined, () => undefined);
   };
   return { lines, send };
 }

@@ -130,7 +130,9 @@ export class Slicer {
     });
     const late = Promise.withResolvers<undefined>();
     const cancel = this.#context.deps.clock.after(HEAD_WAIT_MS, () => late.resolve(undefined));
-    const head = await Promise.race([requested.catch(() => undefined), late.promise]).finally(cancel);
+    const head = await Promise.race([requested.then(undefined, () => undefined), late.promise]).finally(
+      cancel,
+    );
     if (!head) return { ...part, body };
     this.#heads.set(body, head.bytes);
     const isMissing = (name: string) => !OF_MESSAGE.test(name) && firstOf(part.headers, name) === undefined;

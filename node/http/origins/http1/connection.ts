@@ -174,6 +174,7 @@ export class OriginConnection implements ResponseSink {
     if (used < bytes.length) this.#persists = false;
     if (call?.tunnel) this.#handOver(bytes.subarray(used));
     else if (!this.#call) this.#release();
+    call?.parsed();
   }
 
   /** Gives the socket to a tunnel, with the bytes that have followed the head. */

@@ -35,7 +35,8 @@ export class PendingCall {
   tunnel: Tunnel | undefined;
   readonly #result: CallResult;
   readonly #trailers: RawResponse['trailers'] = Object.create(null);
-  #hasHead = false;
+  #head: ResponseHead | undefined;
+  #isAnswered = false;
   /** The pieces that have arrived with the head. Later ones go to the stream. */
   readonly #pieces: Buffer[] = [];
   #stream: Readable | undefined;
@@ -53,22 +54,18 @@ export class PendingCall {
     return this.#failure !== undefined;
   }
 
-  head({ status: statusCode, fields: headers }: ResponseHead): void {
-    if (statusCode < 200 && !this.tunnel) {
-      this.request.onInfo?.(statusCode, headers);
-      return;
-    }
-    this.#hasHead = true;
-    // By then, the parser has passed on everything that it has received.
-    void Promise.resolve().then(() =>
-      this.#result.resolve({
-        statusCode,
-        headers,
-        body: this.#body(),
-        trailers: this.#trailers,
-        tunnel: this.tunnel,
-      }),
-    );
+  head(head: ResponseHead): void {
+    if (head.status >= 200 || this.tunnel) this.#head = head;
+    else this.request.onInfo?.(head.status, head.fields);
+  }
+
+  /** Reports that all bytes of a read are parsed. After the head, the caller gets its response during this call. */
+  parsed(): void {
+    if (!this.#head || this.#isAnswered) return;
+    const { status: statusCode, fields: headers } = this.#head;
+    this.#isAnswered = true;
+    const body = this.#body();
+    this.#result.resolve({ statusCode, headers, body, trailers: this.#trailers, tunnel: this.tunnel });
   }
 
   /** Returns false if the reader is behind. */
@@ -93,7 +90,7 @@ export class PendingCall {
     this.#failure = error instanceof Error ? error : UNWANTED;
     this.#unlink();
     this.request.body?.destroy(this.#failure);
-    if (this.#hasHead) this.#stream?.destroy(this.#failure);
+    if (this.#head) this.#stream?.destroy(this.#failure);
     else this.#result.reject(this.#failure, isReuseFailure);
   }
 

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import type { Clock } from '../../../../protocol/ports/clock.ts';
 import type { Limit } from '../../../../protocol/ports/metrics.ts';
+import { Eventual } from '../../../platform/eventual.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
 import { hasConnectionToken } from '../../messages/sign-in.ts';
 import { BoundConnections } from './bound-connections.ts';
@@ -58,32 +59,38 @@ export class Http1Pool implements ConnectionOwner {
     this.#clock = clock;
   }
 
-  request(request: PooledCall): Promise<RawResponse> {
+  /** Throws at once if the request is aborted or invalid. */
+  request(request: PooledCall): PromiseLike<RawResponse> {
     const { signIn } = request;
     const isRepeatable = mayRepeat(request);
-    return new Promise((resolve, reject) => {
-      request.signal?.throwIfAborted();
-      const onNewConnection = (): void => {
-        const serialized = serialize(request, signIn !== undefined);
-        this.#dial(new PendingCall(request, { resolve, reject }), serialized);
-      };
-      const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
-      // A token from a rule or a secret authenticates the connection too.
-      if (!signIn && (isWary || request.upgrade || hasConnectionToken(request.headers)))
-        return onNewConnection();
-      const serialized = serialize(request, true);
-      const call = new PendingCall(request, {
-        resolve,
-        reject: (error, isReuseFailure) => {
-          if (isReuseFailure && isRepeatable) return onNewConnection();
-          if (isReuseFailure && !signIn) this.#waryUntil = this.#clock.monotonic() + WARY_MS;
-          reject(error);
-        },
-      });
-      const idleMs = isRepeatable ? this.#lifetimes.keepAliveMs : BRIEF_MS;
-      // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
-      if (this.#queued.push({ call, serialized, idleMs }) === 1) setImmediate(this.#sendQueued);
+    const response = new Eventual<RawResponse>();
+    request.signal?.throwIfAborted();
+    const resolve = (received: RawResponse) => response.resolve(received);
+    // A failure may come in the middle of an abort or a shutdown, which its handlers must not interrupt.
+    const reject = (error: unknown) => void Promise.resolve().then(() => response.reject(error));
+    const onNewConnection = (): void => {
+      const serialized = serialize(request, signIn !== undefined);
+      this.#dial(new PendingCall(request, { resolve, reject }), serialized);
+    };
+    const isWary = !isRepeatable && this.#clock.monotonic() < this.#waryUntil;
+    // A token from a rule or a secret authenticates the connection too.
+    if (!signIn && (isWary || request.upgrade || hasConnectionToken(request.headers))) {
+      onNewConnection();
+      return response;
+    }
+    const serialized = serialize(request, true);
+    const call = new PendingCall(request, {
+      resolve,
+      reject: (error, isReuseFailure) => {
+        if (isReuseFailure && isRepeatable) return onNewConnection();
+        if (isReuseFailure && !signIn) this.#waryUntil = this.#clock.monotonic() + WARY_MS;
+        reject(error);
+      },
     });
+    const idleMs = isRepeatable ? this.#lifetimes.keepAliveMs : BRIEF_MS;
+    // First, the event loop reads what has arrived on idle connections: their end, or bytes that must not be there.
+    if (this.#queued.push({ call, serialized, idleMs }) === 1) setImmediate(this.#sendQueued);
+    return response;
   }
 
   released(connection: OriginConnection): void {

@@ -1,0 +1,58 @@
+import { promiseHooks } from 'node:v8';
+import { request } from 'undici';
+import { afterEach, describe, expect, it } from 'vitest';
+import { begin, end, get, held, origin, under } from './fill-fixture.ts';
+
+const PRIVATE = { 'cache-control': 'private', 'content-length': 4 };
+const FRESH = { 'cache-control': 'max-age=60', 'content-length': 4 };
+/** Without it, a burst of requests would wait for its turn. */
+const quotas = { requests: 1_024, misses: 1e6, bandwidth: 1e9 };
+
+afterEach(end);
+
+/** Returns the stacks on which the edge has created a promise. */
+async function promisesDuring(work: () => Promise<unknown>): Promise<string[]> {
+  const stacks: string[] = [];
+  const stop = promiseHooks.onInit(() => void stacks.push(new Error().stack ?? ''));
+  await work().finally(() => stop());
+  return stacks.filter((stack) => stack.includes('/node/http/'));
+}
+
+describe('A request for a URL that is known to be uncacheable', () => {
+  it.each([
+    ['without rules', {}],
+    ['whose cookies a rule would remove', { rules: [{ name: 'all', key: { cookies: [] } }] }],
+    ['that a rule passes on', { rules: [{ name: 'all', bypass: true }] }],
+  ])('creates no promise, on a site %s', async (_, site) => {
+    await begin((_request, response) => void response.writeHead(200, PRIVATE).end('mine'), {
+      site,
+      options: { quotas },
+    });
+    const visit = async () => expect(String((await get('/a', { cookie: 'a=1' })).bytes)).toBe('mine');
+    expect(await promisesDuring(visit)).not.toEqual([]);
+    expect(await promisesDuring(visit)).toEqual([]);
+    expect(origin.seen).toHaveLength(2);
+  });
+
+  it('stores the first response that allows it', async () => {
+    await begin((_request, response) => void response.writeHead(200, PRIVATE).end('mine'));
+    await get('/a');
+    origin.handler = (_request, response) => void response.writeHead(200, FRESH).end('ours');
+    expect((await get('/a')).headers['cache-status']).toContain('stored');
+    await expect.poll(() => held('/a')).toHaveLength(1);
+    expect(origin.seen).toHaveLength(2);
+  });
+
+  it('does not store a response that a write has overtaken', async () => {
+    await begin((_request, response) => void response.writeHead(200, PRIVATE).end('mine'));
+    await get('/a');
+    origin.handler = async ({ method }, response) => {
+      if (method === 'GET')
+        await (await request(`${under.url}/a`, { method: 'PUT', body: 'new' })).body.dump();
+      response.writeHead(200, FRESH).end('past');
+    };
+    expect(String((await get('/a')).bytes)).toBe('past');
+    await expect.poll(() => under.metrics.counts.get('edge_not_stored_total CONTENT_FENCED')).toBe(1);
+    expect(held('/a')).toEqual([]);
+  });
+});
