@@ -93,8 +93,8 @@ export const KEYS = {
   ),
   'http.staleIfError': key(
     KINDS.duration,
-    '1h',
-    'How long a stale response may be served while the origin fails, unless the response sets its own limit or forbids it.',
+    '24h',
+    'How long a stale response may be served while the origin fails, unless it or its site has a limit, or it forbids that. SIGHUP reloads it.',
   ),
   'http.clientAddress': key(
     KINDS.clientAddress,

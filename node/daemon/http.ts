@@ -26,8 +26,8 @@ interface HttpParts {
 }
 
 /**
- * Serves HTTP, reloads listeners and certificate files on SIGHUP, and follows the automatic certificates. `onListening`
- * receives the comma-separated URLs.
+ * Serves HTTP, reloads listeners, certificate files and `http.staleIfError` on SIGHUP, and follows the automatic
+ * certificates. `onListening` receives the comma-separated URLs.
  */
 export async function openHttp(
   parts: HttpParts,
@@ -47,6 +47,7 @@ export async function openHttp(
     const tls = httpListeners(config.http).some(({ secure }) => secure) ? await readTls(config) : undefined;
     const bound = await listen(config, tls);
     active = config;
+    edge.core.context.standIns.defaultSeconds = config.http.staleIfError / 1000;
     files = tls;
     edge.servesOn(bound);
     await sampleCertificates(metrics, identity, tls, holdings);
@@ -87,7 +88,8 @@ export async function openHttp(
   });
 }
 
-const isReloadable = ({ key }: ConfigEntry): boolean => key === 'http.listen' || key.startsWith('http.tls.');
+const isReloadable = ({ key }: ConfigEntry): boolean =>
+  key === 'http.listen' || key === 'http.staleIfError' || key.startsWith('http.tls.');
 
 /** Reads the configuration again and applies it. Warns of changes that need a restart. */
 async function reloadConfig({ explained, log }: HttpParts, apply: (config: Config) => Promise<void>) {

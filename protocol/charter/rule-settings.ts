@@ -191,6 +191,7 @@ export const SETTINGS = {
   follow: setting(listOf(followedHost), { recipe: sorted }),
   authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
   harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
+  staleIfError: setting(duration),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -34,7 +34,7 @@ export interface Younger {
 
 /** PoPs to ask if the origin fails, or has not responded after `afterMs`, real ms. */
 export interface HedgedPull {
-  readonly afterMs: number;
+  readonly afterMs: number | undefined;
   pull(signal: AbortSignal): Promise<ArrivingReplica | undefined>;
 }
 

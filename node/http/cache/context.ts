@@ -31,6 +31,7 @@ import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
 import type { Content } from './reply.ts';
 import type { Source } from './source.ts';
+import { StandIns } from './stand-ins.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 import { Twins } from './twins.ts';
 
@@ -54,6 +55,7 @@ export class EdgeContext {
     Record<'head' | 'key' | 'variant' | 'variants' | 'ranges' | 'body' | 'progress', Limit>
   >;
   readonly streams: ProxiedStreams;
+  readonly standIns: StandIns;
   /** Set if HTTP threads serve the connections. */
   threads: ThreadWatcher | undefined;
   readonly #twins = new Twins();
@@ -75,6 +77,7 @@ export class EdgeContext {
       progress: declareLimit(deps.metrics, 'request.progress', { max: PROGRESS_MS }),
     };
     this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
+    this.standIns = new StandIns(deps, options.staleIfErrorSeconds);
   }
 
   /** Judges an origin response for a resource. `now` is real Unix ms. */
@@ -165,10 +168,7 @@ export interface EdgeOptions {
   readonly name: string;
   /** Maximum size of a stored body, bytes. Larger responses are only proxied, unless they can be sliced. */
   readonly maxObjectBytes: number;
-  /**
-   * How long a stale response may be served while the origin fails, demand seconds; 0 disables it. Does not apply if
-   * the response sets its own limit or forbids stale use.
-   */
+  /** The first value of `StandIns.defaultSeconds`. */
   readonly staleIfErrorSeconds: number;
   /** Heuristic freshness for responses without an explicit lifetime; off by default. */
   readonly heuristic?: Heuristic;

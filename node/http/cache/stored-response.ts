@@ -36,10 +36,11 @@ export function ruleOf(
   hasTwin = false,
 ): Rule {
   const sharesCookies = site.shareCookies === true;
-  if ((heuristic || settings.lifetime || settings.ignore) && isSigned(key))
+  const { ignore, staleIfError } = settings;
+  if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
     return { heuristic: undefined, sharesCookies };
   const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
-  return { key, heuristic, sharesCookies, lifetime, ignore: settings.ignore };
+  return { key, heuristic, sharesCookies, lifetime, ignore, staleIfError };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */
@@ -61,6 +62,8 @@ export class StoredResponse {
   /** See `lifetimeRuleOf`. */
   readonly rule: string | undefined;
   readonly limits: StaleLimits;
+  /** See `Terms.mayBePersonal`. */
+  readonly mayBePersonal: boolean;
   /** Time at which the age of the response was 0. */
   readonly bornAt: number;
   readonly contentType: string | undefined;
@@ -101,6 +104,7 @@ export class StoredResponse {
     this.names = terms.names;
     this.lifetimeMs = terms.lifetimeMs;
     this.limits = terms.limits;
+    this.mayBePersonal = terms.mayBePersonal && !this.isParticular;
     this.bornAt = bornAtOf(terms, headers, replica.receivedAt);
     this.rule = lifetimeRuleOf(ruling, terms, this.status);
     this.clearance = firstOf(headers, CLEARED_FIELD);

@@ -8,8 +8,8 @@ export interface Contest<T> {
   isFailure(response: T): boolean;
   /** Releases a response of the origin that nobody will read. */
   discard(response: T): void;
-  /** Time after which the origin counts as late, real ms. */
-  readonly afterMs: number;
+  /** Time after which the origin counts as late, real ms. Without it, only a failure counts. */
+  readonly afterMs: number | undefined;
   /** Asks the other PoPs. Never rejects. */
   reserve(signal: AbortSignal): Promise<T | undefined>;
 }
@@ -23,7 +23,7 @@ export async function hedged<T>(clock: Clock, contest: Contest<T>): Promise<T> {
   const controller = new AbortController();
   const needed = Promise.withResolvers<void>();
   const first = Promise.withResolvers<T>();
-  const cancel = clock.after(afterMs, needed.resolve);
+  const cancel = afterMs === undefined ? undefined : clock.after(afterMs, needed.resolve);
   origin.then(
     (response) => (isFailure(response) ? needed.resolve() : first.resolve(response)),
     () => needed.resolve(),

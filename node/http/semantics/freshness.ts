@@ -66,7 +66,7 @@ export function ageValue(headers: Fields): number {
 /** How long a response may be served after it expires, seconds. */
 export interface StaleLimits {
   readonly whileRevalidate: number;
-  /** Limit while the origin fails; `undefined` if the response grants none. */
+  /** Limit while the origin fails; `undefined` if neither the response nor a rule grants one. */
   readonly ifError: number | undefined;
   /** Whether the response overrides the operator's `http.staleIfError` and the client's `max-stale`. */
   readonly forbidden: boolean;
@@ -75,9 +75,13 @@ export interface StaleLimits {
 /**
  * Reads the limits on serving a response stale. `must-revalidate`, `proxy-revalidate` and `no-cache` forbid it. So does
  * `s-maxage` (RFC 9111 §4.2.4), unless the response also has a directive of RFC 5861. A rule that `ignoresLifetime`
- * cancels `no-cache` and `stale-while-revalidate`.
+ * cancels `no-cache` and `stale-while-revalidate`. A rule's `ifErrorMs` replaces `stale-if-error`.
  */
-export function staleLimits(directives: Directives, ignoresLifetime = false): StaleLimits {
+export function staleLimits(
+  directives: Directives,
+  ignoresLifetime = false,
+  ifErrorMs?: number,
+): StaleLimits {
   const strict =
     directives.has('must-revalidate') ||
     directives.has('proxy-revalidate') ||
@@ -88,7 +92,7 @@ export function staleLimits(directives: Directives, ignoresLifetime = false): St
   };
   return {
     whileRevalidate: ignoresLifetime ? 0 : (granted('stale-while-revalidate') ?? 0),
-    ifError: granted('stale-if-error'),
+    ifError: ifErrorMs === undefined || strict ? granted('stale-if-error') : ifErrorMs / 1000,
     forbidden: strict || directives.has('s-maxage'),
   };
 }

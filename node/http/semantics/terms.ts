@@ -42,6 +42,7 @@ export interface Rule {
   readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
+  readonly staleIfError?: Settings['staleIfError'];
   readonly heuristic: Heuristic | undefined;
   /** See `Site.shareCookies`. */
   readonly sharesCookies: boolean;
@@ -55,6 +56,8 @@ export interface Terms {
   /** Whether the lifetime comes from a rule. It then counts from the fetch, whatever Age says. */
   readonly isRuled: boolean;
   readonly limits: StaleLimits;
+  /** Whether nothing allows its reuse without the origin, so that it may depend on the cookies of its request. */
+  readonly mayBePersonal: boolean;
   /** The names in Vary. */
   readonly names: readonly string[];
   /** Fields that are only for the client that caused the response. */
@@ -106,7 +109,8 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
-    limits: staleLimits(directives, ignoresLifetime),
+    limits: staleLimits(directives, ignoresLifetime, rule.staleIfError),
+    mayBePersonal: lifetimeMs === 0 && ruledMs === undefined && !directives.has('stale-if-error'),
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic || directives.has('must-revalidate'),
