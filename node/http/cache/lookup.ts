@@ -2,7 +2,7 @@ import type { Validity } from '../../../protocol/replica.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';
-import type { HitContext } from './context.ts';
+import type { EdgeContext, HitContext } from './context.ts';
 import type { Aged, StoredResponse } from './stored-response.ts';
 
 /** A stored response that matches a request. */
@@ -71,6 +71,18 @@ function isPreferred(stored: StoredResponse, other: StoredResponse): boolean {
   )
     return stored.isParticular;
   return stored.replica.receivedAt > other.replica.receivedAt;
+}
+
+/** Returns the unpurged response for a request: the `known` one, unless a better one has arrived from a peer since. */
+export function heldAfterFailure(
+  context: EdgeContext,
+  resolved: Resolved,
+  lines: RequestLines,
+  known: StoredResponse | undefined,
+): StoredResponse | undefined {
+  if (context.standIns.allows(known)) return known;
+  const candidates = [new Lookup(context).select(resolved, lines)?.stored, known];
+  return candidates.find((one) => one && context.deps.index.validity(one.replica) === 'valid');
 }
 
 /** How a stored response may be reused for a request. */

@@ -176,14 +176,6 @@ export class StoredResponse {
   stalenessMs(now: number): number {
     return this.ageMs(now) - this.lifetimeMs;
   }
-
-  /** Whether the response may be served while the origin fails (RFC 5861 §4, RFC 9111 §4.2.4). */
-  allowsStaleIfError(now: number, defaultSeconds: number): boolean {
-    if (this.doubt === 'page') return false;
-    const { forbidden, ifError } = this.limits;
-    const seconds = ifError ?? (forbidden ? undefined : defaultSeconds);
-    return seconds !== undefined && this.stalenessMs(now) <= seconds * 1000;
-  }
 }
 
 /** Whether a storable response saves other clients a request to the origin, on any PoP. */

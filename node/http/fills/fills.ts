@@ -11,6 +11,7 @@ import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/ht
 import type { Exchange } from '../admission/exchange.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
+import { heldAfterFailure } from '../cache/lookup.ts';
 import { type Fetched, isReusable, lifetimeRuleOf, storedFields } from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
@@ -249,9 +250,11 @@ export class Fills {
   }
 
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): Outcome {
+    const { standIns } = this.#context;
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
+      if (lifetimeMs === 0 && obtained.how !== 'peer') standIns.confirmed(obtained.replica, request);
       if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
       // A peer's replica may be older than the last response.
       else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
@@ -260,6 +263,8 @@ export class Fills {
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
+    if (outcome.kind === 'streaming' && outcome.lifetimeMs === 0)
+      void outcome.stored.then((replica) => standIns.confirmed(replica, request));
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
       void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
     return outcome;
@@ -282,7 +287,11 @@ export class Fills {
     const { key16 } = resolved;
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
-    if (request.staleIfError && isServerError(status)) {
+    const hasFailed = isServerError(status);
+    const isAwaited = !isSlice && !request.isBackground;
+    const held =
+      hasFailed && isAwaited ? heldAfterFailure(this.#context, resolved, lines, request.stored) : undefined;
+    if (hasFailed && (request.staleIfError || this.#context.standIns.allows(held))) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,
@@ -293,6 +302,8 @@ export class Fills {
       cacheability.explain(key16, why);
       return { kind: 'uncacheable', why, ...fetched };
     };
+    // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
+    if (held && !isServerError(held.status)) return uncacheable('status');
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.

@@ -1,4 +1,5 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { coded, PresageError } from '../../../protocol/errors.ts';
+import { isServerError } from '../../../protocol/origin-statuses.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
@@ -8,6 +9,7 @@ import type { Cache, Found } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Lookup, reuseOf, type Selected } from '../cache/lookup.ts';
 import { orElse, type Reply } from '../cache/reply.ts';
+import type { Forwarded } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
@@ -67,14 +69,14 @@ export class Misses {
     const meanwhile = stale && this.#whileOriginHangs(exchange, stale);
     if (meanwhile) return orElse(meanwhile, () => this.fetch(exchange, { why }, isDelayed));
     if (this.unshared.applies(exchange, stale !== undefined)) return this.unshared.forward(exchange, why);
-    if (!canFill(request, stale)) return forwardRead(this.#context, exchange, { why }, stale?.stored);
+    if (!canFill(request, stale)) return this.#forward(exchange, why, stale?.stored);
     return this.#try({ exchange, why, stale, isDelayed, attempts: 0, askPeers: true, uncollapsed: false });
   }
 
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     const asked = clientRequest(this.#context, exchange);
-    const details = { stored: stale.stored, staleIfError: this.#allowsStale(stale) };
+    const details = { stored: stale.stored, staleIfError: this.#context.standIns.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
     await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
   }
@@ -92,23 +94,31 @@ export class Misses {
   #whileOriginHangs(exchange: Exchange, stale: Selected): Reply | undefined {
     const { site, ruling } = exchange.resolved;
     const origins = originsOf(site, ruling.settings);
-    if (this.#context.deps.origin.conditionOf?.(origins) !== 'hanging' || !this.#allowsStale(stale))
-      return undefined;
+    const { deps, standIns } = this.#context;
+    if (deps.origin.conditionOf?.(origins) !== 'hanging' || !standIns.allows(stale.stored)) return undefined;
     const [id = ''] = origins;
     if (!this.#tested.has(id)) {
       this.#tested.add(id);
       void this.revalidate(exchange, stale).then(() => this.#tested.delete(id));
     }
-    const source = { kind: 'stale', why: 'stale', detail: 'ORIGIN_TIMEOUT' } as const;
-    return this.#cache.storedReply(stale.stored, source, this.#context.deps.demand.now());
+    return this.#outcomes.standInReply(stale.stored, 'ORIGIN_TIMEOUT');
   }
 
-  /** Whether a response may be served if the origin fails. */
-  #allowsStale(stale: Selected | undefined): boolean {
-    const { deps, options } = this.#context;
-    return (
-      stale?.validity === 'valid' &&
-      stale.stored.allowsStaleIfError(deps.demand.now(), options.staleIfErrorSeconds)
+  /** Proxies a request that cannot fill the store. A HEAD gets the stale response if the origin fails. */
+  #forward(exchange: Exchange, why: Forwarded, stored: StoredResponse | undefined): Soon<Reply> {
+    const forward = () => forwardRead(this.#context, exchange, { why }, stored);
+    if (exchange.request.method !== 'HEAD' || !stored) return forward();
+    const { standIns } = this.#context;
+    return new Promise<Reply>((resolve) => resolve(forward())).then(
+      (reply) =>
+        isServerError(reply.status) && standIns.allows(stored)
+          ? this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
+          : reply,
+      (error) => {
+        const { code } = coded(error);
+        if (!code.startsWith('ORIGIN_') || !standIns.allows(stored)) throw error;
+        return this.#outcomes.standInReply(stored, code);
+      },
     );
   }
 
@@ -149,6 +159,9 @@ export class Misses {
   #attempt(miss: Miss): Soon<Reply | undefined> {
     const { exchange, why } = miss;
     const { request, resolved, permit } = exchange;
+    // The last attempt may have brought a stale response from a peer.
+    const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
+    if (meanwhile) return meanwhile;
     // The fill that this request has waited for may have shown that its URL is not shareable.
     if (miss.attempts > 0 && this.unshared.applies(exchange, true))
       return this.unshared.forward(exchange, why);
@@ -198,7 +211,7 @@ export class Misses {
     const own = isAlone ? { ...asked, uncollapsed: true } : asked;
     const details = {
       stored: stale?.stored,
-      staleIfError: this.#allowsStale(stale),
+      staleIfError: this.#context.standIns.allows(stale?.stored),
       skipsPeers: !miss.askPeers || !isShared || !!stale || miss.uncollapsed || !!growingSize || isWithdrawn,
       interim: exchange.interim,
     };

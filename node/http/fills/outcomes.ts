@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { coded } from '../../../protocol/errors.ts';
+import { coded, type ErrorCode } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { commonVariant } from '../../../protocol/replica.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
@@ -7,7 +7,7 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { reuseOf, type Selected } from '../cache/lookup.ts';
+import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
@@ -112,14 +112,14 @@ export class Outcomes {
       case 'uncacheable':
         return leader ? this.#ofUncacheable(miss, wanted, outcome) : undefined;
       case 'failed':
-        return this.#ofFailure(miss, wanted, outcome);
+        return this.#ofFailure(miss, outcome);
     }
   }
 
   /** Like `replyOf`, for a request whose response has needed no fill. */
   replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Soon<Reply | undefined> {
     return outcome.kind === 'failed'
-      ? this.#ofFailure(miss, wanted, outcome)
+      ? this.#ofFailure(miss, outcome)
       : this.#ofUncacheable(miss, wanted, outcome);
   }
 
@@ -322,17 +322,21 @@ export class Outcomes {
     };
   }
 
-  #ofFailure({ stale, why }: Miss, wanted: FillRequest, { error }: Of<'failed'>): Reply | undefined {
+  /** Returns the reply with a stale response, in place of the origin's failure. */
+  standInReply(stored: StoredResponse, failure: ErrorCode, originStatus?: number): Reply {
+    const source = { kind: 'stale', why: 'stale', originStatus, detail: failure } as const;
+    return this.#cache.storedReply(stored, source, this.#context.deps.demand.now());
+  }
+
+  #ofFailure({ exchange, stale, why }: Miss, { error }: Of<'failed'>): Reply | undefined {
     // The request has joined a copy that gave up without asking the origin.
     if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
-    const { deps, pop } = this.#context;
-    // A purge may have arrived during the failed request.
-    if (!wanted.staleIfError || !stale || deps.index.validity(stale.stored.replica) !== 'valid')
-      return failureReply(error, pop, why);
+    const { standIns, pop } = this.#context;
+    // A purge, or a response from a peer, may have arrived during the failed request.
+    const held = heldAfterFailure(this.#context, exchange.resolved, exchange.request.lines, stale?.stored);
+    if (!held || !standIns.allows(held)) return failureReply(error, pop, why);
     const { status } = error.data;
-    const originStatus = typeof status === 'number' ? status : undefined;
-    const source = { kind: 'stale', why: 'stale', originStatus, detail: error.code } as const;
-    return this.#cache.storedReply(stale.stored, source, deps.demand.now());
+    return this.standInReply(held, error.code, typeof status === 'number' ? status : undefined);
   }
 }
 

@@ -91,6 +91,7 @@ export class Upstream {
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) {
       const origin = this.#askOrigin(fill, request, request.stored);
+      reserve ??= this.#newerAtPeers(fill, request);
       return reserve ? this.#hedged(origin, request, reserve) : origin;
     }
     const head = async () => this.#send(request, [], fill, 'HEAD');
@@ -110,7 +111,37 @@ export class Upstream {
     return this.#askOrigin(fill, request, undefined, fetched);
   }
 
-  /** Takes only a replica that the client can get as it is, because its request must not reach the origin again. */
+  /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */
+  #newerAtPeers(fill: Fill, request: FillRequest): HedgedPull | undefined {
+    const { standIns, deps } = this.#context;
+    const { purpose, stored, staleIfError, uncollapsed, resolved } = request;
+    const peers = deps.cluster?.peers;
+    if (purpose !== 'client' || !stored?.isReusable || staleIfError || uncollapsed) return undefined;
+    // The replicas of other PoPs have the same version, and mostly expire at the same time.
+    if (standIns.limitOf(stored) === undefined && deps.index.validity(stored.replica) === 'valid')
+      return undefined;
+    if (!peers?.isHeld?.(resolved.key16)) return undefined;
+    const { source } = request;
+    return {
+      afterMs: undefined,
+      pull: async (signal) => {
+        const options = {
+          use: 'preferred',
+          holdersOnly: true,
+          source,
+          signal,
+          awaited: fill.awaited,
+        } as const;
+        const found = await peers.fill(resolved, options);
+        return found === 'uncacheable' ? undefined : found;
+      },
+    };
+  }
+
+  /**
+   * Takes only a replica that the client can get as it is, because its request must not reach the origin again. A stale
+   * one is stored, where `StandIns` finds it if the origin fails.
+   */
   #hedged(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: HedgedPull): Promise<Obtained> {
     const { index, demand, clock } = this.#context.deps;
     return hedged<Obtained>(clock, {
@@ -124,7 +155,7 @@ export class Upstream {
         const stored = this.#context.stored(found.replica, request.resolved.site);
         const suits =
           sliceOf(request.resolved.key) || (stored.fresh(demand.now()) && stored.selectedBy(request.lines));
-        if (!suits) return undefined;
+        if (!suits) return found.stored.then(() => undefined);
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
         return { ...found, kind: 'stored', how: 'peer' };
       },
