@@ -1,3 +1,4 @@
+import type { RequestSample } from '../../protocol/changes/sample.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import type { ResponseCounts } from '../../protocol/monitoring/response-counts.ts';
 import type { Replica } from '../../protocol/replica.ts';
@@ -68,6 +69,7 @@ export class Edge {
   readonly core: EdgeCore;
   /** Counts all responses, also those of HTTP threads. */
   readonly responses: ResponseCounts;
+  readonly sample: RequestSample;
   readonly fills: Fills;
   readonly copying: Copying;
   readonly refresher: Refresher;
@@ -95,6 +97,7 @@ export class Edge {
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
     const reports = new Reports(context, this.#ahead);
     this.responses = reports.responses;
+    this.sample = reports.sample;
     const admission = new Admission(
       { ...options, via },
       {
@@ -182,6 +185,13 @@ export class Edge {
   /** Returns the number of retired connections with a response in progress. */
   async unfinished(): Promise<number> {
     return this.listeners.unfinished();
+  }
+
+  /** Returns the site of each request that has waited for the head of its response since before `time`, monotonic ms. */
+  waitingSince(time: number): SiteId[] {
+    return this.#parts.exchanges.inProgress
+      .filter(({ startedAt, response }) => startedAt < time && !response.headersSent)
+      .map(({ resolved }) => resolved.site.id);
   }
 
   /** Stops listening. Aborts and logs the responses that do not finish within `graceMs`. */

@@ -1,3 +1,4 @@
+import { RequestSample } from '../../protocol/changes/sample.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { NO_SITE, ResponseCounts } from '../../protocol/monitoring/response-counts.ts';
 import type { Replica } from '../../protocol/replica.ts';
@@ -27,6 +28,7 @@ export interface Listening {
 export class Reports {
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
   readonly responses = new ResponseCounts();
+  readonly sample = new RequestSample();
   readonly #context: EdgeContext;
   readonly #ahead: Listening;
   readonly #used = new WeakSet<Replica>();
@@ -66,6 +68,23 @@ export class Reports {
     const durationMs = deps.clock.monotonic() - startedAt;
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
+    const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
+    if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
+    // A thread has sampled its requests already.
+    const sampled = served.sampled ?? this.sample.weigh(startedAt);
+    if (sampled > 0) {
+      const { method, host, target, secure, head } = request;
+      const outcome = { status: kind === 'none' ? 0 : status, isCacheable, weight: sampled };
+      this.sample.keep({
+        method,
+        host,
+        target,
+        secure,
+        address: client.address,
+        raw: head.rawHeaders,
+        ...outcome,
+      });
+    }
     const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
     this.recorder.finished({
       head: request.head,
@@ -117,6 +136,15 @@ export class Reports {
     const site = deps.site(hostName(hostOf(head).toLowerCase()))?.id;
     const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
     this.responses.add(site ?? NO_SITE, sent.status, false, sent.bytes, durationMs);
+    this.sample.countUncacheable(site ?? NO_SITE);
+    const weight = this.sample.weigh(deps.clock.monotonic());
+    if (weight > 0) {
+      const { method = '', url: target = '', rawHeaders: raw, socket } = head;
+      const request = { method, host: hostOf(head), target, secure: socket.encrypted === true, raw };
+      // Whether the charter causes the refusal shows when it is asked again.
+      const status = sent.status === 421 || sent.status < 400 ? 0 : sent.status;
+      this.sample.keep({ ...request, address: client.address, status, isCacheable: false, weight });
+    }
     this.recorder.finished({
       head,
       client,

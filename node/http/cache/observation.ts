@@ -69,6 +69,8 @@ export type Demand = Omit<ServedRequest, 'status' | 'hit' | 'mirrored' | 'waitMs
 /** The result of serving a request. */
 export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' | 'count' | 'weight'> {
   readonly source: Source;
+  /** Set if it was already decided whether the request enters `RequestSample`: see its `weigh`. */
+  readonly sampled?: number | undefined;
   /** The rule that has kept the request from the cache, if `source` lacks it. */
   readonly rule?: string | undefined;
   /** The response, if it came from the origin. */

@@ -1,4 +1,5 @@
-import type { Sampler } from '../../../protocol/demand/sampler.ts';
+import { SAMPLED_PER_SECOND } from '../../../protocol/changes/sample.ts';
+import { Sampler } from '../../../protocol/demand/sampler.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
@@ -39,6 +40,8 @@ export interface Row {
   readonly waitMs: number | undefined;
   readonly wait: PlainWait | undefined;
   readonly head: FinishedRequest['head'] | undefined;
+  /** See `Served.sampled`. Above 0, the row has a head. */
+  readonly sampled: number;
   /** See `Sampler.weigh`. With 0, the row sums up requests that the metrics do not tell apart. */
   readonly weight: number;
   count: number;
@@ -52,6 +55,7 @@ export class RequestLog {
   readonly #keepsHeads: boolean;
   readonly #clock: Clock;
   readonly #sampler: Sampler;
+  readonly #headSampler = new Sampler(SAMPLED_PER_SECOND, Math.random);
   /** The rows with sums, by the names of their rules and by the rest of their labels. */
   readonly #sums = new Map<readonly string[], Map<string, Row>>();
   #rows: Row[] = [];
@@ -81,6 +85,7 @@ export class RequestLog {
     const now = this.#clock.monotonic();
     const durationMs = now - startedAt;
     const weight = this.#sampler.weigh(now);
+    const sampled = weight > 0 ? weight * this.#headSampler.weigh(now) : 0;
     const rule = action?.rule.name;
     const sums = weight > 0 || this.#keepsHeads ? undefined : this.#sumsOf(resolved);
     // Durations of another order of magnitude belong to another bucket of the histogram.
@@ -111,7 +116,8 @@ export class RequestLog {
       at,
       waitMs,
       wait: weight > 0 ? waitOf?.() : undefined,
-      head: this.#keepsHeads ? request.head : undefined,
+      head: this.#keepsHeads || sampled > 0 ? request.head : undefined,
+      sampled,
       weight,
       count: 1,
       bytes,
@@ -183,6 +189,7 @@ export class Replay {
         rule,
         waitMs,
         weight,
+        sampled: row.sampled,
         count: times,
       });
     // The last request takes the remainder, so that the total is exact.

@@ -27,6 +27,7 @@ const FOLDERS = [
   'protocol/certificates',
   'protocol/release',
   'protocol/monitoring',
+  'protocol/changes',
   'protocol/operator',
   'forecasting/models',
   'forecasting/series',
