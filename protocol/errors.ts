@@ -34,7 +34,11 @@ export const ERRORS = {
   ],
   ADMIT_EXPIRED: [
     'A certificate has expired.',
-    'Renew the certificate with `presage keys renew NAME`, install it, and restart the PoP.',
+    'Renew the certificates with `presage keys renew --all`. If the machine is gone, run `presage keys retire NAME`.',
+  ],
+  POP_CLONED: [
+    'Several machines run with the key of one PoP, so its acknowledgment proves nothing.',
+    'Stop Presage on all but one, and give each its own key. If one is unreachable, run `presage keys replace NAME`.',
   ],
   ADMIT_IDENTITY: [
     'A certificate belongs to another key than that of the PoP.',

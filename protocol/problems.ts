@@ -28,9 +28,18 @@ const KINDS = {
     isUnlisted: true,
   },
   POP_CERTIFICATE_EXPIRES: {
-    meaning: 'The certificate of this PoP expires within two days, or has expired.',
+    meaning: 'The certificate of this PoP expires within 30 days, or has expired.',
     effect: 'Other PoPs refuse to connect once it has expired.',
-    isUnlisted: true,
+  },
+  PEER_EXPIRED: {
+    meaning: 'The certificate of another PoP has expired.',
+    subject: 'PoP',
+    effect: 'Clients that still reach it may get purged responses.',
+  },
+  POP_CLONED: {
+    meaning: 'Several machines run with the key of one PoP.',
+    subject: 'PoP',
+    effect: 'Clients of these machines may get purged responses.',
   },
   TLS_CERTIFICATE_EXPIRES: {
     meaning: 'A certificate of `http.tls` expires within two days, or has expired.',
@@ -44,13 +53,13 @@ const KINDS = {
   PURGES_RESTORED: { meaning: 'Lost purges have been restored or replaced.' },
   NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
   FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
-  RESTART_NEEDED: { meaning: 'The charter has a change that needs a restart.' },
+  RESTART_NEEDED: { meaning: 'The charter or the certificate has a change that needs a restart.' },
   CHARTER_UNREADABLE: { meaning: 'The charter of the cluster needs a newer release.' },
   CHARTER_MISSING: { meaning: 'No peer has sent the decided charter yet.' },
   NO_SITE: { meaning: 'No site is configured.', unready: 'no site' },
   NO_PEER: { meaning: 'No peer is connected.', followsLoss: true },
   PURGES_AWAITED: {
-    meaning: 'This PoP has not received the purges of a peer since its start.',
+    meaning: 'This PoP has just started, and waits for the purges of a peer.',
     unready: 'purges are not reconciled',
     followsLoss: true,
   },

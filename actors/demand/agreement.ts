@@ -45,6 +45,8 @@ export type AgreementMessage =
   | { readonly type: 'propose' }
   /** An operation, such as a new charter, that this PoP proposes until it is decided. */
   | { readonly type: 'operation'; readonly operation: Uint8Array; readonly purpose: string }
+  /** The join request with a renewed certificate. */
+  | Extract<AgreementInput, { type: 'joining' }>
   /** This PoP is shutting down. Replies when the other members no longer need it. */
   | { readonly type: 'leave'; readonly reply: Reply<void> };
 

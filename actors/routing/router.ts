@@ -34,7 +34,7 @@ export interface RouterDeps {
   readonly self: PopAddresses;
   readonly peers: Peers;
   certificateOf(pop: PopId): PopAddresses | undefined;
-  /** Whether a PoP is drained or stopping. */
+  /** Whether a PoP is drained, stopping or not ready. It still responds, so it is the first choice among last resorts. */
   isAvoided(pop: PopId): boolean;
   /** Whether the release of a PoP can follow the cluster. If not, it gets no clients, not even as the last resort. */
   follows(pop: PopId): boolean;
@@ -122,7 +122,12 @@ class Router implements Behavior<Message> {
         if (this.#checkConnections()) this.#rebuildSoon();
         return;
       case 'tick':
-        for (const pop of this.#addresses.keys()) if (!this.#deps.certificateOf(pop)) this.#forget(pop);
+        for (const pop of this.#addresses.keys()) {
+          // A renewed certificate may have other addresses.
+          const addresses = this.#deps.certificateOf(pop);
+          if (addresses) this.#addresses.set(pop, addresses);
+          else this.#forget(pop);
+        }
         this.#rebuildSoon();
         return;
       case 'rebuild':
@@ -205,15 +210,14 @@ class Router implements Behavior<Message> {
     const report = this.#reports.get(addresses.pop);
     const fresh = report !== undefined && this.#context.clock.monotonic() - report.at < REPORT_VALID_MS;
     const failsChecks = this.#checked && this.#services.get(addresses.pop)?.health !== 'up';
-    const sick = failsChecks || (fresh && report.capacities.state === 'sick');
     return {
       id: addresses.pop,
       name: addresses.name,
       region: addresses.region,
       addresses: { v4: addresses.addressesV4, v6: addresses.addressesV6 },
       load: fresh ? report.capacities.load : MIDDLE_LOAD,
-      // Reports also show drains, but up to an epoch late.
-      state: sick ? 'sick' : this.#deps.isAvoided(addresses.pop) ? 'drain' : 'up',
+      // Reports also show drains and readiness, but up to an epoch late.
+      state: failsChecks ? 'sick' : this.#deps.isAvoided(addresses.pop) ? 'drain' : 'up',
       reachable,
     };
   }

@@ -30,10 +30,13 @@ import type { NoticeStore } from './notice-store.ts';
 const CALL_DEADLINE_MS = 5_000;
 /** Maximum number of notices that are verified in one turn of the event loop, about 4 ms. */
 const NOTICES_PER_TURN = 24;
+/** Ticks without any peer after which a PoP that has just started stops waiting for one. It may be the only survivor. */
+const LONELY_TICKS = 10;
 
 export type NoticesMessage =
   /** Answered when the notices are on disk and, with `wait`, every connected peer has answered or the wait is over. */
   | { readonly type: 'issue'; readonly request: NoticeRequest; readonly reply: Reply<Acknowledged> }
+  | Extract<NoticesInput, { type: 'alone' }>
   | { readonly type: 'status'; readonly reply: Reply<NoticesStatus> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -83,6 +86,7 @@ class NoticesActor implements Behavior<Message> {
   readonly #purgeBudget: Limit;
   readonly #repair: LedgerRepair;
   #isPurgingAll = false;
+  #lonelyTicks = 0;
   /** Resolves in the last turn of the event loop that a delivery has reserved. */
   #lastTurn = Promise.resolve();
   #token = 0;
@@ -133,6 +137,8 @@ class NoticesActor implements Behavior<Message> {
       case 'tick':
         this.#shell.step({ type: 'tick' });
         this.#recover();
+        if (this.#deps.peers.connected().length === 0 && ++this.#lonelyTicks >= LONELY_TICKS)
+          this.#deps.store.caughtUp = true;
         this.#context.metrics.gauge('purges', this.#deps.purges.size);
         this.#context.metrics.gauge('text_records', this.#deps.texts.size);
         return;
@@ -142,6 +148,7 @@ class NoticesActor implements Behavior<Message> {
           inSync: this.#machine.inSync(),
         });
         return;
+      case 'alone':
       case 'peer':
         this.#shell.step(message);
     }

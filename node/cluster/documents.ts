@@ -3,7 +3,7 @@ import type { Decision } from '../../protocol/decision/decision.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
-import type { Founder } from '../../protocol/membership/founders.ts';
+import { type Certificate, renews } from '../../protocol/membership/certificate.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
@@ -14,6 +14,7 @@ import type { DocumentExchange } from './document-exchange.ts';
 import type { DocumentHolder } from './document-spreader.ts';
 import { Founders } from './founders.ts';
 import type { Identity } from './identity.ts';
+import { OwnCertificate } from './own-certificate.ts';
 import { Revocations } from './revocations.ts';
 
 /** An operation that proposes an operator document. It replaces earlier ones with the same purpose. */
@@ -33,7 +34,7 @@ export class ClusterDocuments implements DocumentHolder {
   readonly charters: ActiveCharter;
   readonly founders: Founders;
   readonly revocations: Revocations;
-  readonly #own: Founder;
+  readonly certificate: OwnCertificate;
   readonly #log: Log;
   #documents: DocumentExchange | undefined;
   #gate: CharterGate | undefined;
@@ -41,14 +42,15 @@ export class ClusterDocuments implements DocumentHolder {
   #propose: (operation: OperatorOperation) => void = () => undefined;
 
   private constructor(
-    own: Founder,
+    certificate: OwnCertificate,
     charters: ActiveCharter,
     founders: Founders,
     revocations: Revocations,
     log: Log,
   ) {
     this.#log = log;
-    this.#own = own;
+    this.certificate = certificate;
+    certificate.watch(() => this.#offer());
     this.charters = charters;
     this.founders = founders;
     this.revocations = revocations;
@@ -70,7 +72,7 @@ export class ClusterDocuments implements DocumentHolder {
       deps,
     );
     return new ClusterDocuments(
-      own,
+      new OwnCertificate(own, trust),
       charters,
       founders,
       new Revocations({ trust, paths: config.cluster }, deps),
@@ -104,6 +106,16 @@ export class ClusterDocuments implements DocumentHolder {
     this.revocations.decided(decision.banned);
     this.#gate?.decided(decision.roster);
     this.#offer();
+  }
+
+  /** Returns the members of the last decision. */
+  roster(): readonly PopId[] {
+    return this.#decision?.roster ?? [];
+  }
+
+  /** Returns the members with which the agreement has started. */
+  firstMembers(): Certificate[] {
+    return this.founders.cluster()?.founders.map(({ certificate }) => certificate) ?? [];
   }
 
   /** Reloads the charter and revocation files on SIGHUP. */
@@ -153,9 +165,8 @@ export class ClusterDocuments implements DocumentHolder {
 
   /** Returns the operation for a renewed certificate. Without it, membership would end when the old one expires. */
   #renewal(member: DecidedDocuments['certificate']): Uint8Array | undefined {
-    const { certificate, signed } = this.#own;
-    if (!member || certificate.notBefore < member.notBefore) return undefined;
-    if (certificate.notBefore === member.notBefore && certificate.expiry <= member.expiry) return undefined;
+    const { certificate, signed } = this.certificate.current;
+    if (!member || !renews(certificate, member)) return undefined;
     return encodeOperation({ kind: 'join', certificate: signed });
   }
 }

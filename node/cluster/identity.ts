@@ -9,7 +9,7 @@ import { encodeOperation, leaveStatement } from '../../protocol/decision/roster.
 import { sign } from '../../protocol/ed25519.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
-import { inspectCertificate, issueCertificate } from '../../protocol/membership/certificate.ts';
+import { inspectCertificate, issueCertificate, renews } from '../../protocol/membership/certificate.ts';
 import type { Founder } from '../../protocol/membership/founders.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
@@ -26,7 +26,7 @@ export interface Identity {
   readonly privateKey: KeyObject;
   /** The charter at startup. `ActiveCharter` has the current one. */
   readonly charter: Charter;
-  /** This PoP's certificate. That of a standalone PoP is self-signed. */
+  /** This PoP's certificate at startup. `OwnCertificate` has the current one. That of a standalone PoP is self-signed. */
   readonly own: Founder;
   /** Undefined for a standalone PoP. */
   readonly membership: Membership | undefined;
@@ -51,6 +51,8 @@ export async function readName({ name, cluster: { certificate: path } }: Config)
 
 /** File in the data directory. */
 export const STANDALONE_KEY = 'pop.key';
+/** File in the data directory with the last certificate that the operator has delivered. */
+export const RENEWED_FILE = 'renewed.pem';
 /** Certificate expiry of a standalone PoP: the end of the year 9999, Unix ms. */
 const NEVER_MS = 253_402_300_799_000;
 
@@ -67,7 +69,8 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
       'cluster.key is missing: set it to the key that the certificate was issued for',
     );
   }
-  const membership = await loadMembership({ ...config.cluster, certificate, key }, now);
+  const newest = await newerOf(certificate, join(config.dataDir, RENEWED_FILE));
+  const membership = await loadMembership({ ...config.cluster, certificate: newest, key }, now);
   if (!membership.charter) {
     throw new PresageError(
       'CONFIG_INVALID',
@@ -90,6 +93,15 @@ export async function loadIdentity(config: Config, now: number): Promise<Identit
       terms: NO_CHARTER,
     },
   };
+}
+
+/** Returns the path `renewed` if its certificate renews that at `configured`, or else `configured`. */
+async function newerOf(configured: string, renewed: string): Promise<string> {
+  const [old, fresh] = await Promise.all(
+    [configured, renewed].map((path) => readCertificate(path).catch(() => undefined)),
+  );
+  const isSamePop = old?.pop === fresh?.pop && old?.genesis === fresh?.genesis;
+  return old && fresh && isSamePop && renews(fresh, old) ? renewed : configured;
 }
 
 /**
@@ -157,7 +169,7 @@ async function standaloneKey(path: string): Promise<KeyObject> {
 
 /** Returns the credentials and operations that this PoP needs for agreement, or `undefined` without founders. */
 export function agreementMembership(
-  { self, privateKey, membership }: Pick<Identity, 'self' | 'privateKey' | 'membership'>,
+  { self, privateKey, membership, own }: Pick<Identity, 'self' | 'privateKey' | 'membership' | 'own'>,
   options: {
     readonly cluster: ClusterGenesis | undefined;
     readonly epochMs: number;
@@ -177,7 +189,7 @@ export function agreementMembership(
       seed: random.uint32(),
       privateKey: new Uint8Array(privateKey.export({ format: 'der', type: 'pkcs8' })),
     },
-    joining: membership && encodeOperation({ kind: 'join', certificate: membership.certificate }),
+    joining: membership && encodeOperation({ kind: 'join', certificate: own.signed }),
     leave(from, to) {
       const signature = sign(leaveStatement(genesis, from, to), privateKey);
       return encodeOperation({ kind: 'leave', pop: self, from, to, signature });

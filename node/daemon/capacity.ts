@@ -26,19 +26,19 @@ export class Capacity {
   readonly #fillKiBps: number;
   readonly #storage: Storage;
   readonly #utilization: () => number;
-  readonly #isDrained: () => boolean;
+  readonly #state: () => Capacities['state'];
   #busy = 0;
 
   constructor(
     options: { budgetBytes: number; bytesPerSecond: number },
     storage: Storage,
     utilization: () => number,
-    isDrained: () => boolean,
+    state: () => Capacities['state'],
   ) {
     this.#budgetBytes = options.budgetBytes;
     this.#fillKiBps = Math.floor(options.bytesPerSecond / 1024);
     this.#storage = storage;
-    this.#isDrained = isDrained;
+    this.#state = state;
     this.#utilization = utilization;
   }
 
@@ -64,7 +64,7 @@ export class Capacity {
       storageFreeMiB: Math.max(0, Math.floor((this.#budgetBytes - diskBytes) / MIB)),
       fillKiBps: this.#fillKiBps,
       load: Math.min(15, Math.floor(this.#busy * 16)),
-      state: this.#isDrained() ? 'drain' : 'up',
+      state: this.#state(),
     };
   }
 }

@@ -50,9 +50,10 @@ import { answerOperator } from './operator-calls.ts';
 import { openOrigins } from './origins.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { checkCombinations, preflight } from './preflight.ts';
-import { findProblems } from './problems.ts';
+import { blockingProblems, findProblems } from './problems.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { type Phase, whyNotReady } from './readiness.ts';
+import { followRenewals } from './renewal.ts';
 import { type ShutdownPhase, shutdown } from './shutdown.ts';
 import { openSignals } from './signals.ts';
 import { followSites } from './sites.ts';
@@ -145,6 +146,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
+  followRenewals({ ...pop, config, identity, desk }, world, onClose);
   const reloadProblems = followSites(explained, identity, pop.operator.charters, world, onClose);
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
@@ -195,6 +197,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   certificates.start();
   onClose('certificates', () => certificates.stop());
   phase = 'running';
+  pop.census.isBlocked = () => [...blockingProblems(examined)].length > 0;
   announceService(pop, config.http.grace, world, onClose);
   onClose('readiness', () => {
     phase = 'stopping';
@@ -289,13 +292,23 @@ async function connect(
   const { listen, announce } = config.p2p;
   const bootstrap = [...config.p2p.bootstrap, ...formerPeers(known.cards, membership, deps.clock.now())];
   const network = await startNetwork(
-    { ...membership, listen, announce, bootstrap, known: known.cards, transfer: transfers, desk },
+    {
+      ...membership,
+      listen,
+      announce,
+      bootstrap,
+      known: known.cards,
+      clones: known.clones,
+      transfer: transfers,
+      desk,
+    },
     {
       ...deps,
       onPeerRecord: ({ certificate: { pop }, transfer }, bytes) => {
         known.put(pop, bytes);
         transfers.admit(pop, transfer);
       },
+      onClones: (pop, machines) => known.putClones(pop, machines),
       onRemoved: (pop) => transfers.dismiss(pop),
       onRevocations: (list) => {
         known.putRevocations(list);

@@ -79,11 +79,14 @@ function sampleRetired(metrics: MetricsRegistry, { store }: Parts): void {
 /** Reports the expiry of the PoP's certificate and of the TLS certificates in use. */
 export async function sampleCertificates(
   metrics: MetricsRegistry,
-  { name, membership }: Identity,
+  { identity: { name, membership }, operator }: Pick<Pop, 'operator'> & { readonly identity: Identity },
   tls: EdgeTls | undefined,
   holdings: Holdings,
 ): Promise<void> {
-  const own = membership ? [{ labels: { kind: 'pop', name }, value: membership.own.expiry / 1000 }] : [];
+  const own = () => ({
+    labels: { kind: 'pop', name },
+    value: operator.certificate.current.certificate.expiry / 1000,
+  });
   const parsed: X509Certificate[] = [];
   // There may be thousands, and clients are served during a reload.
   for (const { certificate } of tls ? [tls, ...(tls.others ?? [])] : [])
@@ -102,7 +105,11 @@ export async function sampleCertificates(
       .map(({ names: [name = ''], notAfter }) => ({ labels: { kind: 'auto', name }, value: notAfter / 1000 }))
       .sort((a, b) => b.value - a.value)
       .slice(-CERTIFICATES_MAX);
-  metrics.sample('certificate_expiry_timestamp_seconds', () => [...own, ...served, ...automatic()]);
+  metrics.sample('certificate_expiry_timestamp_seconds', () => [
+    ...(membership ? [own()] : []),
+    ...served,
+    ...automatic(),
+  ]);
 }
 
 /** Averages the errors of all models and regions, weighted by their number of forecasts. */

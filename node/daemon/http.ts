@@ -10,12 +10,13 @@ import { type EdgeTls, readTls, withAutomatic } from '../tls/certificates.ts';
 import type { AutomaticCertificates } from './certificates.ts';
 import { sampleCertificates } from './gauges.ts';
 import { explainListenError } from './listen-error.ts';
-import type { OnClose } from './pop.ts';
+import type { OnClose, Pop } from './pop.ts';
 
 /** Time after `http.grace` for storing the last responses, real ms. */
 const STORE_MS = 5_000;
 
 interface HttpParts {
+  readonly operator: Pop['operator'];
   readonly config: Config;
   readonly explained: Explained;
   readonly identity: Identity;
@@ -34,7 +35,7 @@ export async function openHttp(
   onListening: (urls: string | undefined) => void,
   onClose: OnClose,
 ): Promise<void> {
-  const { edge, identity, log, metrics } = parts;
+  const { edge, log, metrics } = parts;
   const { holdings } = parts.certificates;
   let active = parts.config;
   let files: EdgeTls | undefined;
@@ -50,7 +51,7 @@ export async function openHttp(
     edge.core.context.standIns.defaultSeconds = config.http.staleIfError / 1000;
     files = tls;
     edge.servesOn(bound);
-    await sampleCertificates(metrics, identity, tls, holdings);
+    await sampleCertificates(metrics, parts, tls, holdings);
     onListening(bound.map(printListener).join(',') || undefined);
   };
   const reload = () =>

@@ -21,9 +21,9 @@ export function answerOperator(desk: OperatorDesk, pop: Pop, { membership }: Ide
   desk.handle(REVOKE_CALL, (list) => network.revoke(list));
 }
 
-async function survey({ known }: Pop, network: Network, membership: Membership): Promise<Survey> {
+async function survey({ known, operator }: Pop, network: Network, membership: Membership): Promise<Survey> {
   const own = {
-    signed: membership.certificate,
+    signed: operator.certificate.current.signed,
     addresses: network
       .addresses()
       .map((address) => address.replace(/\/p2p\/[^/]+$/, ''))

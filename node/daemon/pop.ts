@@ -12,6 +12,7 @@ import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
+import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
@@ -39,6 +40,7 @@ import { Front } from '../front/front.ts';
 import { frontSettings } from '../front/settings.ts';
 import type { Edge } from '../http/edge.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
+import { Census } from '../network/census.ts';
 import { incompatibilityOf } from '../network/incompatibility.ts';
 import type { Network } from '../network/network.ts';
 import type { Memory } from '../platform/memory.ts';
@@ -102,6 +104,7 @@ type PopConnection = Network & { readonly transfers: Transfers };
 /** A running PoP, without its listeners. */
 export interface Pop extends PopBase {
   readonly known: KnownPeers;
+  readonly census: Census;
   readonly actors: Actors;
   readonly zones: ZoneList;
   readonly hold: WarmingHold;
@@ -162,7 +165,7 @@ export async function startPop(
 
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
-  const connections = connect(identity, { store, sites }, network, world);
+  const connections = connect(identity, { store, sites, operator, alone }, network, world);
   const system = new ActorSystem({ ...world, yieldTurn });
   const documents = new DocumentExchange({ ...world, ...connections, system, failed, holder: operator });
   onClose('operator documents', () => documents.close());
@@ -178,7 +181,7 @@ export async function startPop(
     { budgetBytes: config.storage.budget, bytesPerSecond: config.mirror.bandwidth },
     store.replicas,
     () => Math.max(platform.utilization(), edge.listeners.busy ?? 0),
-    () => connections.drains.isAvoided(identity.self),
+    () => stateOf(connections, identity.self),
   );
   const observations = new ObservationBuffer(metrics);
   const traffic = new Traffic(store.worth, world.events);
@@ -279,6 +282,8 @@ export async function startPop(
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();
+    connections.census.sample();
+    if (!store.notices.reconciled && connections.census.isLast) actors.notices.tell({ type: 'alone' });
     // Copies keep a PoP busy too. Without clients, they would only slow themselves down.
     const share = traffic.rate(clock.monotonic()) > 0 ? capacity.clientShare : 0;
     actors.copier.tell({ type: 'client-load', share });
@@ -290,27 +295,34 @@ export async function startPop(
 /** Whether a PoP has neither content nor counts from an earlier run. */
 const isNew = ({ replicas, worth }: Store): boolean => !worth.isRestored && replicas.usage().replicas === 0;
 
+/** Returns the state in this PoP's reports. The DNS of earlier releases avoids a sick PoP, but ignores `drain` here. */
+const stateOf = ({ census, drains }: Connections, self: PopId) =>
+  drains.isAvoided(self) ? 'drain' : census.isReady(self) ? 'up' : 'sick';
+
 /** Connections to other PoPs. A standalone PoP has stubs. */
 type Connections = Pick<
   Pop,
-  'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains' | 'audience'
+  'gossip' | 'streams' | 'peers' | 'transfers' | 'network' | 'nameOf' | 'drains' | 'audience' | 'census'
 >;
 
 function connect(
   { self, name }: Identity,
-  { store, sites }: Pick<Pop, 'store' | 'sites'>,
+  { store, sites, operator, alone }: Pick<Pop, 'store' | 'sites' | 'operator'> & { readonly alone: boolean },
   network: PopConnection | undefined,
   { clock }: World,
 ): Connections {
   const { gossip, streams, peers, transfers } = network ?? standaloneNetwork(self);
-  const nameOf = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);
+  const census = new Census(!alone, { network, operator, streams, peers, clock });
+  const nameOf = (pop: PopId) => (pop === self ? name : census.certificateOf(pop)?.name);
   const drains = new Drains(store.drains, {
     now: () => clock.now(),
-    members: () => [self, ...(network?.known() ?? [])],
+    members: () => [self, ...census.others()],
   });
   const isAvoided = (pop: PopId) => drains.isAvoided(pop);
-  const audience = new Audience(name, { sites, peers, streams, nameOf, isAvoided });
-  return { gossip, streams, peers, transfers, network, nameOf, drains, audience };
+  // Only a valid certificate entitles a PoP to the content of a site.
+  const certifiedName = (pop: PopId) => (pop === self ? name : network?.certificateOf(pop)?.name);
+  const audience = new Audience(name, { sites, peers, streams, nameOf: certifiedName, isAvoided });
+  return { gossip, streams, peers, transfers, network, nameOf, drains, audience, census };
 }
 
 function createFronts(
@@ -341,7 +353,16 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
 
 const networkOf = (
   self: PopAddresses,
-  { gossip, streams, peers, network, drains, audience, operator }: Connections & Pick<Pop, 'operator'>,
+  {
+    gossip,
+    streams,
+    peers,
+    network,
+    drains,
+    audience,
+    census,
+    operator,
+  }: Connections & Pick<Pop, 'operator'>,
   alone: boolean,
 ): PopNetwork => ({
   gossip,
@@ -352,7 +373,7 @@ const networkOf = (
   verify: verifyByPop,
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
-  isAvoided: (pop) => drains.isAvoided(pop),
+  isAvoided: (pop) => drains.isAvoided(pop) || !census.isReady(pop),
   follows: (pop) => incompatibilityOf({ network, operator }, pop) === undefined,
 });
 
@@ -383,12 +404,15 @@ function planningOf(
     start: (options) => platform.startPlanner(options),
     neuralNetwork: () => platform.neuralNetwork(),
     membership: () =>
-      agreementMembership(identity, {
-        cluster: founders.cluster(),
-        random,
-        epochMs: charters.current().epochMs,
-        decided: (decision) => operator.decided(decision),
-      }),
+      agreementMembership(
+        { ...identity, own: operator.certificate.current },
+        {
+          cluster: founders.cluster(),
+          random,
+          epochMs: charters.current().epochMs,
+          decided: (decision) => operator.decided(decision),
+        },
+      ),
   };
 }
 
@@ -401,7 +425,10 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
 
 /** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<Pop, 'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts'>,
+  pop: Pick<
+    Pop,
+    'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts' | 'network'
+  >,
   { events, log }: World,
 ): void {
   const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
@@ -437,6 +464,10 @@ function followOperator(
   };
   founders.watch(enter);
   operator.revocations.watch(updateTrust);
+  operator.certificate.watch(({ signed: certificate }) => {
+    pop.network?.renew(certificate);
+    actors.agreement.notify({ type: 'joining', operation: encodeOperation({ kind: 'join', certificate }) });
+  });
   charters.watch((_, { version, hash }) => {
     apply();
     events.emit('charter', { version, hash });

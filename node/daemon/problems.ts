@@ -12,6 +12,7 @@ import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts'
 import type { Memory } from '../platform/memory.ts';
 import { auditProblems, auditsOf } from '../rpc/results/audits.ts';
 import type { AutomaticCertificates } from './certificates.ts';
+import { memberProblems } from './member-problems.ts';
 import type { Origins } from './origins.ts';
 import type { Pop } from './pop.ts';
 
@@ -19,7 +20,17 @@ import type { Pop } from './pop.ts';
 export interface Examined
   extends Pick<
     Pop,
-    'fronts' | 'nameOf' | 'network' | 'operator' | 'peers' | 'puller' | 'sites' | 'store' | 'waits' | 'zones'
+    | 'census'
+    | 'fronts'
+    | 'nameOf'
+    | 'network'
+    | 'operator'
+    | 'peers'
+    | 'puller'
+    | 'sites'
+    | 'store'
+    | 'waits'
+    | 'zones'
   > {
   readonly certificates: Pick<AutomaticCertificates, 'problems'>;
   readonly clock: Clock;
@@ -43,6 +54,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...documentProblems(pop),
     ...versionProblems(pop),
     ...peerProblems(pop),
+    ...memberProblems(pop),
     ...siteProblems(pop),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),

@@ -18,11 +18,11 @@ const SAVE_MS = 2_000;
 export async function openPurgeLog(
   {
     store,
-    network,
+    census,
     streams,
     sites,
     audience,
-  }: Pick<Pop, 'store' | 'network' | 'streams' | 'sites' | 'audience'>,
+  }: Pick<Pop, 'store' | 'census' | 'streams' | 'sites' | 'audience'>,
   { clock, log }: World,
   onClose: OnClose,
 ): Promise<PurgeLog> {
@@ -31,7 +31,7 @@ export async function openPurgeLog(
     receipts: store.notices.ledger.receipts,
     clock,
     log,
-    roster: () => network?.known() ?? [],
+    roster: () => census.others(),
   });
   streams.handle(PURGE_LOG_PROTOCOL, async (from, query) => {
     const allowed = new Set(sites.all.filter((site) => audience.allows(site, from)).map(({ id }) => id));

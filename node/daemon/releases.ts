@@ -8,7 +8,6 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import type { Pace } from '../http/fills/fill.ts';
-import type { Network } from '../network/network.ts';
 import { ReleaseCommands } from '../release/commands.ts';
 import { releaseDownloads } from '../release/downloads.ts';
 import { Drafts } from '../release/drafts.ts';
@@ -26,7 +25,6 @@ interface Needs extends Pick<ReleaseParts, 'sites' | 'streams' | 'peers' | 'pull
   readonly audience: OwnAudience;
   readonly store: Store;
   readonly edge: Edge;
-  readonly network: Pick<Network, 'certificateOf'> | undefined;
   /** Must not be called before the actors have started. */
   actors(): References;
 }
@@ -45,7 +43,7 @@ export function wireReleases(
   { self, name, region }: Identity,
   world: World,
 ): ReleaseWiring {
-  const { network, store, edge } = pop;
+  const { store, edge } = pop;
   const closed = new AbortController();
   const tables = new ReleaseTables(store.database, FINDINGS);
   const parts: ReleaseParts = {
@@ -54,7 +52,6 @@ export function wireReleases(
     self: { pop: self, name, region },
     files: edge.listedFiles,
     pace: pacing(pop, world, closed.signal),
-    member: (peer) => network?.certificateOf(peer),
   };
   const drafts = new Drafts({
     ...parts,

@@ -17,7 +17,7 @@ const BY_CHANCE = new Set(['partial', 'overload']);
 /** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
 export function createPuller(
   config: Pick<Config, 'storage' | 'p2p'>,
-  { store, sites, peers, streams, transfers, nameOf, audience, fetchTimes }: PopBase,
+  { store, sites, peers, streams, transfers, network, audience, fetchTimes }: PopBase,
   { clock, demand, log, metrics, tracer }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
@@ -29,7 +29,8 @@ export function createPuller(
     blobs,
     signatures,
     audience,
-    nameOf,
+    // A signature counts only while the certificate of its PoP is valid.
+    nameOf: (pop) => network?.certificateOf(pop)?.name,
     clock,
     demand,
     log,

@@ -1,6 +1,6 @@
 import { coded } from '../../protocol/errors.ts';
 import { readLack } from '../../protocol/legacy/problems.ts';
-import { PROBLEMS, problemCodeOf } from '../../protocol/problems.ts';
+import { PROBLEMS, type ProblemCode, problemCodeOf } from '../../protocol/problems.ts';
 import type { Config } from '../config/config.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
@@ -29,6 +29,13 @@ export async function queryDaemon(dataDir: string): Promise<DaemonReport | undef
   }
 }
 
+/** The problems that the checks of the certificates and of the peers report. */
+const CHECKED_ELSEWHERE: readonly ProblemCode[] = [
+  'PEER_LEFT_BEHIND',
+  'PEER_EXPIRED',
+  'POP_CERTIFICATE_EXPIRES',
+];
+
 export function checkDaemon(
   daemon: DaemonReport | undefined,
   { dataDir, origin, tables, cluster }: Config,
@@ -41,9 +48,8 @@ export function checkDaemon(
     ];
   }
   const { name, version, ready, problems } = daemon.status;
-  // The check of the peers names those that are left behind.
   const findings = problems
-    .filter(({ code }) => !PROBLEMS[code].isUnlisted && code !== 'PEER_LEFT_BEHIND')
+    .filter(({ code }) => !PROBLEMS[code].isUnlisted && !CHECKED_ELSEWHERE.includes(code))
     .map(findingOf);
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));

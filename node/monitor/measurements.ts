@@ -6,7 +6,7 @@ import { bytes } from '../platform/terminal.ts';
 const DAY_MS = 86_400_000;
 /** Events within this time are listed as coming up, ms. */
 const UPCOMING_MS = 30 * DAY_MS;
-/** A certificate that expires within this time is a problem, ms. */
+/** A TLS certificate that expires within this time is a problem, ms. */
 const URGENT_MS = 2 * DAY_MS;
 const FREE_BYTES_MIN = 64 * 2 ** 20;
 
@@ -69,11 +69,9 @@ export function* measuredProblems(
     const remedy = 'Free disk space, for example from logs, or lower `storage.budget`.';
     yield problem('FILE_SYSTEM_FULL', 'the file system is full', remedy);
   }
-  for (const { isTls, name, expiry } of certificates.filter((one) => one.expiry < now + URGENT_MS)) {
+  for (const { name, expiry } of certificates.filter((one) => one.isTls && one.expiry < now + URGENT_MS)) {
     const state = expiry < now ? 'has expired' : 'expires within two days';
-    yield isTls
-      ? problem('TLS_CERTIFICATE_EXPIRES', `the TLS certificate of ${name} ${state}`, renewal(isTls), name)
-      : problem('POP_CERTIFICATE_EXPIRES', `the PoP certificate ${state}`, renewal(isTls));
+    yield problem('TLS_CERTIFICATE_EXPIRES', `the TLS certificate of ${name} ${state}`, renewal(true), name);
   }
 }
 
@@ -102,6 +100,4 @@ export function upcomingOf(
 }
 
 const renewal = (isTls: boolean): string =>
-  isTls
-    ? 'Renew it, then send SIGHUP.'
-    : 'Renew it with `presage keys renew NAME`, install it, and restart the PoP.';
+  isTls ? 'Renew it, then send SIGHUP.' : 'Renew it with `presage keys renew --all`.';

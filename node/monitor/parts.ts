@@ -18,7 +18,7 @@ import type { Store } from '../storage/storage.ts';
 import type { Measurements } from './measurements.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
-export interface Parts extends World, Naming, Pick<MethodNeeds, 'drains' | 'purgeLog'> {
+export interface Parts extends World, Naming, Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog'> {
   readonly actors: Actors;
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };

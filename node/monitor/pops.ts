@@ -22,16 +22,16 @@ export interface PopState
 
 type Needs = Pick<
   Parts,
-  'clock' | 'drains' | 'identity' | 'nameOf' | 'network' | 'operator' | 'peers' | 'table'
+  'census' | 'clock' | 'drains' | 'identity' | 'nameOf' | 'network' | 'operator' | 'peers' | 'table'
 >;
 
 /** Returns all PoPs, sorted by name. */
 export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): PopState[] {
-  const { clock, drains, identity, network, peers } = parts;
+  const { census, clock, drains, identity, network, peers } = parts;
   const connected = new Set([peers.self, ...peers.connected()]);
   const isServing = (id: PopId) => members.get(id)?.isUp === true && !drains.of(id);
   const pops = [...members].map(([id, { isUp, since, report, lastOutage, currentUntil }]): PopState => {
-    const certificate = network?.certificateOf(id);
+    const certificate = network?.certificateOf(id) ?? census.certificateOf(id);
     const place = { id, name: popName(parts, id), region: certificate?.region ?? identity.region };
     const drain = drains.of(id)?.body;
     const state = drain ? 'drained' : isUp ? 'up' : 'lost';

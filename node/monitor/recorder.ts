@@ -155,8 +155,8 @@ export class Recorder implements Behavior<Message> {
   }
 
   #updateMembers(): void {
-    const { clock, network, peers } = this.#parts;
-    const known = new Set([peers.self, ...(network?.known() ?? [])]);
+    const { census, clock, network, peers } = this.#parts;
+    const known = new Set([peers.self, ...census.others()]);
     const connected = new Set([...known].filter((pop) => pop === peers.self || network?.isLinked(pop)));
     this.#members.update(known, connected, Math.floor(clock.now()), this.#patienceMs);
   }

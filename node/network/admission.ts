@@ -46,7 +46,7 @@ export interface AdmissionDeps {
 }
 
 interface OwnIdentity {
-  readonly certificate: Uint8Array;
+  certificate(): Uint8Array;
   readonly self: PopId;
   readonly profile: Profile;
 }
@@ -172,7 +172,7 @@ export class AdmissionGate {
     handshake.started = true;
     const remote = connection.remotePeer.toString() as PopId;
     const profile = stream.protocol === ADMIT_PROTOCOL ? this.#own.profile : undefined;
-    const machine = admission(role, this.#own.certificate, (bytes) => check(bytes, remote), profile);
+    const machine = admission(role, this.#own.certificate(), (bytes) => check(bytes, remote), profile);
     let finished = false;
     const fail = (thrown: unknown) => {
       if (finished) return;

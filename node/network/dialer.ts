@@ -84,6 +84,16 @@ export class Dialer {
     for (const target of this.#targetsOf(pop)) this.#schedule(target);
   }
 
+  /** Ends the backoff of all targets, because a reason for failed dials has ended. */
+  retry(): void {
+    for (const target of this.#targets.values()) {
+      target.cancel?.();
+      target.cancel = undefined;
+      target.attempt = 0;
+      this.#schedule(target);
+    }
+  }
+
   /** Dials immediately, regardless of the backoff. Throws `PEER_UNKNOWN`. */
   async reach(pop: PopId): Promise<void> {
     const target = this.#targets.get(pop) ?? this.#targetsOf(pop)[0];

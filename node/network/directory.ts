@@ -4,9 +4,12 @@ import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import {
   type Certificate,
+  CLOCK_TOLERANCE_MS,
   inspectCertificate,
+  renews,
   verifyCertificate,
 } from '../../protocol/membership/certificate.ts';
+import type { Founder } from '../../protocol/membership/founders.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import {
   PEER_RECORD_BYTES,
@@ -56,6 +59,8 @@ export const PEERS_PROTOCOL = streamProtocol({
 
 interface Entry {
   certificate: Certificate;
+  /** Whether `expire` has reported the certificate. */
+  hasExpired: boolean;
   record?: {
     readonly bytes: Uint8Array;
     readonly sequence: number;
@@ -75,7 +80,7 @@ export interface DirectoryOptions {
 }
 export interface DirectoryDeps {
   readonly now: () => number;
-  /** Called with each new or updated peer record. */
+  /** Called with each new or updated peer record, even if its certificate has expired. */
   readonly learned: (record: PeerRecord, bytes: Uint8Array) => void;
   /** Called with each newer revocation list and the PoPs that it adds. */
   readonly revoked: (pops: readonly PopId[], list: Uint8Array) => void;
@@ -83,15 +88,17 @@ export interface DirectoryDeps {
 
 const digestOf = (record: Uint8Array): string => hash('sha256', record);
 
-/** Certificates, addresses and revocations of all known PoPs, connected or not. */
+/**
+ * Certificates, addresses and revocations of all known PoPs, connected or not. A PoP whose certificate has expired is
+ * kept, because it may still serve clients.
+ */
 export class Directory {
-  /** This PoP's certificate. Only peers check its validity period, because a wrong clock may be corrected later. */
-  readonly own: Certificate;
   readonly #options: DirectoryOptions;
   readonly #deps: DirectoryDeps;
   readonly #entries = new Map<PopId, Entry>();
   /** Digests of verified records. Every peer sends all records, and each would cost two signature checks. */
   readonly #seen = new Set<string>();
+  #own: Founder;
   #revocations: { readonly bytes: Uint8Array; readonly version: number } | undefined;
   #revoked: ReadonlySet<PopId> = new Set();
   #ownRecord: { bytes: Uint8Array; fields: OwnFields; sequence: number } | undefined;
@@ -99,8 +106,29 @@ export class Directory {
   constructor(options: DirectoryOptions, deps: DirectoryDeps) {
     this.#options = options;
     this.#deps = deps;
-    this.own = inspectCertificate(options.certificate, options.operatorKey, options.genesis);
-    if (this.own.pop !== options.self) throw new PresageError('ADMIT_IDENTITY');
+    this.#own = this.#inspectOwn(options.certificate);
+  }
+
+  /** This PoP's certificate. Only peers check its validity period, because a wrong clock may be corrected later. */
+  get own(): Founder {
+    return this.#own;
+  }
+
+  /** Replaces this PoP's certificate, also in its peer record. Throws `ADMIT_*`. */
+  renew(signed: Uint8Array): void {
+    this.#own = this.#inspectOwn(signed);
+    const record = this.#ownRecord;
+    if (record) this.setOwn(record.fields, Math.max(record.sequence + 1, Math.floor(this.#deps.now())));
+  }
+
+  /** Returns the newest certificate of a peer, even if it has expired. */
+  lastCertificateOf(pop: PopId): Certificate | undefined {
+    return this.#entries.get(pop)?.certificate;
+  }
+
+  /** Returns all other PoPs that are not revoked, including expired ones. */
+  everKnown(): PopId[] {
+    return [...this.#entries.keys()];
   }
 
   /** Returns the certificate of a peer, unless it has expired or was revoked. */
@@ -116,7 +144,7 @@ export class Directory {
 
   /** Returns all other PoPs with a valid certificate. */
   known(): readonly PopId[] {
-    return [...this.#entries.keys()].filter((pop) => pop !== this.own.pop && this.certificateOf(pop));
+    return [...this.#entries.keys()].filter((pop) => this.certificateOf(pop));
   }
 
   /** Verifies and stores the certificate that `remote` presented. Throws `ADMIT_*`. */
@@ -149,15 +177,17 @@ export class Directory {
     const digest = digestOf(signed);
     if (this.#seen.has(digest)) return;
     const { operatorKey, genesis } = this.#options;
-    const record = verifyPeerRecord(signed, operatorKey, genesis, this.#deps.now());
+    const record = verifyPeerRecord(signed, operatorKey, genesis);
     const { certificate, sequence, version } = record;
-    if (certificate.pop === this.own.pop) {
+    if (certificate.pop === this.#options.self) {
       this.#seen.add(digest);
       // If the clock was ahead in an earlier run, peers would prefer that run's record to the current one.
       const own = this.#ownRecord;
       if (own && sequence >= own.sequence) this.setOwn(own.fields, sequence + 1);
       return;
     }
+    if (this.#deps.now() + CLOCK_TOLERANCE_MS < certificate.notBefore)
+      throw new PresageError('ADMIT_CERTIFICATE', 'the certificate is not valid yet');
     const entry = this.#remember(certificate);
     if (entry.record && entry.record.sequence >= sequence) return;
     if (entry.record) this.#seen.delete(entry.record.digest);
@@ -168,7 +198,7 @@ export class Directory {
 
   /** Signs this PoP's peer record. */
   setOwn(fields: OwnFields, sequence = Math.floor(this.#deps.now())): void {
-    const signed = signPeerRecord(this.#options.certificate, sequence, fields, this.#options.privateKey);
+    const signed = signPeerRecord(this.#own.signed, sequence, fields, this.#options.privateKey);
     this.#ownRecord = { bytes: signed, fields, sequence };
     this.#seen.add(digestOf(signed));
   }
@@ -202,11 +232,30 @@ export class Directory {
     return errors;
   }
 
-  /** Removes and returns the PoPs whose certificates have expired. */
+  /** Returns the PoPs whose certificates have expired since the last call. */
   expire(): readonly PopId[] {
-    const expired = [...this.#entries].filter(([, entry]) => entry.certificate.expiry <= this.#deps.now());
-    for (const [pop] of expired) this.#forget(pop);
-    return expired.map(([pop]) => pop);
+    const expired: PopId[] = [];
+    for (const [pop, entry] of this.#entries) {
+      const hasExpired = entry.certificate.expiry <= this.#deps.now();
+      if (hasExpired && !entry.hasExpired) expired.push(pop);
+      // The PoP is valid again, for example because this PoP's clock has been corrected.
+      if (!hasExpired && entry.hasExpired && entry.record) {
+        const { bytes: signed } = entry.record;
+        this.#deps.learned(
+          verifyPeerRecord(signed, this.#options.operatorKey, this.#options.genesis),
+          signed,
+        );
+      }
+      entry.hasExpired = hasExpired;
+    }
+    return expired;
+  }
+
+  #inspectOwn(signed: Uint8Array): Founder {
+    const { operatorKey, genesis, self } = this.#options;
+    const certificate = inspectCertificate(signed, operatorKey, genesis);
+    if (certificate.pop !== self) throw new PresageError('ADMIT_IDENTITY');
+    return { certificate, signed };
   }
 
   #remember(certificate: Certificate): Entry {
@@ -214,11 +263,21 @@ export class Directory {
     const present = this.#entries.get(certificate.pop);
     if (present) {
       // After a renewal, the old certificate may still circulate.
-      if (certificate.expiry >= present.certificate.expiry) present.certificate = certificate;
+      const now = this.#deps.now();
+      const isBetter =
+        Math.min(certificate.expiry, present.certificate.expiry) > now
+          ? renews(certificate, present.certificate)
+          : certificate.expiry > present.certificate.expiry;
+      if (isBetter) present.certificate = certificate;
       return present;
     }
-    if (this.#entries.size >= KNOWN_POPS) throw new PresageError('ADMIT_CROWDED', 'too many PoPs are known');
-    const entry: Entry = { certificate };
+    if (this.#entries.size >= KNOWN_POPS) {
+      const expired = this.everKnown().find((pop) => !this.certificateOf(pop));
+      if (!expired || certificate.expiry <= this.#deps.now())
+        throw new PresageError('ADMIT_CROWDED', 'too many PoPs are known');
+      this.#forget(expired);
+    }
+    const entry: Entry = { certificate, hasExpired: false };
     this.#entries.set(certificate.pop, entry);
     return entry;
   }

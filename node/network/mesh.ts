@@ -1,11 +1,12 @@
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { multiaddr } from '@multiformats/multiaddr';
 import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { profileBeforeAdmit2 } from '../../protocol/legacy/profile.ts';
 import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
-import type { PeerRecord } from '../../protocol/membership/peer-record.ts';
+import { warningLeadMs } from '../../protocol/membership/certificate.ts';
+import { type PeerRecord, verifyPeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { FORWARD_PROTOCOL } from '../../protocol/operator/orders.ts';
 import { NEAR_MS } from '../../protocol/placement/miss-cost.ts';
@@ -23,6 +24,7 @@ import { opaque } from '../../protocol/wire/codec.ts';
 import { VERSION } from '../platform/version.ts';
 import { AdmissionGate } from './admission.ts';
 import { BROADCAST_PROTOCOL } from './broadcast.ts';
+import { Clones, type Machine } from './clones.ts';
 import { Dialer } from './dialer.ts';
 import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
 import { createKeepAlive, type KeepAlive } from './keepalive.ts';
@@ -33,6 +35,8 @@ import { RequestStreams } from './streams.ts';
 /** Maximum connections per peer. The oldest is closed, because it may be left over from before a restart. */
 const PEER_CONNECTIONS = 2;
 const EXCHANGE_DEADLINE_MS = 10_000;
+/** Time for which each of the connections to one PoP may take to show which process it leads to, real ms. */
+const MACHINE_DEADLINE_MS = 5_000;
 /** Maximum attempts of identify, which fails if it arrives before the peer has finished admission. */
 const IDENTIFY_TRIES = 5;
 const IDENTIFY_RETRY_MS = 200;
@@ -41,8 +45,6 @@ const EXCHANGE_TICKS = 6;
 /** Keepalive intervals without a gossip stream after which a peer is reconnected. */
 const NO_GOSSIP_TICKS = 3;
 const DAY_MS = 86_400_000;
-/** Remaining validity of this PoP's certificate below which a warning is logged daily, ms. */
-const RENEW_MS = 14 * DAY_MS;
 
 /** Measures round trips. Request and reply are empty. */
 const PING_PROTOCOL = streamProtocol({
@@ -86,7 +88,9 @@ export const OWN_PROFILE: Profile = {
 export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'random'> {
   /** Called with each new or updated peer record. Store it to reconnect faster after a restart. */
   readonly onPeerRecord?: (record: PeerRecord, bytes: Uint8Array) => void;
-  /** Called when a PoP is revoked or its certificate expires. */
+  /** Called with the machines that run with the key of a PoP, and with none when one is left. Store them. */
+  readonly onClones?: (pop: PopId, machines: readonly Machine[]) => void;
+  /** Called when a PoP is revoked or its certificate has expired. */
   readonly onRemoved?: (pop: PopId) => void;
   /** Called with each newer revocation list, which the caller should store. */
   readonly onRevocations?: (list: Uint8Array) => void;
@@ -95,10 +99,12 @@ export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'ran
 /** Manages libp2p connections: discovers peers, dials and admits them, and replaces broken connections. */
 export class Mesh {
   readonly directory: Directory;
+  readonly clones: Clones;
   readonly gate: AdmissionGate;
   readonly streams: Streams;
   readonly peers: Peers;
   readonly #node: Node;
+  readonly #identity: DirectoryOptions;
   readonly #deps: MeshDeps;
   readonly #requests: RequestStreams;
   readonly #dialer: Dialer;
@@ -120,6 +126,7 @@ export class Mesh {
 
   private constructor(node: Node, identity: DirectoryOptions, deps: MeshDeps) {
     this.#node = node;
+    this.#identity = identity;
     this.#deps = deps;
     this.directory = new Directory(identity, {
       now: () => deps.clock.now(),
@@ -127,11 +134,17 @@ export class Mesh {
         this.#dialer.learn(record.certificate.pop, record.addresses);
         this.gate.memberHosts.add(record.addresses);
         deps.onPeerRecord?.(record, bytes);
+        if (record.certificate.expiry <= deps.clock.now()) deps.onRemoved?.(record.certificate.pop);
       },
       revoked: (pops, list) => this.#revoked(pops, list),
     });
+    this.clones = new Clones({
+      ...deps,
+      identify: (pop) => this.#machinesOf(pop),
+      changed: (pop, machines) => deps.onClones?.(pop, machines),
+    });
     this.gate = new AdmissionGate(
-      { ...identity, profile: OWN_PROFILE },
+      { self: identity.self, certificate: () => this.directory.own.signed, profile: OWN_PROFILE },
       {
         ...deps,
         check: (bytes, remote) => this.directory.check(bytes, remote),
@@ -149,7 +162,7 @@ export class Mesh {
     });
     this.#requests = new RequestStreams({
       ...deps,
-      connectionTo: (peer) => this.#connections.get(peer)?.find(({ status }) => status === 'open'),
+      connectionsTo: (peer) => this.#connections.get(peer) ?? [],
       reach: (peer) => this.#dialer.reach(peer),
       introduced: (connection) => this.#introduced(connection),
       speaks: (peer, id) => this.profileOf(peer)?.protocols.includes(id) === true,
@@ -206,6 +219,13 @@ export class Mesh {
     }
     this.gate.memberHosts.add(bootstrap);
     for (const address of bootstrap) this.#dialer.addBootstrap(address);
+  }
+
+  /** Presents a new certificate from now on, and reconnects to the PoPs that have refused the old one. */
+  renew(certificate: Uint8Array): void {
+    this.directory.renew(certificate);
+    for (const peer of this.#connections.keys()) void this.#exchange(peer);
+    this.#dialer.retry();
   }
 
   /** Returns the profile of a peer that is connected, or was connected and has announced no other release since. */
@@ -301,10 +321,34 @@ export class Mesh {
     this.#notify(peer, takesPurges(profile));
     if (before.length === 0) void this.#exchange(peer);
     if (before.length === 0) this.#warmSoon(peer);
+    else void this.clones.check(peer);
     for (const protocol of AWAITED_PROTOCOLS) {
       const version = commonVersion(protocol, profile.protocols);
       if (version) this.#requests.prepare(peer, version);
     }
+  }
+
+  /** Returns the process behind each connection to a peer. Closes silent connections if another one works. */
+  async #machinesOf(peer: PopId): Promise<Machine[]> {
+    const { operatorKey, genesis } = this.#identity;
+    const request = PEERS_PROTOCOL.request.encode({ records: [], revocations: undefined });
+    const machines: Machine[] = [];
+    const silent: Connection[] = [];
+    const ask = async (connection: Connection) => {
+      try {
+        const reply = await this.#requests.callOn(connection, PEERS_PROTOCOL, request, MACHINE_DEADLINE_MS);
+        // A PoP lists its own record first.
+        const [own = new Uint8Array()] = PEERS_PROTOCOL.reply.decode(reply).records;
+        const { certificate, transfer, addresses } = verifyPeerRecord(own, operatorKey, genesis);
+        if (certificate.pop === peer) machines.push({ run: transfer.fingerprint, addresses });
+      } catch (error) {
+        if (codeOf(error) === 'PEER_TIMEOUT') silent.push(connection);
+      }
+    };
+    await Promise.all((this.#connections.get(peer) ?? []).map(ask));
+    // Calls use the oldest connection, and a machine that has died does not close it.
+    if (machines.length > 0) for (const one of silent) one.abort(new PresageError('PEER_TIMEOUT'));
+    return machines;
   }
 
   #warmSoon(peer: PopId): void {
@@ -329,6 +373,8 @@ export class Mesh {
   #lost(connection: Connection): void {
     const peer = popOf(connection.remotePeer);
     this.#requests.dropped(connection);
+    if (!this.#closing && this.clones.list().includes(peer))
+      queueMicrotask(() => void this.clones.check(peer));
     const before = this.#connections.get(peer);
     // The connection closed while its peer was being identified.
     if (!before) {
@@ -371,7 +417,10 @@ export class Mesh {
   }
 
   #remove(pop: PopId, code: 'ADMIT_REVOKED' | 'ADMIT_EXPIRED'): void {
-    if (code === 'ADMIT_REVOKED') this.#dialer.forget(pop);
+    if (code === 'ADMIT_REVOKED') {
+      this.#dialer.forget(pop);
+      this.clones.forget(pop);
+    }
     this.#profiles.delete(pop);
     this.#deps.onRemoved?.(pop);
     this.gate.disconnect(pop, new PresageError(code));
@@ -410,16 +459,20 @@ export class Mesh {
     }
   }
 
-  /** Removes expired peers, repairs gossip streams and discovers new PoPs. Runs once per keepalive interval. */
+  /** Disconnects expired peers, repairs gossip streams and discovers new PoPs. Runs once per keepalive interval. */
   #maintain(): void {
     const { clock, log, random } = this.#deps;
     for (const pop of this.directory.expire()) this.#remove(pop, 'ADMIT_EXPIRED');
     this.#repairGossip();
-    const { expiry } = this.directory.own;
-    if (expiry - clock.now() < RENEW_MS && clock.now() - this.#warnedAt > DAY_MS) {
+    for (const pop of this.clones.list()) void this.clones.check(pop);
+    const { certificate } = this.directory.own;
+    if (
+      certificate.expiry - clock.now() < warningLeadMs(certificate) &&
+      clock.now() - this.#warnedAt > DAY_MS
+    ) {
       this.#warnedAt = clock.now();
-      log.warn('the certificate of this PoP expires soon; renew it with `presage keys renew`', {
-        expiry: new Date(expiry).toISOString(),
+      log.warn('the certificate of this PoP expires soon; renew it with `presage keys renew --all`', {
+        expiry: new Date(certificate.expiry).toISOString(),
       });
     }
     this.#ticks += 1;

@@ -14,6 +14,7 @@ import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Endpoint } from '../config/units.ts';
 import { VERSION } from '../platform/version.ts';
+import type { Machine } from './clones.ts';
 import { createGossip } from './gossip.ts';
 import { serveJoinCalls } from './join-calls.ts';
 import { Mesh, type MeshDeps } from './mesh.ts';
@@ -40,6 +41,8 @@ export interface NetworkOptions {
   readonly revocations?: Uint8Array;
   /** Signed peer records from an earlier run. Invalid ones are skipped. */
   readonly known?: readonly Uint8Array[];
+  /** The machines with one key that an earlier run has found. */
+  readonly clones?: ReadonlyMap<PopId, readonly Machine[]>;
   /** Answers the calls of the operator. */
   readonly desk?: OperatorDesk;
 }
@@ -50,7 +53,6 @@ export interface Network {
   readonly gossip: Gossip;
   readonly streams: Streams;
   readonly peers: Peers;
-  readonly certificate: Certificate;
   /** Returns the certificate of this PoP, or the valid certificate of a known peer, connected or not. */
   certificateOf(peer: PopId): Certificate | undefined;
   /** Returns the version of Presage that a peer has announced last. */
@@ -63,6 +65,16 @@ export interface Network {
   reach(peer: PopId): Promise<void>;
   /** Returns all other known PoPs with a valid certificate. */
   known(): readonly PopId[];
+  /** Returns all other PoPs that are not excluded, also those whose certificate has expired. */
+  everKnown(): readonly PopId[];
+  /** Returns the newest certificate of one of these, or of this PoP. */
+  lastCertificateOf(peer: PopId): Certificate | undefined;
+  /** Whether the operator has removed a PoP from the cluster. */
+  isExcluded(pop: PopId): boolean;
+  /** Returns the peers that this PoP has met on several machines at once, until all but one have stopped. */
+  clones(): readonly PopId[];
+  /** Replaces the certificate of this PoP. Throws `ADMIT_*`. */
+  renew(certificate: Uint8Array): void;
   /** Multiaddrs for a bootstrap list, with the peer id. */
   addresses(): readonly string[];
   /** Applies a revocation list if it is newer, and disconnects the revoked PoPs. Throws `ADMIT_CERTIFICATE`. */
@@ -107,6 +119,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     lacks: (author, id) => mesh.isLinked(author) && mesh.profileOf(author)?.protocols.includes(id) === false,
   });
 
+  for (const [pop, machines] of options.clones ?? []) mesh.clones.restore(pop, machines);
   // Apply revocations before listening, or a revoked PoP could connect during startup.
   if (options.revocations) directory.revoke(options.revocations);
   try {
@@ -129,13 +142,18 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     gossip: typedGossip(gossip, () => directory.known().map((peer) => mesh.profileOf(peer)?.protocols)),
     streams: mesh.streams,
     peers: mesh.peers,
-    certificate: directory.own,
-    certificateOf: (peer) => (peer === self ? directory.own : directory.certificateOf(peer)),
+    certificateOf: (peer) => (peer === self ? directory.own.certificate : directory.certificateOf(peer)),
     versionOf: (peer) => directory.versionOf(peer) ?? mesh.profileOf(peer)?.release,
     profileOf: (peer) => mesh.profileOf(peer),
     isLinked: (peer) => mesh.isLinked(peer),
     reach: (peer) => mesh.reach(peer),
     known: () => directory.known(),
+    everKnown: () => directory.everKnown(),
+    lastCertificateOf: (peer) =>
+      peer === self ? directory.own.certificate : directory.lastCertificateOf(peer),
+    isExcluded: (pop) => directory.isRevoked(pop),
+    clones: () => mesh.clones.list(),
+    renew: (certificate) => mesh.renew(certificate),
     addresses: () => own.map((address) => `${address}/p2p/${self}`),
     revoke: (list) => directory.revoke(list),
     close: () => mesh.close(),

@@ -10,6 +10,7 @@ import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../protocol/demand/watch.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
+import { CENSUS_PROTOCOL } from '../../protocol/membership/census.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
@@ -31,6 +32,7 @@ import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../protocol/replicatio
 export const PROTOCOLS: readonly StreamProtocol[] = [
   AGREEMENT_PROTOCOL,
   CATALOGUE_PROTOCOL,
+  CENSUS_PROTOCOL,
   CERTIFICATES_PROTOCOL,
   CERTIFICATE_KEY_PROTOCOL,
   CLAIM_PROTOCOL,

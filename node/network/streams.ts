@@ -20,8 +20,8 @@ const STREAMS_PER_CONNECTION = 2;
 export interface RequestStreamsDeps {
   readonly clock: Clock;
   readonly metrics: Metrics;
-  /** Returns an open connection on which admission is complete. */
-  readonly connectionTo: (peer: PopId) => Connection | undefined;
+  /** Returns the connections on which admission is complete, oldest first. */
+  readonly connectionsTo: (peer: PopId) => readonly Connection[];
   /** Tries to reach a known peer that is not connected. */
   readonly reach: (peer: PopId, deadlineMs: number) => Promise<void>;
   /** Resolves when the profile of the peer on a connection is known. Throws if the connection closes first. */
@@ -76,6 +76,10 @@ export class RequestStreams implements ByteStreams, Negotiation {
         throw new PresageError('PEER_INCOMPATIBLE', `the peer does not speak ${protocol.id}`);
       const deadlineMs = options.deadlineMs - (clock.monotonic() - began);
       if (deadlineMs <= 0) throw new PresageError('PEER_TIMEOUT');
+      if (options.everyMachine) {
+        for (const other of this.#deps.connectionsTo(peer))
+          if (other !== connection) this.callOn(other, protocol, request, deadlineMs).catch(() => undefined);
+      }
       const reply = await this.#client(connection, peer, protocol).call(request, { ...options, deadlineMs });
       this.#count(protocol, 'called', 'OK');
       metrics.observe('peer_call_seconds', (clock.monotonic() - began) / 1000, { protocol: protocol.name });
@@ -86,11 +90,23 @@ export class RequestStreams implements ByteStreams, Negotiation {
     }
   }
 
+  /** Calls the process at the other end of one connection. */
+  async callOn(
+    connection: Connection,
+    protocol: StreamProtocol,
+    request: Uint8Array,
+    deadlineMs: number,
+  ): Promise<Uint8Array> {
+    if (connection.status !== 'open') throw new PresageError('PEER_UNKNOWN');
+    const peer = connection.remotePeer.toString() as PopId;
+    return this.#client(connection, peer, protocol).call(request, { deadlineMs });
+  }
+
   /** Sends a request without a reply to all peers, or to none unless each has a stream that takes it now. */
   tellAll(peers: readonly PopId[], protocol: StreamProtocol, request: Uint8Array): boolean {
     const clients: StreamClient[] = [];
     for (const peer of peers) {
-      const connection = this.#deps.connectionTo(peer);
+      const connection = this.#connectionTo(peer);
       if (!connection || !this.speaks(peer, protocol.id)) return false;
       clients.push(this.#client(connection, peer, protocol));
     }
@@ -116,7 +132,7 @@ export class RequestStreams implements ByteStreams, Negotiation {
 
   /** Opens the stream for a protocol, so that the first call takes one round trip instead of three. */
   prepare(peer: PopId, protocol: StreamProtocol): void {
-    const connection = this.#deps.connectionTo(peer);
+    const connection = this.#connectionTo(peer);
     if (connection) this.#client(connection, peer, protocol).prepare();
   }
 
@@ -134,11 +150,15 @@ export class RequestStreams implements ByteStreams, Negotiation {
     return this.#lastReceived.get(peer);
   }
 
+  #connectionTo(peer: PopId): Connection | undefined {
+    return this.#deps.connectionsTo(peer).find(({ status }) => status === 'open');
+  }
+
   async #connect(peer: PopId, deadlineMs: number): Promise<Connection> {
-    const present = this.#deps.connectionTo(peer);
+    const present = this.#connectionTo(peer);
     if (present) return present;
     await this.#deps.reach(peer, deadlineMs);
-    const made = this.#deps.connectionTo(peer);
+    const made = this.#connectionTo(peer);
     if (!made) throw new PresageError('PEER_UNKNOWN');
     return made;
   }

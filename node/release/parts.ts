@@ -1,5 +1,4 @@
 import type { Member } from '../../actors/releases/parts.ts';
-import type { PopId } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -21,5 +20,4 @@ export interface ReleaseParts extends Pick<World, 'clock' | 'demand' | 'random'>
   /** Shares the bandwidth with all other copies. Never rejects. */
   readonly pace: Pace;
   /** Returns another PoP if it has a valid certificate. */
-  member(pop: PopId): Member | undefined;
 }

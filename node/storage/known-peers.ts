@@ -4,18 +4,27 @@ import { inspectCertificate } from '../../protocol/membership/certificate.ts';
 import { certificateIn, type PeerRecord, verifyPeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
+import { popId } from '../../protocol/wire/schemas.ts';
 import type { Membership } from '../cluster/files.ts';
 import { recordTable } from './record-table.ts';
 
 const PEER_RECORDS = recordTable('pops', v.instance(Uint8Array));
 const REVOCATIONS = '~revocations';
+const CLONES = '~clones';
+const isPeer = (key: string): boolean => !key.startsWith('~');
 
-/** Stores signed peer records and revocations, so that a restarted PoP finds its peers without the bootstrap list. */
+const machine = v.object({ run: v.string(), addresses: v.pipe(v.array(v.string()), v.readonly()) });
+/** The value of `CLONES`: the machines of each PoP that runs on several. */
+const CLONE_LIST = recordTable('pops', v.map(popId, v.array(machine)));
+type Clones = ReturnType<typeof CLONE_LIST.decode>;
+
+/** Stores signed peer records, revocations and clones, so that a restarted PoP finds its peers without the bootstrap list. */
 export class KnownPeers {
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
   readonly cards: readonly Uint8Array[];
   readonly revocations: Uint8Array | undefined;
+  #clones: Clones = new Map();
 
   private constructor(
     table: Table<Uint8Array>,
@@ -35,9 +44,20 @@ export class KnownPeers {
     let revocations: Uint8Array | undefined;
     for await (const [key, value] of table.entries()) {
       if (key === REVOCATIONS) revocations = value;
-      else cards.push(value);
+      else if (isPeer(key)) cards.push(value);
     }
-    return new KnownPeers(table, log, cards, revocations);
+    const known = new KnownPeers(table, log, cards, revocations);
+    try {
+      const clones = await table.get(CLONES);
+      if (clones) known.#clones = CLONE_LIST.decode(clones);
+    } catch (error) {
+      log.warn('stored list of clones is invalid', { reason: String(error) });
+    }
+    return known;
+  }
+
+  get clones(): Clones {
+    return this.#clones;
   }
 
   /** Returns all peers that ever had this name, including revoked and expired ones. */
@@ -47,7 +67,7 @@ export class KnownPeers {
   ): Promise<PopId[]> {
     const pops: PopId[] = [];
     for await (const [key, card] of this.#table.entries()) {
-      if (key === REVOCATIONS || !Buffer.from(card).includes(name)) continue;
+      if (!isPeer(key) || !Buffer.from(card).includes(name)) continue;
       try {
         const certificate = inspectCertificate(certificateIn(card), operatorKey, genesis);
         if (certificate.name === name) pops.push(certificate.pop);
@@ -62,10 +82,9 @@ export class KnownPeers {
   async read({ operatorKey, genesis }: Pick<Membership, 'operatorKey' | 'genesis'>) {
     const records: PeerRecord[] = [];
     for await (const [key, card] of this.#table.entries()) {
-      if (key === REVOCATIONS) continue;
+      if (!isPeer(key)) continue;
       try {
-        const { notBefore } = inspectCertificate(certificateIn(card), operatorKey, genesis);
-        records.push(verifyPeerRecord(card, operatorKey, genesis, notBefore));
+        records.push(verifyPeerRecord(card, operatorKey, genesis));
       } catch (error) {
         this.#log.debug('stored peer record is invalid', { pop: key, reason: String(error) });
       }
@@ -79,6 +98,13 @@ export class KnownPeers {
 
   putRevocations(list: Uint8Array): void {
     this.#write(REVOCATIONS, list);
+  }
+
+  /** Stores the machines that run with the key of a PoP. Without any, the PoP is no longer cloned. */
+  putClones(pop: PopId, machines: readonly v.InferOutput<typeof machine>[]): void {
+    if (machines.length > 0) this.#clones.set(pop, [...machines]);
+    else this.#clones.delete(pop);
+    this.#write(CLONES, CLONE_LIST.encode(this.#clones));
   }
 
   #write(key: string, value: Uint8Array): void {

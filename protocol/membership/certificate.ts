@@ -31,6 +31,7 @@ export const CLOCK_TOLERANCE_MS = 5 * 60_000;
 /** Maximum size of a certificate. */
 export const CERTIFICATE_BYTES = 2048;
 const ADDRESSES = 8;
+const DAY_MS = 86_400_000;
 
 const port = uint(65_535);
 const NAME = /^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$/;
@@ -120,3 +121,17 @@ export function inspectCertificate(
     fillCeilingKiBps: fill,
   };
 }
+
+type Validity = Pick<Certificate, 'notBefore' | 'expiry'>;
+
+/** Whether a certificate was issued after another one of the same PoP. */
+export const renews = (later: Validity, earlier: Validity): boolean =>
+  later.notBefore === earlier.notBefore ? later.expiry > earlier.expiry : later.notBefore > earlier.notBefore;
+
+/** Returns the time before its expiry at which a certificate is due for renewal: 90 days, or a third of its life, ms. */
+export const renewalLeadMs = ({ notBefore, expiry }: Validity): number =>
+  Math.min(90 * DAY_MS, (expiry - notBefore) / 3);
+
+/** Returns the time before its expiry from which a certificate is a problem: 2 to 30 days, ms. */
+export const warningLeadMs = (validity: Validity): number =>
+  Math.max(2 * DAY_MS, renewalLeadMs(validity) / 3);

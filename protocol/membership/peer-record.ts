@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
 import { encode } from '../wire/codec.ts';
 import { bytes, rows, text, uint } from '../wire/schemas.ts';
-import { CERTIFICATE_BYTES, type Certificate, verifyCertificate } from './certificate.ts';
+import { CERTIFICATE_BYTES, type Certificate, inspectCertificate, verifyCertificate } from './certificate.ts';
 import { openEnvelope, readBody, signEnvelope } from './envelope.ts';
 import type { Genesis } from './genesis.ts';
 import { publicKeyOf, verifyBody } from './pop-key.ts';
@@ -78,16 +78,19 @@ export function signPeerRecord(
   return signEnvelope(KIND, encode(fields), key);
 }
 
-/** Throws `ADMIT_CERTIFICATE` or `ADMIT_EXPIRED`. */
+/** Throws `ADMIT_CERTIFICATE` or `ADMIT_EXPIRED`. Without `now`, the dates of the certificate are ignored. */
 export function verifyPeerRecord(
   signed: Uint8Array,
   operatorKey: Uint8Array,
   genesis: Genesis,
-  now: number,
+  now?: number,
 ): PeerRecord {
   const { body, signature } = openEnvelope(KIND, signed);
   const [, certificateBytes, sequence, addresses, fingerprint, served, version] = readBody(KIND, body);
-  const certificate = verifyCertificate(certificateBytes, operatorKey, genesis, now);
+  const certificate =
+    now === undefined
+      ? inspectCertificate(certificateBytes, operatorKey, genesis)
+      : verifyCertificate(certificateBytes, operatorKey, genesis, now);
   if (!verifyBody(KIND.domain, body, signature, publicKeyOf(certificate.pop))) {
     throw new PresageError('ADMIT_CERTIFICATE', 'peer record: not signed by its PoP');
   }

@@ -46,6 +46,17 @@ export class Acknowledgments {
     this.#waiters.push({ token, notice, since, until, acknowledged: new Map(), refused: new Set() });
   }
 
+  has(id: string): boolean {
+    return this.#waiters.some(({ notice }) => notice.id === id);
+  }
+
+  /** Ends the wait for a notice without a result, and returns it. */
+  take(id: string): Pick<Waiter, 'token' | 'until'> | undefined {
+    const waiter = this.#waiters.find(({ notice }) => notice.id === id);
+    this.#waiters = this.#waiters.filter((one) => one !== waiter);
+    return waiter;
+  }
+
   acknowledge(peer: PopId, ids: readonly string[], now: number): void {
     if (ids.length === 0 || this.#waiters.length === 0) return;
     const known = new Set(ids);
@@ -64,13 +75,21 @@ export class Acknowledgments {
       for (const peer of connected) if (isOpen(waiter, peer)) yield { peer, notice: waiter.notice };
   }
 
-  /** Removes and returns the waits that have ended. `reachable`: peers that may still answer. */
-  settle(reachable: readonly PopId[], now: number): { token: number; result: Acknowledged }[] {
+  /**
+   * Removes and returns the waits that have ended. `reachable`: peers that may still answer. Acknowledgments of a notice
+   * do not count while it `isInDoubt`.
+   */
+  settle(
+    reachable: readonly PopId[],
+    now: number,
+    isInDoubt: (id: string) => boolean,
+  ): { token: number; result: Acknowledged }[] {
     const isWaiting = (waiter: Waiter) =>
-      now < waiter.until && reachable.some((peer) => isOpen(waiter, peer));
+      now < waiter.until && reachable.some((peer) => isOpen(waiter, peer) || isInDoubt(waiter.notice.id));
     const ended = this.#waiters.filter((waiter) => !isWaiting(waiter));
     if (ended.length > 0) this.#waiters = this.#waiters.filter(isWaiting);
-    return ended.map(({ token, notice: { issuer, seq }, acknowledged, refused }) => {
+    return ended.map(({ token, notice: { issuer, seq, id }, acknowledged, refused }) => {
+      if (isInDoubt(id)) acknowledged.clear();
       const others = new Set([...reachable, ...this.#roster()]);
       others.delete(issuer);
       const missing = [...others].filter((peer) => !acknowledged.has(peer)).sort();

@@ -2,6 +2,7 @@ import { coded, PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 import type { Verdict } from '../ports/gossip.ts';
 import { Acknowledgments } from './acknowledgments.ts';
+import { EarlyPurges } from './early-purges.ts';
 import { Fanout, UnconfirmedNotices } from './fanout.ts';
 import type { Ledger } from './ledger.ts';
 import { expectReply, type NoticesCall, type NoticesReply } from './messages.ts';
@@ -18,6 +19,8 @@ export const NOTICES_TICK_MS = 1_000;
 export const WAIT_MS = 5_000;
 /** Maximum number of requests that wait for acknowledgments. */
 const MAX_WAITING = 4_096;
+/** Token of a request for which no caller waits. */
+const NO_CALLER = -1;
 
 /**
  * Sends notices to all PoPs, as a pure state machine. A notice of this PoP is written to disk, then applied, then
@@ -36,6 +39,7 @@ export class Notices {
   readonly #acknowledgments: Acknowledgments;
   readonly #fanout: Fanout;
   readonly #unconfirmed = new UnconfirmedNotices();
+  readonly #early = new EarlyPurges();
   #effects: NoticesEffect[] = [];
   #now = 0;
   #token = 0;
@@ -96,6 +100,10 @@ export class Notices {
         break;
       case 'peer':
         this.#peer(input.peer, input.up);
+        break;
+      case 'alone':
+        this.#standalone = this.#peers.size === 0;
+        if (this.#standalone) this.#setReconciled(true);
         break;
       case 'tick':
         this.#tick();
@@ -165,6 +173,7 @@ export class Notices {
       this.#refuse(token, coded(error));
       return;
     }
+    this.#early.add(first, request);
     this.#persist(notices, []);
     this.#writes.whenWritten(
       notices,
@@ -175,6 +184,7 @@ export class Notices {
       },
       (code) => {
         this.#writes.forget(notices);
+        this.#early.delete(first.id);
         this.#refuse(token, new PresageError(code));
       },
     );
@@ -183,6 +193,7 @@ export class Notices {
   /** Applies notices of this PoP that are on disk now, then sends them. */
   #issued(notices: readonly Notice[], mustReachAll: boolean): void {
     const replaced = notices.flatMap((notice) => this.#ledger.apply(notice) ?? []);
+    for (const { id } of replaced) if (!this.#acknowledgments.has(id)) this.#early.delete(id);
     this.#effects.push({ type: 'applied', notices });
     const connected = this.#peers.ids();
     const reachesAll = this.#fanout.isAll(connected) && !this.#unconfirmed.isFull;
@@ -214,6 +225,8 @@ export class Notices {
     const accepted = this.#validator.accept(notices, this.#now, (error, notice) =>
       this.#fault(error, from, notice),
     );
+    for (const notice of accepted.fresh)
+      if (notice.issuer === this.#ledger.self) this.#early.returned(notice);
     if (accepted.fresh.length > 0) {
       this.#effects.push({ type: 'applied', notices: accepted.fresh });
       this.#persist(accepted.fresh, accepted.replaced);
@@ -296,9 +309,21 @@ export class Notices {
     if (deliveredSeq !== undefined) this.#ledger.receipts.reconciled.set(peer, deliveredSeq);
     if (!this.#peers.ended(peer, reconciliation, this.#now) || !reconciliation.complete) return;
     this.#writes.whenDurable(
-      () => this.#peers.has(peer) && this.#setReconciled(true),
+      () => {
+        this.#renumber();
+        if (this.#peers.has(peer)) this.#setReconciled(true);
+      },
       () => this.#peers.markOutOfSyncLater(peer, this.#now),
     );
+  }
+
+  /** Issues the purges again whose numbers the first reconciliation has shown to be too low. */
+  #renumber(): void {
+    for (const [id, request] of this.#early.takeOutnumbered()) {
+      const waiter = this.#acknowledgments.take(id);
+      const waitMs = waiter ? Math.max(0, waiter.until - this.#now) : 0;
+      this.#issue(waiter?.token ?? NO_CALLER, { ...request, waitMs });
+    }
   }
 
   #failed(token: number): void {
@@ -346,7 +371,8 @@ export class Notices {
     if (this.#acknowledgments.size === 0) return;
     const reachable = new Set(this.#peers.ids());
     for (const call of this.#calls.values()) if (call.type === 'push') reachable.add(call.peer);
-    for (const { token, result } of this.#acknowledgments.settle([...reachable], this.#now))
+    const isInDoubt = (id: string) => this.#early.has(id);
+    for (const { token, result } of this.#acknowledgments.settle([...reachable], this.#now, isInDoubt))
       this.#effects.push({ type: 'settled', token, result });
   }
 

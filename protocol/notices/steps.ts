@@ -28,6 +28,8 @@ export type NoticesInput =
   | { readonly type: 'persisted'; readonly token: number }
   | { readonly type: 'not-persisted'; readonly token: number; readonly code: ErrorCode }
   | { readonly type: 'peer'; readonly peer: PopId; readonly up: boolean }
+  /** No other PoP is left with which this one could reconcile. */
+  | { readonly type: 'alone' }
   | { readonly type: 'tick' };
 
 /** Effects of the state machine `Notices`. Writes must be carried out in the order in which they are returned. */

@@ -24,6 +24,8 @@ export interface CallOptions {
   /** Real ms until the call fails with `PEER_TIMEOUT`. */
   readonly deadlineMs: number;
   readonly signal?: AbortSignal;
+  /** Whether the request also goes to the peer's other connections, which may lead to a clone. One reply counts. */
+  readonly everyMachine?: boolean;
 }
 
 /** Answers a call. `signal` is aborted when the caller cancels it or disconnects. */

@@ -143,9 +143,9 @@ export const undrain = method({
 });
 
 /** Throws `RPC_PARAMS` unless exactly one PoP has this name or id. */
-function findPop({ identity, network, nameOf }: Needs, name: string | undefined): PopId {
+function findPop({ identity, census, nameOf }: Needs, name: string | undefined): PopId {
   if (name === undefined) return identity.self;
-  const [found, another] = [identity.self, ...(network?.known() ?? [])].filter(
+  const [found, another] = [identity.self, ...census.others()].filter(
     (id) => id === name || nameOf(id) === name,
   );
   if (!found) throw new PresageError('RPC_PARAMS', `no PoP is called ${name}: see \`presage peers\``);

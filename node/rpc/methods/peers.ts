@@ -7,6 +7,7 @@ import type { PopId } from '../../../protocol/ids.ts';
 import type { Transfers } from '../../../protocol/ports/transfers.ts';
 import { PEER_SERVICES } from '../../../protocol/replication/breakers.ts';
 import type { Identity } from '../../cluster/identity.ts';
+import type { Census } from '../../network/census.ts';
 import { type IncompatibilityNeeds, incompatibilityOf } from '../../network/incompatibility.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, decimal, instant as formatInstant, percent, table } from '../../platform/terminal.ts';
@@ -22,6 +23,8 @@ const peer = v.object({
   name: text('Name in its certificate'),
   region: text('Region in its certificate'),
   state: choice(['self', 'connected', 'lost', 'revoked'], 'Connection to it'),
+  expired: boolean('Whether its certificate has expired, so that other PoPs refuse it'),
+  cloned: boolean('Whether several machines run with its key'),
   version: nullable(text('Version of Presage that it runs')),
   incompatibility: nullable(text('Why its release cannot follow the cluster; DNS then leaves it out')),
   charterFeatures: nullable(list(v.string(), 'Features of the charter that it can read; null if unknown')),
@@ -47,6 +50,7 @@ const peer = v.object({
 
 interface Needs extends DrainNeeds, IncompatibilityNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'notices'>;
+  readonly census: Census;
   readonly identity: Identity;
   readonly monitor: { since(pop: PopId): number | undefined };
   readonly network: Network | undefined;
@@ -61,19 +65,26 @@ export const peers = method({
   command: {},
 
   async run(_params, daemon: Needs) {
-    const { actors, identity, network } = daemon;
+    const { actors, census, identity, network } = daemon;
     const [forecaster, notices] = await Promise.all([
       actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
     ]);
+    const clones = census.clones();
     const row = (pop: PopId): v.InferOutput<typeof peer> => ({
       ...(pop === identity.self ? ownRow(daemon) : peerRow(daemon, pop, notices)),
       ...summaryRow(forecaster, pop),
       ...memberRow(forecaster, pop),
+      certificateExpires: network?.lastCertificateOf(pop)?.expiry ?? null,
+      expired: census.hasExpired(pop),
+      cloned: clones.includes(pop),
       skipped: daemon.puller.watchdog.skipped(pop),
       drain: drainStateOf(daemon, pop),
     });
-    const others = (network?.known() ?? []).map(row).sort((a, b) => (a.name < b.name ? -1 : 1));
+    const others = census
+      .others()
+      .map(row)
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
     return { peers: [row(identity.self), ...others] };
   },
 
@@ -88,6 +99,8 @@ export const peers = method({
         one.region,
         [
           one.state,
+          one.expired && 'expired',
+          one.cloned && 'cloned',
           one.incompatibility && 'incompatible',
           one.drain && 'drained',
           one.skipped.length > 0 && 'skipped',
@@ -118,7 +131,6 @@ const ownRow = ({ identity, network }: Needs) => ({
   incompatibility: null,
   charterFeatures: [...CHARTER_FEATURES],
   addresses: [...(network?.addresses() ?? [])],
-  certificateExpires: identity.membership?.own.expiry ?? null,
   roundTripMs: null,
   since: null,
   purgesInStep: null,
@@ -126,8 +138,8 @@ const ownRow = ({ identity, network }: Needs) => ({
 });
 
 function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
-  const { identity, network, transfers } = daemon;
-  const certificate = network?.certificateOf(pop);
+  const { census, identity, network, transfers } = daemon;
+  const certificate = census.certificateOf(pop);
   return {
     pop,
     name: popName(daemon, pop),
@@ -137,7 +149,6 @@ function peerRow(daemon: Needs, pop: PopId, { inSync }: NoticesStatus) {
     incompatibility: incompatibilityOf(daemon, pop) ?? null,
     charterFeatures: network?.profileOf(pop)?.features.slice() ?? null,
     addresses: [...(certificate?.addressesV4 ?? []), ...(certificate?.addressesV6 ?? [])],
-    certificateExpires: certificate?.expiry ?? null,
     roundTripMs: network?.peers.roundTripMs(pop) ?? null,
     since: daemon.monitor.since(pop) ?? null,
     purgesInStep: inSync.includes(pop),

@@ -7,9 +7,10 @@ import {
   MAX_LISTED,
   PURGE_LOG_PROTOCOL,
 } from '../../../protocol/invalidation/purge-log.ts';
+import { absentFrom } from '../../../protocol/membership/serving.ts';
 import type { Streams } from '../../../protocol/ports/streams.ts';
 import type { Identity } from '../../cluster/identity.ts';
-import type { Network } from '../../network/network.ts';
+import type { Census } from '../../network/census.ts';
 import { instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import { popFields } from '../results/delivery.ts';
 import type { DrainNeeds } from '../results/drain-state.ts';
@@ -45,7 +46,7 @@ const row = v.object({
 
 export interface PurgesNeeds extends DrainNeeds, Pick<Naming, 'sites'> {
   readonly identity: Identity;
-  readonly network: Network | undefined;
+  readonly census: Pick<Census, 'others' | 'clones'>;
   readonly purgeLog: PurgeLog;
   readonly streams: Streams;
 }
@@ -69,7 +70,7 @@ export const purges = method({
   command: { options: { limit: '--limit <N>', site: '--site <ID>', before: '--before <TIME>' } },
 
   async run({ limit, site, before }, daemon: PurgesNeeds) {
-    const { identity, network, purgeLog, streams } = daemon;
+    const { identity, census, purgeLog, streams } = daemon;
     const query = { limit, site: site === undefined ? null : siteOf(daemon, site), before: before ?? null };
     const unreachable: string[] = [];
     let newest: { issuer: PopId; purge: LoggedPurge }[] = [];
@@ -84,9 +85,10 @@ export const purges = method({
         () => unreachable.push(popName(daemon, peer)),
       );
     merge(identity.self, await purgeLog.list(query));
-    await Promise.all((network?.known() ?? []).map(request));
+    await Promise.all(census.others().map(request));
+    const serving = new Set([identity.self, ...census.others()]);
     return {
-      purges: newest.map(({ issuer, purge }) => rowOf(daemon, issuer, purge)),
+      purges: newest.map(({ issuer, purge }) => rowOf(daemon, serving, issuer, purge)),
       unreachable: unreachable.sort(),
     };
   },
@@ -110,24 +112,30 @@ export const purges = method({
 
 function rowOf(
   daemon: PurgesNeeds,
+  serving: ReadonlySet<PopId>,
   issuer: PopId,
   { receipts, ...purge }: LoggedPurge,
 ): v.InferOutput<typeof row> {
   const named = (pop: PopId) => ({ pop, name: popName(daemon, pop) });
-  const applied = receipts
-    .filter(({ acknowledged }) => acknowledged)
+  const all = [{ pop: issuer, acknowledged: true, afterMs: 0 }, ...receipts];
+  const cloned = daemon.census.clones();
+  const applied = all
+    .filter(({ pop, acknowledged }) => acknowledged && !cloned.includes(pop))
     .map(({ pop, afterMs }) => ({ ...named(pop), afterMs }));
-  // A PoP that has left the cluster serves no clients, so it is not missing.
-  const others = receipts
-    .filter(({ pop, acknowledged }) => !acknowledged && daemon.nameOf(pop))
-    .map(({ pop }) => named(pop));
+  const { missing, drained } = absentFrom({
+    // A PoP that the operator has removed since is not missing.
+    awaited: all.map(({ pop }) => pop).filter((pop) => serving.has(pop)),
+    acknowledged: new Set(applied.map(({ pop }) => pop)),
+    cloned,
+    isDrained: (pop) => daemon.drains.of(pop) !== undefined,
+  });
   return {
     ...purge,
     issuer,
     issuerName: popName(daemon, issuer),
-    acknowledged: [{ ...named(issuer), afterMs: 0 }, ...byName(applied)],
-    missing: byName(others).filter(({ pop }) => !daemon.drains.of(pop)),
-    drained: byName(others).filter(({ pop }) => daemon.drains.of(pop)),
+    acknowledged: byName(applied).sort((a, b) => Number(b.pop === issuer) - Number(a.pop === issuer)),
+    missing: byName(missing.map(named)),
+    drained: byName(drained.map(named)),
   };
 }
 

@@ -1,20 +1,32 @@
 import * as v from 'valibot';
 import type { Actors } from '../../../actors/supervision/actors.ts';
 import type { PopId } from '../../../protocol/ids.ts';
+import { absentFrom } from '../../../protocol/membership/serving.ts';
 import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
 import type { NoticeRequest } from '../../../protocol/notices/steps.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
 import type { Identity } from '../../cluster/identity.ts';
+import type { Census, Hearsay } from '../../network/census.ts';
 import type { Network } from '../../network/network.ts';
 import { takesPurges } from '../../network/protocols.ts';
 import { decimal, printable, table } from '../../platform/terminal.ts';
 import type { DrainNeeds } from './drain-state.ts';
 import { boolean, integer, list, number, text } from './fields.ts';
-import { byName, popName } from './names.ts';
+import { byName } from './names.ts';
 
 /** Time for writing the notice to disk, in addition to the wait for acknowledgments, real ms. */
 const WRITE_MS = 5_000;
+/** Stands for the PoPs of a cluster of which this PoP has never met one. */
+const STRANGERS = { pop: '', name: 'other PoPs', code: 'PEER_UNKNOWN' };
+/** What the operator must do about a missing PoP, by its code. */
+const REMEDIES: Readonly<Record<string, (name: string) => string>> = {
+  PEER_INCOMPATIBLE: (name) =>
+    `${name} runs a release that cannot receive this: upgrade or stop the older PoP`,
+  ADMIT_EXPIRED: (name) =>
+    `${name} may still serve clients, but its certificate or that of this PoP has expired: run \`presage keys renew --all\``,
+  POP_CLONED: (name) => `several machines run with the key of ${name}: stop all but one`,
+};
 
 /** Parameters of methods that send a notice to all PoPs. */
 export const waiting = {
@@ -36,7 +48,7 @@ export const delivery = {
   ),
   missing: list(
     v.object({ ...popFields, code: text('Error code, or `not-awaited`') }),
-    'PoPs that have not acknowledged and are not drained; they apply it once they are connected',
+    'PoPs that may be serving without it, unless they are drained; they apply it once they are connected',
   ),
   drained: list(v.object(popFields), 'Drained PoPs that have not acknowledged; they do not count as missing'),
   complete: boolean('Whether the call waited and all reachable PoPs have acknowledged'),
@@ -47,6 +59,7 @@ export type Delivery = v.InferOutput<typeof deliveryObject>;
 
 export interface DeliveryNeeds extends DrainNeeds {
   readonly actors: Pick<Actors, 'notices'>;
+  readonly census: Census;
   readonly clock: Clock;
   readonly identity: Identity;
   readonly network: Pick<Network, 'isLinked' | 'profileOf'> | undefined;
@@ -68,46 +81,66 @@ export async function deliver(
       (reply) => ({ type: 'issue', request: { ...request, wait, waitMs: timeoutMs }, reply }),
       timeoutMs + WRITE_MS,
     );
-  const results = await Promise.all(requests.map(issue));
+  const issued = Promise.all(requests.map(issue));
+  const asked = wait ? daemon.census.ask() : undefined;
+  const results = await issued;
+  const everywhere = [...(results[0]?.acknowledged.keys() ?? [])].filter((id) =>
+    results.every((one) => one.acknowledged.has(id)),
+  );
+  const hearsay = (await asked?.(everywhere)) ?? { pops: new Map(), clones: [] };
   return {
     seqs: results.map(({ seq }) => seq),
-    delivery: { ...summarize(daemon, results, wait), tookMs: clock.monotonic() - startedAt },
+    delivery: {
+      ...summarize(daemon, results, everywhere, hearsay, wait),
+      tookMs: clock.monotonic() - startedAt,
+    },
   };
 }
 
-/** A PoP has acknowledged if it has acknowledged all notices. */
+/** `everywhere`: the peers that have acknowledged all notices. */
 function summarize(
   daemon: DeliveryNeeds,
   results: readonly Acknowledged[],
+  everywhere: readonly PopId[],
+  hearsay: Hearsay,
   wait: boolean,
 ): Omit<Delivery, 'tookMs'> {
   const connected = new Set(daemon.peers.connected());
-  const row = (id: PopId) => ({ pop: id, name: popName(daemon, id) });
-  const silent = [...new Set(results.flatMap((one) => one.missing))];
-  const missing = silent.filter((id) => !daemon.drains.of(id));
-  const everywhere = [...new Set(results.flatMap((one) => [...one.acknowledged.keys()]))].filter((id) =>
-    results.every((one) => one.acknowledged.has(id)),
-  );
+  const { census, identity } = daemon;
+  const row = (id: PopId) => ({ pop: id, name: daemon.nameOf(id) ?? hearsay.pops.get(id) ?? id });
+  const cloned = new Set([...census.clones(), ...hearsay.clones]);
+  const acknowledged = [identity.self, ...everywhere];
+  const { missing, drained } = absentFrom({
+    awaited: [...census.others(), ...hearsay.pops.keys()],
+    acknowledged: new Set(acknowledged),
+    cloned,
+    isDrained: (id) => daemon.drains.of(id) !== undefined,
+  });
+  const isOutcast = census.hasExpired(identity.self);
   const isIncompatible = (id: PopId) => {
     const profile = daemon.network?.profileOf(id);
     return profile !== undefined && !takesPurges(profile);
   };
   const codeOf = (id: PopId) => {
+    if (cloned.has(id)) return 'POP_CLONED';
+    if (census.hasExpired(id) || (isOutcast && !connected.has(id))) return 'ADMIT_EXPIRED';
     if (isIncompatible(id)) return 'PEER_INCOMPATIBLE';
     if (results.some(({ refused }) => refused.has(id))) return 'PEER_REFUSED';
     if (!connected.has(id)) return 'PEER_UNKNOWN';
     return wait ? 'PEER_TIMEOUT' : 'not-awaited';
   };
   return {
-    acknowledged: [
-      { ...row(daemon.identity.self), afterMs: 0 },
-      ...everywhere.map((id) => ({
+    acknowledged: acknowledged
+      .filter((id) => !cloned.has(id))
+      .map((id) => ({
         ...row(id),
-        afterMs: Math.max(...results.map(({ acknowledged }) => acknowledged.get(id) ?? 0)),
+        afterMs: Math.max(...results.map((one) => one.acknowledged.get(id) ?? 0)),
       })),
+    missing: [
+      ...missing.map((id) => ({ ...row(id), code: codeOf(id) })),
+      ...(census.isStranger ? [STRANGERS] : []),
     ],
-    missing: missing.map((id) => ({ ...row(id), code: codeOf(id) })),
-    drained: silent.filter((id) => daemon.drains.of(id)).map(row),
+    drained: drained.map(row),
     complete: wait && missing.every((id) => !connected.has(id) && !daemon.network?.isLinked(id)),
   };
 }
@@ -134,11 +167,6 @@ export function deliveryTable({ acknowledged, missing, drained, complete }: Deli
         : complete
           ? 'all reachable PoPs have acknowledged'
           : 'some PoPs have not acknowledged yet';
-  const warnings = missing
-    .filter(({ code }) => code === 'PEER_INCOMPATIBLE')
-    .map(
-      ({ name }) =>
-        `${printable(name)} runs a release that cannot receive this: upgrade or stop the older PoP`,
-    );
+  const warnings = byName(missing).flatMap(({ name, code }) => REMEDIES[code]?.(printable(name)) ?? []);
   return [table(['PoP', 'state', '', 'peer id'], rows), ...warnings, end].join('\n');
 }

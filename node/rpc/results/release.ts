@@ -16,6 +16,7 @@ import {
 } from '../../../protocol/release/progress.ts';
 import { isActive, isTarget, type Release, type Terms, urlOf } from '../../../protocol/release/release.ts';
 import type { Drains } from '../../../protocol/routing/drains.ts';
+import type { Census } from '../../network/census.ts';
 import type { Network } from '../../network/network.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
 import type { ReleaseCommands } from '../../release/commands.ts';
@@ -25,7 +26,8 @@ import { byName, popName } from './names.ts';
 
 export interface ReleaseNeeds {
   readonly releases: ReleaseCommands;
-  readonly network: Pick<Network, 'known' | 'profileOf'> | undefined;
+  readonly census: Pick<Census, 'others' | 'certificateOf'>;
+  readonly network: Pick<Network, 'profileOf'> | undefined;
   readonly streams: Pick<Streams, 'speaks'>;
   readonly drains: Pick<Drains, 'of'>;
   nameOf(pop: PopId): string | undefined;
@@ -95,12 +97,11 @@ export function describeRelease(daemon: ReleaseNeeds, parts: readonly [Terms, ..
 
 /** Returns the PoPs that must hold files of a site, connected or not. */
 export function targetsOf(
-  { releases, network }: ReleaseNeeds,
+  { releases, census }: ReleaseNeeds,
   release: Pick<Release, 'region'>,
   site: Site,
 ): Member[] {
-  const { self, member } = releases.parts;
-  const members = [self, ...(network?.known() ?? []).flatMap((pop) => member(pop) ?? [])];
+  const members = [releases.parts.self, ...census.others().flatMap((pop) => census.certificateOf(pop) ?? [])];
   return byName(members.filter((one) => isTarget(release, site, one)));
 }
 

@@ -19,6 +19,7 @@ import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { admission } from '../../../protocol/membership/admission.ts';
+import { CENSUS_PROTOCOL, censusDigest } from '../../../protocol/membership/census.ts';
 import { verifyCertificate } from '../../../protocol/membership/certificate.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC, type NoticesReply } from '../../../protocol/notices/messages.ts';
@@ -368,6 +369,26 @@ export const wireTargets: readonly Target[] = [
       }),
     ],
     run: called(STANDING_PROTOCOL),
+  },
+  {
+    name: 'census',
+    shape,
+    seeds: [
+      CENSUS_PROTOCOL.request.encode({
+        isReady: false,
+        clones: [one.certificate.pop],
+        digest: censusDigest([]),
+      }),
+    ],
+    run: called(CENSUS_PROTOCOL),
+  },
+  {
+    name: 'census-reply',
+    shape,
+    seeds: [
+      CENSUS_PROTOCOL.reply.encode({ clones: [one.certificate.pop], pops: [[one.certificate.pop, 'fra1']] }),
+    ],
+    run: roundTrip(CENSUS_PROTOCOL.reply.decode, CENSUS_PROTOCOL.reply.encode),
   },
   {
     name: 'admission',

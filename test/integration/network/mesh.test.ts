@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { BROADCAST_PROTOCOL } from '../../../node/network/broadcast.ts';
 import { startNetwork } from '../../../node/network/network.ts';
+import { signPeerRecord } from '../../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../../protocol/membership/pop-key.ts';
 import { freePort } from '../../ports.ts';
 import { IS_LONG } from '../../programs.ts';
@@ -225,6 +226,39 @@ describe('Mesh', () => {
     await until('gone', () => second.peers.connected().length === 0);
     const back = await start(operator, { privateKey: key, known: [Buffer.from('garbage'), ...records] });
     await until('back', () => back.peers.connected().includes(second.self));
+  });
+
+  it('finds two machines with one key, until one has stopped', async () => {
+    const operator = createOperator();
+    const first = await start(operator);
+    const privateKey = newKey();
+    const machine = (digit: string) =>
+      start(operator, {
+        privateKey,
+        bootstrap: first.addresses(),
+        transfer: { fingerprint: digit.repeat(64), address: undefined },
+      });
+    const original = await machine('1');
+    await until('connected', () => first.isLinked(original.self));
+    expect(first.clones()).toEqual([]);
+    const clone = await machine('2');
+    await until('the clone is found', () => first.clones().includes(original.self));
+    await clone.close();
+    await until('the clone has stopped', () => first.clones().length === 0);
+  });
+
+  it('keeps a PoP whose certificate has expired, and admits it again after a renewal', async () => {
+    const operator = createOperator();
+    const privateKey = newKey();
+    const certificate = certify(operator, privateKey, { notBefore: 1, expiry: 2 });
+    const first = await start(operator);
+    const expired = await start(operator, { privateKey, certificate, bootstrap: first.addresses() });
+    const fields = { addresses: [], version: '1.0.0', ...NO_TRANSFER };
+    const restarted = await start(operator, { known: [signPeerRecord(certificate, 1, fields, privateKey)] });
+    expect([restarted.known(), restarted.everKnown()]).toEqual([[], [expired.self]]);
+    await until('refused', () => first.metrics.total('admissions_total', { result: 'ADMIT_EXPIRED' }) > 0);
+    expired.renew(certify(operator, privateKey));
+    await until('admitted', () => first.known().includes(expired.self) && expired.isLinked(first.self));
   });
 
   it('fails to start if the port is in use or the certificate belongs to another key', async () => {

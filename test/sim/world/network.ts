@@ -294,18 +294,21 @@ export class ClusterNetwork {
   #portsOf(node: Node): Network {
     const certificateOf = (pop: PopId) =>
       node.revocations.revoked.has(pop) ? undefined : this.#certificates.get(pop);
+    const known = () =>
+      [...this.#certificates.keys()].filter((pop) => pop !== node.pop && !node.revocations.revoked.has(pop));
     return {
       self: node.pop,
-      certificate: node.certificate,
+      everKnown: known,
+      lastCertificateOf: certificateOf,
+      isExcluded: (pop) => node.revocations.revoked.has(pop),
+      clones: () => [],
+      renew: () => undefined,
       certificateOf,
       versionOf: () => undefined,
       profileOf: () => OWN_PROFILE,
       isLinked: (peer) => [...node.links].some(({ pop }) => pop === peer),
       reach: async () => undefined,
-      known: () =>
-        [...this.#certificates.keys()].filter(
-          (pop) => pop !== node.pop && !node.revocations.revoked.has(pop),
-        ),
+      known,
       addresses: () => [],
       revoke: (list) => this.#revoke(node, list),
       close: async () => {

@@ -11,7 +11,7 @@ function world() {
   const metrics = recorder();
   const gate = new AdmissionGate(
     {
-      certificate: new Uint8Array(),
+      certificate: () => new Uint8Array(),
       self: 'self' as PopId,
       profile: { release: '1', protocols: [], features: [] },
     },

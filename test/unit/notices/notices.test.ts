@@ -203,6 +203,50 @@ describe('Issuing a notice', () => {
   });
 });
 
+describe('A purge before the first reconciliation', () => {
+  /** Issues a purge that B acknowledges before it has answered the comparison. */
+  const early = () => {
+    const bench = new Bench({ roster: () => [B] });
+    const [compare] = of(bench.step({ type: 'peer', peer: B, up: true }), 'call');
+    const deliver = (effects: NoticesEffect[]) => {
+      const [write] = of(effects, 'persist');
+      const [call] = of(bench.step({ type: 'persisted', token: write!.token }), 'call');
+      const reply: NoticesReply = { type: 'push', acknowledged: [write!.puts[0]!.id] };
+      return of(bench.step({ type: 'answered', token: call!.token, reply }), 'settled');
+    };
+    expect(deliver(bench.step({ type: 'issue', token: 7, request }))).toEqual([]);
+    const compared = (ids: Map<PopId, string[]>) =>
+      bench.step({ type: 'answered', token: compare!.token, reply: { type: 'compare', ids, more: false } });
+    return { bench, deliver, compared };
+  };
+
+  it('is complete once the peer has no higher number of this PoP', () => {
+    const [settled] = of(early().compared(new Map()), 'settled');
+    expect(settled).toMatchObject({ token: 7, result: { missing: [] } });
+  });
+
+  it('is issued again if the PoP was restored from a backup and its numbers went back', () => {
+    const { bench, deliver, compared } = early();
+    const forgotten = purgeAt(purgesOf(1), url('a/page'), { time: bench.now + 60_000 });
+    const [fetch] = of(compared(new Map([[A, [forgotten.id]]])), 'call');
+    const reply: NoticesReply = { type: 'fetch', notices: [unverifiedOf(forgotten)] };
+    const fetched = bench.step({ type: 'answered', token: fetch!.token, reply });
+    bench.step({ type: 'persisted', token: of(fetched, 'persist')[0]!.token });
+    const pushed: NoticesReply = { type: 'push', acknowledged: [] };
+    const again = bench.step({ type: 'answered', token: of(fetched, 'call')[0]!.token, reply: pushed });
+    const fence = new Map([[A, forgotten.seq]]);
+    expect(bench.purges.covers(fence, page)).toBe('valid');
+    expect(deliver(again)).toMatchObject([{ token: 7, result: { seq: forgotten.seq + 1, missing: [] } }]);
+    expect(bench.purges.covers(fence, page)).toBe('gone');
+  });
+
+  it('counts no acknowledgment if the comparison never ends', () => {
+    const { bench } = early();
+    bench.now += WAIT_MS;
+    expect(of(bench.step({ type: 'tick' }), 'settled')[0]?.result.missing).toEqual([B]);
+  });
+});
+
 describe('Receiving a notice', () => {
   it('applies it immediately, but acknowledges it only after the write', () => {
     const bench = new Bench();
