@@ -87,7 +87,7 @@ async function invalidate(): Promise<void> {
   const write = { host: STALE_HOST, path: pathOf('part'), method: 'DELETE', address: addressIn(FAR, 1) };
   await cluster.finish(cluster.pop(FAR).request(write));
   for (const target of [{ url: urlOf(PAGE) }, { prefix: urlOf(`/${SECRET}/brief`) }, { tag: SECRET }])
-    await cluster.finish(purge.call(target, at(NEAR), CALL));
+    await cluster.finish(purge.call({ ...target, wait: true }, at(NEAR), CALL));
   await cluster.wait(15_000);
 }
 
@@ -191,11 +191,11 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for fronts and for new charters', () => {
+  it('uses each protocol and topic, except those for clearing fronts and for new charters', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
-    expect(unused.sort()).toEqual(['charter', 'clearance', 'parent']);
+    expect(unused.sort()).toEqual(['charter', 'clearance']);
   });
 
   it.each([
