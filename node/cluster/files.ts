@@ -1,9 +1,9 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { mkdir, open, readFile, rename, stat } from 'node:fs/promises';
+import { mkdir, open, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import * as v from 'valibot';
 import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import { coded, PresageError } from '../../protocol/errors.ts';
 import {
   CERTIFICATE_BYTES,
   type Certificate,
@@ -22,7 +22,7 @@ import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { bytes } from '../../protocol/wire/schemas.ts';
-import { unreadable } from '../platform/unreadable.ts';
+import { readWritten } from '../platform/written-text.ts';
 
 /**
  * Files that `presage keys` writes and the daemon reads. Private keys are PKCS #8 PEM; signed documents are base64
@@ -75,16 +75,9 @@ export function decodeCertificateFile(
 /** Reads a file of at most `FILE_BYTES`. Throws `CONFIG_INVALID` with a message that starts with `what`. */
 export async function readText(path: string, what: string): Promise<string> {
   try {
-    const { size } = await stat(path);
-    if (size > FILE_BYTES) throw new Error(`the file is too large (${size} bytes)`);
-    return await readFile(path, 'utf8');
+    return readWritten(path, FILE_BYTES).text;
   } catch (error) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `${what}: cannot read ${unreadable(path, error).message}`,
-      {},
-      error,
-    );
+    throw new PresageError('CONFIG_INVALID', `${what}: cannot read ${coded(error).message}`, {}, error);
   }
 }
 

@@ -1,12 +1,13 @@
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Charter, Site } from '../../protocol/charter/charter.ts';
 import { type Rule, SITE_RULE } from '../../protocol/charter/rule.ts';
 import { type Route, routesOf } from '../../protocol/sites/origins.ts';
 import { type RuledSite, rulesOf } from '../../protocol/sites/ruling.ts';
+import { readWritten } from '../platform/written-text.ts';
 import { invalid } from './toml-issues.ts';
 
+const CA_FILE_BYTES_MAX = 4 << 20;
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 const placeOf = (where: string, rule: string): string =>
@@ -18,7 +19,7 @@ export function withAuthorities(rule: Rule, directory: string, where: string): R
   if (tls?.ca === undefined) return rule;
   try {
     // Only the certificates are copied, because the file may also contain a private key.
-    const found = readFileSync(resolve(directory, tls.ca), 'utf8').match(CERTIFICATE) ?? [];
+    const found = readWritten(resolve(directory, tls.ca), CA_FILE_BYTES_MAX).text.match(CERTIFICATE) ?? [];
     if (found.length === 0) throw new Error('it contains none');
     return {
       ...rule,

@@ -3,14 +3,13 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import { PresageError } from '../../protocol/errors.ts';
 import { escapeBytes } from '../../protocol/sites/key.ts';
+import { utf16Of } from '../platform/written-text.ts';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
 export const LINE_LENGTH_MAX = 64 * 1024;
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-/** The first bytes of UTF-16 text as Windows PowerShell writes it. */
-const UTF16: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
 const GZIP = '1f8b';
 /** The first bytes of other archives, and the command that unpacks each. */
 const UNPACKERS = Object.entries({
@@ -81,10 +80,10 @@ export function textOf(line: Buffer, end = line.length): string {
   return isMarked ? text.slice(1) : text;
 }
 
-/** Converts a stream that starts with a byte order mark of UTF-16. Yields any other stream unchanged. */
+/** Converts a stream in UTF-16. Yields any other stream unchanged. */
 export async function* asUtf8(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { head, whole } = await peek(pieces, ({ length }) => length >= 2);
-  const encoding = UTF16[head.toString('hex', 0, 2)];
+  const { head, whole } = await peek(pieces, ({ length }) => length >= 4);
+  const encoding = utf16Of(head);
   if (!encoding) return yield* whole;
   const decoder = new TextDecoder(encoding);
   for await (const piece of whole) yield Buffer.from(decoder.decode(piece, { stream: true }));

@@ -2,6 +2,7 @@ import { styleText } from 'node:util';
 import { type DestinationStream, pino } from 'pino';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Fields, Log } from '../../protocol/ports/log.ts';
+import { printable } from './terminal.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
 
@@ -24,7 +25,7 @@ export interface LogOptions {
 export function openLog(options: LogOptions = {}): Log {
   const readable = options.readable ?? (options.destination === undefined && process.stderr.isTTY === true);
   const destination = options.destination ?? standardError();
-  const stream = readable ? readableLines(destination) : destination;
+  const stream = readable ? readableLines(destination) : printableLines(destination);
   const logger = pino(
     {
       level: options.level ?? 'info',
@@ -75,6 +76,11 @@ function standardError(): DestinationStream {
   return stream;
 }
 
+/** JSON leaves some characters as they are that would control a terminal. */
+const printableLines = (destination: DestinationStream): DestinationStream => ({
+  write: (line: string) => destination.write(`${printable(line.trimEnd())}\n`),
+});
+
 /** Formats each record as one line: time in UTC, level, message, and the other fields as JSON. */
 function readableLines(destination: DestinationStream): DestinationStream {
   const color = process.stderr.isTTY === true && process.env.NO_COLOR === undefined;
@@ -84,7 +90,7 @@ function readableLines(destination: DestinationStream): DestinationStream {
       const name = level.toUpperCase();
       const label = color ? styleText(COLORS[level as LogLevel], name, { validateStream: false }) : name;
       const rest = Object.keys(fields).length > 0 ? ` ${JSON.stringify(fields)}` : '';
-      destination.write(`${time.slice(11, 23)}Z ${label}: ${message}${rest}\n`);
+      destination.write(`${time.slice(11, 23)}Z ${label}: ${printable(`${message}${rest}`)}\n`);
     },
   };
 }

@@ -4,6 +4,7 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
+import { decodeWritten } from '../platform/written-text.ts';
 import type { Connector, ConnectorStatus, Mention } from './connector.ts';
 import {
   type SignaledResource,
@@ -115,7 +116,7 @@ export async function readWebhookSecret(path: string | undefined): Promise<Uint8
   }
   let text: string;
   try {
-    text = (await readFile(path, 'utf8')).trim();
+    text = decodeWritten(await readFile(path)).text.trim();
   } catch (error) {
     throw new PresageError(
       'CONFIG_INVALID',

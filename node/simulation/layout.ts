@@ -1,9 +1,10 @@
-import { readFile } from 'node:fs/promises';
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
+import { readWritten } from '../platform/written-text.ts';
 
 /** Maximum number of simulated PoPs. */
 const POPS_MAX = 300;
+const FILE_BYTES_MAX = 16 << 20;
 /** Round trip between two networks in one place, and its increase up to the other side of the globe, ms. */
 const LOCAL_MS = 20;
 const HALF_GLOBE_MS = 220;
@@ -85,7 +86,7 @@ export async function readLayout(pops: string): Promise<Layout> {
     new PresageError('CONFIG_INVALID', `--pops: ${pops}: ${what}`, { file: pops }, cause);
   let value: unknown;
   try {
-    value = JSON.parse(new TextDecoder().decode(await readFile(pops)));
+    value = JSON.parse(readWritten(pops, FILE_BYTES_MAX).text);
   } catch (error) {
     throw invalid('neither a number nor a readable JSON file', error);
   }

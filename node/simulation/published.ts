@@ -1,11 +1,13 @@
-import { readFile } from 'node:fs/promises';
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
+import { parseTime } from '../ingest/formats/time.ts';
+import { readWritten } from '../platform/written-text.ts';
 import type { PublishedName, Trace } from './trace.ts';
 
 /** The part of a log in which a first request does not show that a file is new. */
 const OLD_SHARE = 1 / 4;
+const FILE_BYTES_MAX = 500 << 20;
 
 /** A new file by its key. `bytes` counts only if no client requests it. */
 export interface Listed {
@@ -53,7 +55,7 @@ export function guessPublished(trace: Trace, keys: Iterable<string>, leadS: numb
 
 const url = v.pipe(v.string(), v.regex(/^(\/|https?:\/\/[^/]+\/)/, 'expected a path or a URL'));
 const LINE = v.object({
-  at: v.pipe(v.string(), v.transform(Date.parse), v.number('expected a time such as "2026-03-01T08:00:00Z"')),
+  at: v.pipe(v.string(), v.transform(parseTime), v.number('expected a time such as "2026-03-01T08:00:00Z"')),
   url,
   index: v.string(),
   bytes: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
@@ -64,9 +66,12 @@ const LINE = v.object({
 export async function readPublished(file: string): Promise<Listed[]> {
   const invalid = (what: string, cause?: unknown) =>
     new PresageError('CONFIG_INVALID', `--published: ${file}${what}`, { file }, cause);
-  const text = await readFile(file, 'utf8').catch((error: unknown) => {
+  let text: string;
+  try {
+    ({ text } = readWritten(file, FILE_BYTES_MAX));
+  } catch (error) {
     throw invalid(': neither a duration such as "10m" nor a readable file', error);
-  });
+  }
   return text.split('\n').flatMap((line, number) => {
     if (line.trim() === '') return [];
     try {

@@ -3,6 +3,7 @@ import { isCredential } from '../../protocol/sites/key.ts';
 import type { Config } from '../config/config.ts';
 import type { FinishedRequest } from '../http/cache/observation.ts';
 import { headerOf, hostOf } from '../http/messages/messages.ts';
+import { jsonText } from '../platform/terminal.ts';
 
 /** Formats a request that ended at `now`, Unix ms, as one line of the access log. */
 export function accessLine(
@@ -33,7 +34,7 @@ export function accessLine(
       referer,
       userAgent,
     };
-    return `${JSON.stringify({ ...received, ...sent })}\n`;
+    return `${jsonText({ ...received, ...sent })}\n`;
   }
   const [, day, month, year, clock] = time.toUTCString().split(' ');
   const start = `${client || '-'} - - [${day}/${month}/${year}:${clock} +0000]`;

@@ -8,9 +8,9 @@ export interface NamedFile {
   readonly size?: number | undefined;
 }
 
-/** Lines of `sha256sum` and its siblings, without and with `--tag`. A leading backslash marks a name with escapes. */
+/** Lines of `sha256sum` and its siblings, without and with `--tag`, and of `openssl dgst`. A leading backslash marks a name with escapes. */
 const SUM = /^(?<escaped>\\)?(?<hash>[0-9a-f]{32,128}) [ *]?(?<name>.+)$/i;
-const TAGGED_SUM = /^(?<escaped>\\)?(?:SHA\d+|MD5) ?\((?<name>.+)\) ?= (?<hash>[0-9a-f]+)$/i;
+const TAGGED_SUM = /^(?<escaped>\\)?(?:SHA2?-?\d+|MD5) ?\((?<name>.+)\) ?= (?<hash>[0-9a-f]+)$/i;
 const ABSOLUTE = /^https?:\/\//i;
 const WITHOUT_SCHEME = /^(?:[\w-]+(?:\.[\w-]+)+|localhost|\[[\da-f:]+\])(?::\d+)?\//i;
 /** Maximum length of a line in an error, characters. */

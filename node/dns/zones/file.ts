@@ -1,4 +1,5 @@
 import { PresageError } from '../../../protocol/errors.ts';
+import { decodeWritten, utf16Of } from '../../platform/written-text.ts';
 import { nameBytes } from '../records/name.ts';
 import { refuse, seconds } from '../records/presentation.ts';
 import { rdataBytes, TYPE, type TypeName, typeNumber } from '../records/rdata.ts';
@@ -39,7 +40,7 @@ export function parseZoneFile(
 
 /** Removes a byte order mark and writes bytes beyond ASCII as `\DDD`, because a zone file has no encoding. */
 const asciiOf = (file: Buffer): string =>
-  file
+  (utf16Of(file) ? Buffer.from(decodeWritten(file).text) : file)
     .toString('latin1')
     .replace(/^\xef\xbb\xbf/, '')
     .replace(/\\\\|\\?([\x80-\xff])/g, (found, byte?: string) => (byte ? `\\${byte.charCodeAt(0)}` : found));

@@ -5,6 +5,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { type Problem, printProblem, problem } from '../../../protocol/problems.ts';
 import type { Route } from '../../../protocol/sites/origins.ts';
 import type { Config } from '../../config/config.ts';
+import { decodeWritten } from '../../platform/written-text.ts';
 
 const SECRET_BYTES_MAX = 16 * 1024;
 /** The content of a file for each kind of `originAuth`, and how messages describe it. */
@@ -95,7 +96,9 @@ export class Secrets {
     try {
       const stats = statSync(file);
       // Reading a pipe would block the whole daemon.
-      return stats.isFile() && stats.size <= SECRET_BYTES_MAX ? readFileSync(file, 'utf8').trim() : '';
+      return stats.isFile() && stats.size <= SECRET_BYTES_MAX
+        ? decodeWritten(readFileSync(file)).text.trim()
+        : '';
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       throw code === 'ENOENT'

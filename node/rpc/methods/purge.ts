@@ -20,7 +20,9 @@ import { method } from './method.ts';
 const target = {
   url: v.optional(text('URL or canonical key to purge')),
   tag: v.optional(text('Purge everything with this surrogate key, or with any in a list')),
-  prefix: v.optional(text('Purge everything whose URL starts with this text')),
+  prefix: v.optional(
+    text('Purge everything whose URL starts with this text. A star at its end changes nothing.'),
+  ),
   fetchedBy: v.optional(text('Purge everything that this PoP fetched or revalidated: a name or peer id')),
 };
 const targetObject = v.object(target);
@@ -195,7 +197,7 @@ async function scopeOf(
     );
     return { sites, scopes, name: `responses fetched by ${fetchedBy}` };
   }
-  const { host, target: path } = splitUrl(prefix ?? '');
+  const { host, target: path } = splitUrl((prefix ?? '').replace(/\*+$/, ''));
   const site = siteOfHost(daemon.sites, host);
   const name = canonicalPrefix(host, path, keyingOf(site));
   return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: name }], name };
