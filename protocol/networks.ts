@@ -1,5 +1,9 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from './errors.ts';
+import { Trie } from './network-trie.ts';
+
+/** Length of the prefix of `::ffff:192.0.2.1`, bits. */
+const MAPPED_BITS = 96;
 
 /** Whether text is a complete address. The library alone would also accept `10.1.3` and octal numbers. */
 export const isAddress = (text: string): boolean =>
@@ -12,7 +16,7 @@ export interface Network {
   readonly length: number;
 }
 
-/** Parses a CIDR network, or an address as a network of its own. Throws `CONFIG_INVALID`. */
+/** Parses a CIDR network, or an address as a network of its own. An IPv4-mapped one becomes IPv4. Throws `CONFIG_INVALID`. */
 export function parseNetwork(cidr: string): Network {
   const fail = () => new PresageError('CONFIG_INVALID', `not a network: ${cidr}`, { cidr });
   const [text = '', suffix, ...more] = cidr.trim().split('/');
@@ -21,7 +25,19 @@ export function parseNetwork(cidr: string): Network {
   if (suffix !== undefined && !/^\d{1,3}$/.test(suffix)) throw fail();
   const length = suffix === undefined ? bytes.length * 8 : Number(suffix);
   if (length > bytes.length * 8) throw fail();
-  return { bytes, length };
+  const isMapped = length >= MAPPED_BITS && ipaddr.parse(text).range() === 'ipv4Mapped';
+  return isMapped ? { bytes: bytes.slice(MAPPED_BITS / 8), length: length - MAPPED_BITS } : { bytes, length };
+}
+
+/** Returns a function that tells whether an address is in one of many networks, in a time that does not depend on them. */
+export function networkSet(cidrs: readonly string[]): (address: readonly number[]) => boolean {
+  const tries = new Map<number, Trie>();
+  for (const { bytes, length } of cidrs.map(parseNetwork)) {
+    const trie = tries.get(bytes.length) ?? new Trie();
+    trie.add(bytes, length, 0);
+    tries.set(bytes.length, trie);
+  }
+  return (address) => (tries.get(address.length)?.find(address) ?? -1) >= 0;
 }
 
 /** Returns the bytes of an address, 4 for an IPv4-mapped one, and none for other text. */

@@ -271,9 +271,13 @@ function configCommand(program: Command, io: CommandIo): void {
     .option('--json', 'Print the result as JSON')
     .action(async (options: Record<string, unknown> & { running?: boolean; json?: boolean }) => {
       const explained = effective(options, io);
-      for (const warning of explained.warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
+      const warn = (warning: string) => io.stderr.write(`warning: ${printable(warning)}\n`);
+      explained.warnings.forEach(warn);
       const { json } = options;
-      if (!options.running) (await import('../cluster/standalone.ts')).previewCharter(explained.config);
+      if (!options.running) {
+        const { sites } = (await import('../cluster/standalone.ts')).previewCharter(explained.config);
+        (await import('../../protocol/charter/warnings.ts')).siteWarnings(sites).forEach(warn);
+      }
       const { print = jsonText } = (await import('../rpc/methods/config.ts')).config;
       if (options.running) {
         await ask(io, { dataDir: explained.config.dataDir, ...(json && { json }) }, 'config', {}, print);

@@ -25,7 +25,7 @@ export async function doctor(
     findings = [
       ...explained.warnings.map((text) => ({
         check: 'configuration',
-        ...warning(text, 'Remove the setting.'),
+        ...warning(text, text.includes(' is retired ') ? 'Remove the setting.' : 'Correct the setting.'),
       })),
       ...(await diagnose(await withRunningValues(explained), options)),
     ];

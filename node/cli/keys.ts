@@ -30,6 +30,7 @@ import {
   revoke,
   saveCertificate,
 } from '../cluster/issue.ts';
+import { readToml } from '../config/toml.ts';
 import { printKey } from '../dns/records/key.ts';
 import { keyOfText } from '../dns/records/name.ts';
 import { obtainZoneKey } from '../dns/zones/keys.ts';
@@ -124,13 +125,14 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
     .option('--data-dir <DIR>', 'Data directory of that PoP')
     .action(async (file: string, options: Common & DaemonOptions & { out?: string }) => {
       const operator = await openOperator(options.dir);
-      const made = await createCharter(operator, await readText(file, 'the charter'), {
+      const toml = readToml(file, 'CHARTER_INVALID');
+      const made = await createCharter(operator, toml.text, {
         file,
         force: options.force ?? false,
         ...(options.out !== undefined && { path: options.out }),
       });
       const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
-      const warnings = [...made.warnings, ...readers.warnings];
+      const warnings = [...toml.warnings, ...made.warnings, ...readers.warnings];
       print(options, { ...made, ...readers }, `${made.path}: version ${made.version}`, warnings);
     });
 }

@@ -1,10 +1,10 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import type { Site } from '../../protocol/charter/charter.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { siteWarnings } from '../../protocol/charter/warnings.ts';
+import { PresageError } from '../../protocol/errors.ts';
 import { rulesOf } from '../../protocol/sites/ruling.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { charterFromTable } from '../cluster/charter-toml.ts';
@@ -13,6 +13,7 @@ import { presetNames, presetText } from '../cluster/presets.ts';
 import { previewCharter, standaloneGenesis } from '../cluster/standalone.ts';
 import { inFile, inlineToml } from '../cluster/toml-issues.ts';
 import { loadConfig } from '../config/config.ts';
+import { readToml } from '../config/toml.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { splitUrl } from '../rpc/results/names.ts';
 import {
@@ -29,6 +30,9 @@ interface RulesOptions extends Omit<DescribedRequest, 'headers'> {
   readonly preset?: string;
   readonly json?: boolean;
 }
+
+/** Maximum number of hosts that an error lists. */
+const HOSTS_SHOWN = 50;
 
 const EXAMPLES = `
 Examples:
@@ -58,9 +62,15 @@ export function rulesCommand(command: Command, io: CommandIo): void {
         command.error('error: expected either FILE or --preset');
       const url = preset === undefined ? second : first;
       if (preset !== undefined && url === undefined && !json) return void io.stdout.write(presetText(preset));
-      const sites = preset === undefined ? await sitesIn(resolve(io.cwd, first!)) : presetSites(preset);
+      const warnings: string[] = [];
+      const sites =
+        preset === undefined
+          ? await sitesIn(resolve(io.cwd, first!), (one) => warnings.push(one))
+          : presetSites(preset);
+      warnings.push(...siteWarnings(sites));
       const [result, lines] = url === undefined ? listing(sites) : explanation(sites, url, options);
-      io.stdout.write(`${json ? jsonText(result) : lines.map(printable).join('\n')}\n`);
+      io.stdout.write(`${json ? jsonText({ ...result, warnings }) : lines.map(printable).join('\n')}\n`);
+      for (const warning of warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
     });
 }
 
@@ -78,15 +88,11 @@ const presetSites = (preset: string): readonly Site[] =>
     sites: [{ id: 'default', hosts: ['*'], origin: 'http://origin', preset }],
   });
 
-async function sitesIn(file: string): Promise<readonly Site[]> {
+async function sitesIn(file: string, warn: (warning: string) => void): Promise<readonly Site[]> {
   const text = await readText(file, 'the file with the rules');
   if (text.startsWith('-----BEGIN')) return (await signedSites(dirname(file), file)).all;
-  let table: object;
-  try {
-    table = parse(text);
-  } catch (error) {
-    throw new PresageError('CONFIG_INVALID', `${file}: ${coded(error).message}`, { file }, error);
-  }
+  const { table, warnings } = readToml(file);
+  for (const warning of warnings) warn(warning);
   if ('version' in table || 'regions' in table)
     return inFile(file, () => unsignedSites(table, dirname(file)));
   const config = loadConfig({ file });
@@ -118,7 +124,11 @@ function explanation(sites: readonly Site[], url: string, { method, header, from
   const { host, target } = splitUrl(url);
   const site = new Sites({ sites }).ofHost(host);
   if (!site) {
-    const hosts = sites.flatMap((one) => one.hosts).join(', ') || 'none';
+    const hosts =
+      sites
+        .flatMap((one) => one.hosts)
+        .slice(0, HOSTS_SHOWN)
+        .join(', ') || 'none';
     throw new PresageError('RPC_PARAMS', `no site has the host ${host}; the hosts are: ${hosts}`);
   }
   const { verdict, facts } = explainRules(site, host, target, request.output);

@@ -6,6 +6,7 @@ import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts
 import { SITES_MAX } from '../../protocol/charter/features.ts';
 import { minuteOf } from '../../protocol/charter/hours.ts';
 import { duration, listOf, readBy, textLike } from '../../protocol/charter/rule-settings.ts';
+import { NETWORKS_MAX } from '../../protocol/charter/size.ts';
 import { COMMITTEE_MAX, COMMITTEE_SIZE, EPOCH_MAX_MS, EPOCH_MIN_MS } from '../../protocol/charter/terms.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { RegionId } from '../../protocol/ids.ts';
@@ -65,7 +66,7 @@ const schema = v.strictObject({
     v.record(textLike(/^[A-Z]{2}$/, 'a country code in capitals, such as DE'), region),
     {},
   ),
-  networks: v.optional(listOf(v.strictObject({ cidr, region }), 8192), []),
+  networks: v.optional(listOf(v.strictObject({ cidr, region }), NETWORKS_MAX), []),
   hours: v.optional(v.record(region, regionHours), {}),
   acme: v.exactOptional(acmeTable),
   sites: v.optional(listOf(v.looseObject({}), SITES_MAX), []),

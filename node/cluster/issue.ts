@@ -3,8 +3,8 @@ import { readdir } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { encodeCharter } from '../../protocol/charter/document.ts';
-import { featuresOf } from '../../protocol/charter/features.ts';
+import { encodeCharter, featuresNeeded } from '../../protocol/charter/document.ts';
+import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import { type Certificate, issueCertificate } from '../../protocol/membership/certificate.ts';
@@ -40,7 +40,6 @@ import {
   writePrivateKey,
 } from './files.ts';
 import { secretWarnings } from './origin-toml.ts';
-import { nameWarnings } from './site-toml.ts';
 import { inFile } from './toml-issues.ts';
 
 /** Names of the files in an operator's directory. */
@@ -285,9 +284,9 @@ export async function createCharter(
   const warnings = [
     ...accessWarnings(charter, previous),
     ...secretWarnings(charter),
-    ...nameWarnings(charter),
+    ...siteWarnings(charter.sites),
   ];
-  return { path, version: charter.version, features: featuresOf(charter), warnings };
+  return { path, version: charter.version, features: featuresNeeded(charter, document), warnings };
 }
 
 /** Returns the charter with the highest version in these files. Skips those that are missing or invalid. */

@@ -1,6 +1,6 @@
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import { type Charter, type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
+import { type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
 import { OWN_HOST, origins } from '../../protocol/charter/origin-settings.ts';
 import {
   type Preset,
@@ -18,6 +18,7 @@ import {
   SETTING_NAMES,
   textLike,
 } from '../../protocol/charter/rule-settings.ts';
+import { HOSTS_MAX } from '../../protocol/charter/size.ts';
 import { watchIntervalMs, watchList } from '../../protocol/charter/watch.ts';
 import type { SiteId } from '../../protocol/ids.ts';
 import { certificateKeys } from './acme-toml.ts';
@@ -82,6 +83,7 @@ const FIELDS = {
   ),
   hosts: listOf(
     textLike(/^(\*|[a-z0-9._-]{1,253})$/, 'a host name in lower case without scheme and port, or "*"'),
+    HOSTS_MAX,
   ),
   origin: v.lazy((raw) =>
     Array.isArray(raw)
@@ -120,10 +122,14 @@ const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
  * and its value. `position` counts from 0, and names a site without an id. Files are relative to `directory`.
  */
 export function readSite(written: Table, position = 0, directory = '.'): WrittenSite {
+  const whole = withMoreRules(written);
   // Only a private site uses access keys, so nothing in those of another one can be wrong.
-  const { accessKeys: _, ...withoutKeys } = written;
-  const table = written.private === true ? written : withoutKeys;
+  const { accessKeys: _, ...withoutKeys } = whole;
+  const table = whole.private === true ? whole : withoutKeys;
   const where = `site ${v.is(FIELDS.id, table.id) ? table.id : position + 1}`;
+  // Checking each of far too many rules would take seconds.
+  if (Array.isArray(table.rules) && table.rules.length > RULES_MAX)
+    throw invalid(where, `it has ${table.rules.length} rules, and may have at most ${RULES_MAX}`);
   readTable(siteTable, table, where);
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
   const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));
@@ -162,15 +168,13 @@ export function readSite(written: Table, position = 0, directory = '.'): Written
   return site;
 }
 
-/** Returns a warning for each name with white space, which no PoP, host or zone has. */
-export const nameWarnings = ({ sites }: Charter): string[] =>
-  sites.flatMap(({ id, allow, originHost = '', zone = '' }) =>
-    Object.entries({ allow, originHost: [originHost], zone: [zone] }).flatMap(([key, names]) =>
-      names
-        .filter((one) => /\s/.test(one))
-        .map((one) => `site ${id}: ${key} has ${JSON.stringify(one)}, but a name contains no white space.`),
-    ),
-  );
+/** TOML cannot add a table to `rules = [ … ]`, so `moreRules` continues that list. */
+function withMoreRules(table: Table): Table {
+  const { rules = [], moreRules, ...rest } = table;
+  return Array.isArray(rules) && Array.isArray(moreRules)
+    ? { ...rest, rules: [...rules, ...moreRules] }
+    : table;
+}
 
 /** Reads the file of a preset. `defaults` are its keys that rules cannot have. Throws `CHARTER_INVALID`. */
 export function readPreset(name: string, text: string): { preset: Preset; defaults: Table } {
@@ -187,7 +191,8 @@ export function readPreset(name: string, text: string): { preset: Preset; defaul
 /** Returns the checked rules of a table with their names, and then one rule with its `settings`, if it has any. */
 function rulesIn(table: Table, settings: readonly string[], where: string): Rule[] {
   const rules = ((table.rules ?? []) as Table[]).map((own, at) => ({ name: `rule-${at + 1}`, ...own }));
-  const twice = rules.find(({ name }, at) => rules.findIndex((other) => other.name === name) !== at);
+  const names = new Set<string>();
+  const twice = rules.find(({ name }) => names.size === names.add(name).size);
   if (twice) throw invalid(where, `two rules have the name ${twice.name}`);
   const outside = picked(table, settings);
   if (Object.keys(outside).length > 0) {

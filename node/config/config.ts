@@ -1,21 +1,17 @@
-import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, resolve } from 'node:path';
-import { parse, TomlError } from 'smol-toml';
 import { PresageError } from '../../protocol/errors.ts';
 import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
 import { RETIRED_KEYS } from './retired.ts';
 import { nearest } from './spelling.ts';
+import { readToml } from './toml.ts';
 import { defaultTransfer } from './transfer.ts';
-import { isLoopback, printDuration, printEndpoint, printSize } from './units.ts';
+import { isLoopback, printDuration, printEndpoint, printSize, unitWarning } from './units.ts';
 
 export type { Config, ConfigPath } from './keys.ts';
 export { type Endpoint, isLoopback } from './units.ts';
-
-/** Maximum size of the configuration file. */
-const FILE_BYTES_MAX = 1 << 20;
 
 export interface ConfigSources {
   /** Path of the TOML file. Defaults to `PRESAGE_CONFIG`, if that is set. */
@@ -48,7 +44,7 @@ export interface Explained {
   entries: readonly ConfigEntry[];
   readonly sources: ConfigSources;
   readonly file: string | undefined;
-  /** One line for each retired key that is set. */
+  /** One line for each retired key that is set, and each value that may not mean what it says. */
   readonly warnings: readonly string[];
 }
 
@@ -70,7 +66,8 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const cwd = sources.cwd ?? process.cwd();
   const given = sources.file ?? (env.PRESAGE_CONFIG || undefined);
   const file = given === undefined ? undefined : resolve(cwd, given);
-  const written = Object.entries(file === undefined ? {} : readToml(file));
+  const toml = file === undefined ? undefined : readToml(file);
+  const written = Object.entries(toml?.table ?? {});
   const tables = Object.fromEntries(written.filter(([name]) => CHARTER_TABLES.includes(name)));
   const fromFile = flatten(Object.fromEntries(written.filter(([name]) => !CHARTER_TABLES.includes(name))));
 
@@ -91,6 +88,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     const { source, from } = pick(key, undefined, inputs);
     return source === 'unset' ? [] : `${key} (from ${from}) is retired and has no effect: ${reason}`;
   });
+  warnings.push(...(toml?.warnings ?? []));
 
   const problems: Problem[] = [];
   const values = new Map<ConfigPath, unknown>();
@@ -107,6 +105,8 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
         continue;
       }
     }
+    const warning = warningOf(raw, source, value);
+    if (warning) warnings.push(`${path} (from ${from}) = ${warning}`);
     values.set(path, value);
     entries.push({
       key: path,
@@ -219,26 +219,11 @@ function pick(
   return { raw: preset, source: 'default', from: 'default', base: at.cwd };
 }
 
-function readToml(file: string): Record<string, unknown> {
-  let text: string;
-  try {
-    text = readFileSync(file, 'utf8');
-  } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new PresageError('CONFIG_INVALID', `${file} cannot be read: ${reason}`, { file }, error);
-  }
-  if (text.length > FILE_BYTES_MAX) {
-    throw new PresageError('CONFIG_INVALID', `${file} is larger than ${FILE_BYTES_MAX} bytes`, { file });
-  }
-  try {
-    return parse(text);
-  } catch (error) {
-    if (!(error instanceof TomlError)) throw error;
-    throw new PresageError('CONFIG_INVALID', `${file} is not TOML: ${error.message}`, {
-      file,
-      line: error.line,
-    });
-  }
+/** Returns what may surprise in a valid value. `readToml` checks the units of a file. */
+function warningOf(raw: unknown, source: ConfigOrigin, value: unknown): string | undefined {
+  if (typeof raw === 'string' && /^\s*(?:~|\$\{?HOME\}?)(?:\/|$)/.test(raw))
+    return `"${raw}" means ${value}, because only a shell knows the home directory. Write the whole path.`;
+  return source === 'file' ? undefined : unitWarning(raw);
 }
 
 /** Flattens nested TOML tables into dotted keys. */

@@ -55,6 +55,16 @@ export function parseRate(raw: unknown): number {
   }
 }
 
+/** Returns a value with a warning if its unit means something else than people expect. Releases have accepted these. */
+export function unitWarning(raw: unknown): string | undefined {
+  const [, amount, unit = ''] = (typeof raw === 'string' && /^\s*([\d.]+)\s*([a-z/]+)\s*$/i.exec(raw)) || [];
+  if (unit === 'M')
+    return `"${raw}" means minutes. Write "${amount}m" for those, or "${30 * Number(amount)}d" for months.`;
+  if (!/^[kKMGT]i?b\/s$/.test(unit)) return undefined;
+  const bytes = unit.replace('b', 'B');
+  return `"${raw}" means bytes. Write "${amount}${bytes}" for those, or "${Number(amount) / 8}${bytes}" for as many bits.`;
+}
+
 /** Parses `HOST:PORT`, `[IPV6]:PORT` or `:PORT` (all addresses). Returns `undefined` for `off` or empty text. */
 export function parseEndpoint(raw: unknown): Endpoint | undefined {
   const text = String(raw).trim();

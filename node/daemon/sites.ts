@@ -21,7 +21,8 @@ export function followSites(
   let problems: Problem[] = [];
   const reload = () => {
     try {
-      const { config, entries } = explainConfig(explained.sources);
+      const { config, entries, warnings } = explainConfig(explained.sources);
+      for (const warning of warnings) log.warn(warning);
       // Only a restart makes this PoP a member. Until then, it would have no site.
       if (config.cluster.charter !== undefined) return;
       const { region, epoch } = explained.config;

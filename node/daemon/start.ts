@@ -1,3 +1,5 @@
+import type { Charter } from '../../protocol/charter/charter.ts';
+import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
@@ -39,6 +41,11 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     failed,
     explained,
   });
+  const warnOfSites = ({ sites }: Charter) => {
+    for (const warning of siteWarnings(sites)) log.warn(warning);
+  };
+  warnOfSites(pop.operator.charters.current());
+  pop.operator.charters.watch(warnOfSites);
   let signals = 0;
   const signalled = (signal: NodeJS.Signals) => {
     signals += 1;

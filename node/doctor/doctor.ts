@@ -1,5 +1,6 @@
 import { Resolver } from 'node:dns/promises';
 import type { Charter } from '../../protocol/charter/charter.ts';
+import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { coded } from '../../protocol/errors.ts';
 import { printProblem } from '../../protocol/problems.ts';
 import { loadCharter, loadMembership } from '../cluster/files.ts';
@@ -58,7 +59,12 @@ export async function diagnose(
       ...(await checkTls(config)),
       ...(charter ? await checkChallenges(config, charter, options.resolver) : []),
     ],
-    charter: () => (membership && charter ? checkCharter(charter, membership.own, config, daemon) : []),
+    charter: async () => [
+      ...(membership && charter ? await checkCharter(charter, membership.own, config, daemon) : []),
+      ...siteWarnings(charter?.sites ?? []).map((text) =>
+        warning(text, 'Correct it, and check it with `presage rules`.'),
+      ),
+    ],
     peers: () => (certificate ? checkPeers(config, daemon) : []),
     disk: () => checkDisk(config, daemon?.status.storage.diskBytes),
     origin: async () => [

@@ -17,6 +17,7 @@ import {
   withFeatures,
 } from './features.ts';
 import { DAY_MINUTES, isTimeZone } from './hours.ts';
+import { CHARTER_BYTES, HOSTS_MAX, isLarge, LARGE, NETWORKS_MAX } from './size.ts';
 import {
   type CharterTerms,
   COMMITTEE_MAX,
@@ -47,12 +48,12 @@ export interface SignedCharter {
   readonly encoded: Uint8Array;
 }
 
-/** Maximum size of an encoded charter: enough for hundreds of PoPs and sites. */
-export const CHARTER_BYTES = 512 * 1024;
-const ELEMENTS = 60_000;
+export { CHARTER_BYTES };
+
+/** What the envelope adds to the terms and the document. */
+const FRAME_BYTES = 16;
+const ELEMENTS = 1_000_000;
 const REGIONS = 256;
-const NETWORKS = 8192;
-const HOSTS = 256;
 const NAMES = 1024;
 const WINDOWS = 24;
 /** Maximum number of access keys of a site: the current one, the previous one, and a few for partners. */
@@ -70,7 +71,7 @@ const accessKey = v.pipe(
 );
 const site = v.strictTuple([
   v.pipe(text(64, 1), v.regex(/^[a-z0-9][a-z0-9._-]*$/, 'id of a site')),
-  rows(v.pipe(name, v.regex(/^(\*|[a-z0-9._-]+)$/, 'host name in lower case, or *')), HOSTS),
+  rows(v.pipe(name, v.regex(/^(\*|[a-z0-9._-]+)$/, 'host name in lower case, or *')), HOSTS_MAX),
   v.pipe(text(2048, 1), v.regex(/^https?:\/\/[^\s/?#]+/, 'base URL of an origin')),
   v.nullable(name),
   bytes(32, 32),
@@ -112,7 +113,7 @@ const schema = v.strictTuple([
   uint(COMMITTEE_MAX),
   rows(regionId, REGIONS),
   rows(v.strictTuple([regionId, rows(v.strictTuple([name, uint(60_000)]), NAMES)]), REGIONS),
-  rows(v.strictTuple([text(64, 3), regionId]), NETWORKS),
+  rows(v.strictTuple([text(64, 3), regionId]), NETWORKS_MAX),
   rows(v.strictTuple([v.pipe(v.string(), v.regex(/^[A-Z]{2}$/, 'ISO 3166 code')), regionId]), 300),
   regionId,
   rows(site, SITES_MAX),
@@ -157,16 +158,19 @@ export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyO
   ]);
   const features = featureRows(charter);
   const body = features.length > 0 ? encode([5, base, features]) : base;
+  if (body.length > CHARTER_BYTES - TERMS_BYTES - FRAME_BYTES) {
+    const size = `the charter has ${body.length} bytes, and may have ${CHARTER_BYTES >> 20} MiB`;
+    throw new PresageError(
+      'WIRE_TOO_LARGE',
+      `${size}. Sites with equal rules or the same preset share them.`,
+    );
+  }
   parse(body);
   const { version, epochMs, committee } = charter;
-  const encoded = encode([
+  return encode([
     issueTerms({ version, hash: hash('sha256', body), epochMs, committee }, genesis, operator),
     body,
   ]);
-  if (encoded.length > CHARTER_BYTES) {
-    throw new PresageError('WIRE_TOO_LARGE', `charter: ${encoded.length} bytes, at most ${CHARTER_BYTES}`);
-  }
-  return encoded;
 }
 
 /** Verifies and decodes a charter. Throws `CHARTER_INVALID` or `CHARTER_TOO_NEW`. */
@@ -185,8 +189,12 @@ export function openCharter(encoded: Uint8Array, operatorKey: Uint8Array, genesi
   ) {
     throw new PresageError('CHARTER_INVALID', 'the signed terms differ from the document');
   }
-  return { charter, terms, features: featuresOf(charter), signedTerms, encoded };
+  return { charter, terms, features: featuresNeeded(charter, encoded), signedTerms, encoded };
 }
+
+/** Returns the features that a PoP needs to read a charter. */
+export const featuresNeeded = (charter: Charter, encoded: Uint8Array): string[] =>
+  featuresOf(charter).concat(isLarge(charter, encoded.length) ? LARGE : []);
 
 /** Verifies only the terms of a charter, which every release can read. Throws `CHARTER_INVALID`. */
 export const termsOf = (encoded: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): CharterTerms =>

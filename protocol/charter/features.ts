@@ -7,6 +7,7 @@ import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
+import { LARGE } from './size.ts';
 import { watchIntervalMs, watchList } from './watch.ts';
 
 /**
@@ -89,7 +90,7 @@ function rulesFeature(key: 'rules' | 'preset', schema: v.GenericSchema): Charter
       for (const { id, [key]: value } of sites) {
         if (value === undefined) continue;
         const written = JSON.stringify(value);
-        users.set(written, [...(users.get(written) ?? []), id]);
+        if (!users.get(written)?.push(id)) users.set(written, [id]);
       }
       return users.size > 0 ? encode([...users]) : undefined;
     },
@@ -137,7 +138,7 @@ const FEATURES: readonly CharterFeature[] = [
 ];
 
 /** Names of the features that this release can read. */
-export const CHARTER_FEATURES: readonly string[] = FEATURES.map(({ name }) => name);
+export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), LARGE];
 
 /** Encodes the features that a charter uses. */
 export const featureRows = (charter: Charter): FeatureRow[] =>

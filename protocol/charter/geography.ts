@@ -1,13 +1,12 @@
 import ipaddr from 'ipaddr.js';
 import { PresageError } from '../errors.ts';
 import type { RegionId } from '../ids.ts';
+import { Trie } from '../network-trie.ts';
 import { isAddress, parseNetwork } from '../networks.ts';
 import type { Charter } from './charter.ts';
+import { NETWORKS_MAX } from './size.ts';
 
 export { parseNetwork };
-
-/** Maximum number of networks in a charter. Each takes up to 128 nodes of 12 bytes. */
-const MAX_NETWORKS = 100_000;
 
 /** The region of an address, and of which addresses around it. */
 export interface Located {
@@ -56,10 +55,10 @@ export class Geography {
    * network.
    */
   replace(charter: Pick<Charter, 'networks' | 'countries' | 'defaultRegion'>): void {
-    if (charter.networks.length > MAX_NETWORKS) {
+    if (charter.networks.length > NETWORKS_MAX) {
       throw new PresageError(
         'CONFIG_INVALID',
-        `${charter.networks.length} networks, at most ${MAX_NETWORKS}`,
+        `${charter.networks.length} networks, at most ${NETWORKS_MAX}`,
       );
     }
     const networks = { v4: new Trie(), v6: new Trie() };
@@ -119,62 +118,7 @@ export class Geography {
   }
 }
 
-/** A binary trie in flat arrays, so that lookups do not allocate memory. */
-class Trie {
-  #children = new Int32Array(2 * 1024);
-  #values = new Int32Array(1024).fill(-1);
-  #nodes = 1;
-
-  add(bytes: ArrayLike<number>, length: number, value: number): void {
-    let node = 0;
-    for (let depth = 0; depth < length; depth += 1) {
-      const slot = node * 2 + bitAt(bytes, depth);
-      // `#grow` may replace `#children`, so it must run before the assignment below evaluates its target.
-      node = this.#children[slot] || this.#grow();
-      this.#children[slot] = node;
-    }
-    this.#values[node] = value;
-  }
-
-  #grow(): number {
-    if (this.#nodes === this.#values.length) {
-      const children = new Int32Array(this.#children.length * 2);
-      children.set(this.#children);
-      const values = new Int32Array(this.#values.length * 2).fill(-1);
-      values.set(this.#values);
-      this.#children = children;
-      this.#values = values;
-    }
-    this.#nodes += 1;
-    return this.#nodes - 1;
-  }
-
-  /**
-   * Returns value × 256 + depth: the value of the longest match, −1 for none, and the depth at which the search ended.
-   */
-  find(bytes: Uint8Array): number {
-    let node = 0;
-    let value = intAt(this.#values, 0);
-    const bits = bytes.length * 8;
-    let depth = 0;
-    for (; depth < bits; depth += 1) {
-      const left = intAt(this.#children, node * 2);
-      const right = intAt(this.#children, node * 2 + 1);
-      if (left === 0 && right === 0) break;
-      node = bitAt(bytes, depth) === 0 ? left : right;
-      if (node === 0) {
-        depth += 1;
-        break;
-      }
-      if (this.#values[node] !== -1) value = intAt(this.#values, node);
-    }
-    return value * 256 + depth;
-  }
-}
-
-const intAt = (values: Int32Array, index: number) => values[index]!;
 const byteAt = (bytes: ArrayLike<number>, index: number) => bytes[index]!;
-const bitAt = (bytes: ArrayLike<number>, bit: number) => (byteAt(bytes, bit >> 3) >> (7 - (bit & 7))) & 1;
 
 /** Whether 16 bytes are `::ffff:a.b.c.d`. */
 function isMapped(address: Uint8Array): boolean {

@@ -17,6 +17,8 @@ export const URL_CONDITIONS = ['host', 'path'] as const;
 /** Conditions that need a client's request. Copies and purges have none, so these cannot shape a stored response. */
 export const REQUEST_CONDITIONS = ['method', 'query', 'cookie', 'header', 'from'] as const;
 
+export const CONDITIONS = [...URL_CONDITIONS, ...REQUEST_CONDITIONS];
+
 export type RequestCondition = (typeof REQUEST_CONDITIONS)[number];
 
 /** Lists of patterns. A leading `!` makes an exception. */
@@ -36,12 +38,16 @@ export interface Preset {
 /** Name of the rule that consists of the settings that are written on a site itself. */
 export const SITE_RULE = 'site';
 /** Maximum number of rules that a site or a preset lists. */
-export const RULES_MAX = 64;
+export const RULES_MAX = 20_000;
 /** Maximum length of the rules of a site or preset in JSON, characters. */
-export const RULES_LENGTH_MAX = 128 * 1024;
+export const RULES_LENGTH_MAX = 4 << 20;
+/** Maximum number of entries in a condition. */
+export const CONDITION_ENTRIES_MAX = 50_000;
 
 const patterns = <S extends v.GenericSchema<unknown, string>>(pattern: S) =>
-  v.exactOptional(v.pipe(listOf(pattern), v.minLength(1, 'expected at least one entry')));
+  v.exactOptional(
+    v.pipe(listOf(pattern, CONDITION_ENTRIES_MAX), v.minLength(1, 'expected at least one entry')),
+  );
 
 const pair = textLike(/^!?[^\s!=][^\s=]*(?:=.*)?$/, '"name" or "name=value"');
 

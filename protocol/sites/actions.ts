@@ -2,6 +2,7 @@ import { isNamed, type RuledRequest } from './conditions.ts';
 import { isCanonicalKey } from './key.ts';
 import { type KeyedSite, keyingOf } from './keying.ts';
 import { actsInOwnName } from './origins.ts';
+import { shortlistOf } from './rule-index.ts';
 import { type CompiledRule, filledIn, type Ruling, rulingOfKey, withoutQuery } from './ruling.ts';
 
 /** What a rule does with a request instead of using the cache. */
@@ -24,7 +25,8 @@ export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefi
 }
 
 function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): CompiledRule | undefined {
-  for (const rule of rules) if (rule.tests.every((test) => test.holds(request))) return rule;
+  for (const rule of shortlistOf(rules, request))
+    if (rule.tests.every((test) => test.holds(request))) return rule;
   return undefined;
 }
 
@@ -49,7 +51,7 @@ export const mayAct = ({ responders, bypassers }: Ruling): boolean =>
 export function alwaysActs({ responders, bypassers }: Ruling, target: string): boolean {
   const request = { method: 'GET', query: queryOf(target), address: '', raw: [] };
   const always = (rules: readonly CompiledRule[], setting: 'respond' | 'bypass'): boolean => {
-    for (const { tests, settings } of rules) {
+    for (const { tests, settings } of shortlistOf(rules, request)) {
       const known = tests.filter(({ kind }) => kind === 'method' || kind === 'query');
       if (!known.every((test) => test.holds(request))) continue;
       if (settings[setting] === false) return false;

@@ -40,16 +40,20 @@ export function checkReadings(site: Site, host: string, target: string, request:
     refuse('The origin could read this path as one with other rules');
 }
 
-/** Whether clients may reach only some paths of the origin. */
+const guarding = new WeakMap<Site, boolean>();
+
+/** Whether clients may reach only some paths of the origin. Memoized, because a site may have thousands of rules. */
 function guardsPaths(site: Site): boolean {
-  const hasBasePath = (origin: string) => new URL(origin).pathname !== '/';
-  return (
-    site.private ||
-    routesOf(site).some(({ origin, originAuth }) => originAuth || origin.some(hasBasePath)) ||
-    rulesOf(site).some(
-      (rule) => 'rewrite' in rule || (rule.path && ['respond', ...GUARDS].some((name) => name in rule)),
-    )
-  );
+  const hasBasePath = (origin: string) => URL.parse(origin)?.pathname !== '/';
+  const guards =
+    guarding.get(site) ??
+    (site.private ||
+      routesOf(site).some(({ origin, originAuth }) => originAuth || origin.some(hasBasePath)) ||
+      rulesOf(site).some(
+        (rule) => 'rewrite' in rule || (rule.path && ['respond', ...GUARDS].some((name) => name in rule)),
+      ));
+  guarding.set(site, guards);
+  return guards;
 }
 
 function leavesRoot(path: string): boolean {

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../bounded-map.ts';
 import { type Conditions, REQUEST_CONDITIONS, type RequestCondition } from '../charter/rule.ts';
-import { addressBytes, isInNetwork, parseNetwork } from '../networks.ts';
+import { addressBytes, networkSet } from '../networks.ts';
 import {
   covers,
   decoded,
@@ -49,6 +49,21 @@ const parametersOf = ({ query }: RuledRequest): Pair[] =>
         return [decoded(name), decoded(value)];
       });
 
+/** In a query, a plus sign stands for a blank. In a condition, it may also stand for itself. */
+const readingsOfPlus = (entry: string): string[] =>
+  entry.includes('+') ? [entry, entry.replaceAll('+', '%20')] : [entry];
+
+/** Returns the parameters of a request in the form of `literalParameters`. */
+export const parameterTexts = (request: RuledRequest): string[] =>
+  parametersOf(request).map((pair) => pair.join('='));
+
+/** Returns the parameters of which a request needs one, if a condition on the query names each with its value. */
+export function literalParameters(entries: readonly string[] = []): string[] | undefined {
+  const { wanted } = listed(entries.flatMap(readingsOfPlus), String);
+  if (wanted.length === 0 || !wanted.every((entry) => /^[^*]*=[^*]*$/.test(entry))) return undefined;
+  return wanted.map((entry) => pairOf(entry).flatMap(urlPatternOf).join('='));
+}
+
 function headersOf({ raw }: RuledRequest): Pair[] {
   const headers: Pair[] = [];
   for (let at = 0; at + 1 < raw.length; at += 2) headers.push([raw[at]!.toLowerCase(), raw[at + 1]!]);
@@ -96,17 +111,19 @@ const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['hold
     const list = listed(entries, patternOf);
     return ({ method }) => covers(list, method);
   },
-  query: (entries) => pairTest(entries, parametersOf, urlPatternOf),
+  query: (entries) => pairTest(entries.flatMap(readingsOfPlus), parametersOf, urlPatternOf),
   cookie: (entries) => pairTest(entries, cookiesOf, patternOf),
   header: (entries) => pairTest(entries, headersOf, (name) => patternOf(name.toLowerCase()), patternOf),
   from(entries) {
-    const list = listed(entries, parseNetwork);
+    const { wanted, excepted } = listed(entries, String);
+    const [isWanted, isExcepted] = [networkSet(wanted), networkSet(excepted)];
     // This test runs for every hit, and parsing an address takes longer than the rest of it.
     const known = new BoundedMap<string, boolean>(ADDRESSES_MAX);
     return ({ address }) => {
       let result = known.get(address);
       if (result === undefined) {
-        result = holds(list, [addressBytes(address)], (network, bytes) => isInNetwork(bytes, network));
+        const bytes = addressBytes(address);
+        result = (wanted.length === 0 || isWanted(bytes)) && !isExcepted(bytes);
         known.set(address, result);
       }
       return result;

@@ -13,7 +13,9 @@ export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'orig
 
 /** Returns the route of a site, followed by those of the rules that change it. */
 export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>): [Route, ...Route[]] {
-  const rules = rulesOf(site).map((rule) => ({ rule: rule.name, ...settingsOf(rule) }));
+  const rules = rulesOf(site)
+    .filter((rule) => rule.origin || rule.originHost || rule.originTls || rule.originAuth)
+    .map((rule) => ({ rule: rule.name, ...settingsOf(rule) }));
   const isGeneral = ({ rule }: { rule: string }) => rule === SITE_RULE || rule === site.preset?.name;
   const first: Route = { rule: SITE_RULE, origin: [site.origin] };
   const { originHost } = site;
@@ -21,9 +23,7 @@ export function routesOf(site: RuledSite & Pick<Site, 'origin' | 'originHost'>):
     .filter(isGeneral)
     .reduceRight(overlaid, { ...first, ...(originHost && { originHost }) });
   const others = rules
-    .filter(
-      (rule) => !isGeneral(rule) && (rule.origin || rule.originHost || rule.originTls || rule.originAuth),
-    )
+    .filter((rule) => !isGeneral(rule))
     .map((rule) => overlaid(rule.origin ? first : general, rule));
   return [{ ...general, rule: SITE_RULE }, ...others];
 }

@@ -93,6 +93,9 @@ export function capturesOf(patterns: readonly Pattern[], path: string): string[]
   );
 }
 
-/** Replaces `$1` to `$9`. */
+/** Replaces `$1` to `$9`. In a query, a capture stays one value. */
 export const withCaptures = (template: string, captures: readonly string[]): string =>
-  template.replace(/\$([1-9])/g, (_, digit: string) => captures[Number(digit) - 1] ?? '');
+  template.replace(/\$([1-9])/g, (_, digit: string, at: number) => {
+    const text = captures[Number(digit) - 1] ?? '';
+    return /^[^#]*\?[^#]*$/.test(template.slice(0, at)) ? text.replace(/[&+;=]/g, encodeURIComponent) : text;
+  });

@@ -14,15 +14,14 @@ import {
   capturesOf,
   comparablePath,
   covers,
-  type Listed,
   listed,
-  type Pattern,
   patternOf,
   urlPatternOf,
   withCaptures,
 } from './patterns.ts';
+import { RuleIndex, type UrlConditions } from './rule-index.ts';
 
-/** Maximum number of combinations of rules for which a site remembers the result. */
+/** Number of combinations of rules for which a site remembers the result, besides one for each group. */
 const RULINGS_MAX = 256;
 /** Length of a recipe that is not empty, hex digits. */
 export const RECIPE_LENGTH = 16;
@@ -30,12 +29,10 @@ export const RECIPE_LENGTH = 16;
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
 export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress'>;
 
-export interface CompiledRule {
+export interface CompiledRule extends UrlConditions {
   readonly name: string;
   readonly written: Rule;
   readonly settings: Settings;
-  readonly host: Listed<Pattern> | undefined;
-  readonly path: Listed<Pattern> | undefined;
   /** The request conditions. */
   readonly tests: readonly Test[];
 }
@@ -81,9 +78,15 @@ export const NO_RULING: Ruling = {
   recipe: '',
 };
 
+/** The rules that have the same conditions on the URL, each with its position. */
+interface Group extends UrlConditions {
+  readonly members: (readonly [position: number, rule: CompiledRule])[];
+}
+
 interface Compiled {
-  readonly rules: readonly CompiledRule[];
-  /** Rulings by the positions of the matching rules. */
+  readonly groups: readonly Group[];
+  readonly index: RuleIndex;
+  /** Rulings by the positions of the matching groups. */
   readonly rulings: BoundedMap<string, Ruling>;
 }
 
@@ -104,18 +107,30 @@ export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[
 function compiled(site: RuledSite): Compiled {
   let known = compiledSites.get(site);
   if (!known) {
-    const rules = rulesOf(site).map((written) => ({
-      name: written.name,
-      written,
-      settings: settingsOf(written),
-      host: written.host && listed(written.host, patternOf),
-      path: written.path && listed(written.path, (path) => urlPatternOf(path.replace(/\/{2,}/g, '/'))),
-      tests: testsOf(written),
-    }));
-    known = { rules, rulings: new BoundedMap(RULINGS_MAX) };
+    const byUrl = Map.groupBy(rulesOf(site).entries(), ([, { host, path }]) => JSON.stringify([host, path]));
+    const groups = [...byUrl.values()].map(groupOf);
+    known = { groups, index: new RuleIndex(groups), rulings: new BoundedMap(RULINGS_MAX + groups.length) };
     compiledSites.set(site, known);
   }
   return known;
+}
+
+function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
+  const first = rules[0]?.[1];
+  const host = first?.host && listed(first.host, patternOf);
+  const path = first?.path && listed(first.path, (text) => urlPatternOf(text.replace(/\/{2,}/g, '/')));
+  const members = rules.map(([position, written]) => {
+    const rule = {
+      name: written.name,
+      written,
+      settings: settingsOf(written),
+      host,
+      path,
+      tests: testsOf(written),
+    };
+    return [position, rule] as const;
+  });
+  return { host, path, members };
 }
 
 /**
@@ -126,19 +141,27 @@ function compiled(site: RuledSite): Compiled {
  */
 export function rulingOf(site: RuledSite, host: string, target: string): Ruling {
   if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULING;
-  const { rules, rulings } = compiled(site);
+  const { groups, index, rulings } = compiled(site);
   const path = withoutQuery(target);
   const comparable = comparablePath(path);
+  const name = host.includes(':') ? host.replace(/:\d+$/, '') : host;
+  const matching: Group[] = [];
   let positions = '';
-  const matching = rules.filter((rule, position) => {
-    if (rule.host && !covers(rule.host, host.replace(/:\d+$/, ''))) return false;
-    if (rule.path && !covers(rule.path, comparable)) return false;
+  for (const position of index.candidates(name, comparable)) {
+    const group = groups[position];
+    if (
+      !group ||
+      (group.host && !covers(group.host, name)) ||
+      (group.path && !covers(group.path, comparable))
+    )
+      continue;
     positions += String.fromCharCode(position);
-    return true;
-  });
+    matching.push(group);
+  }
   let ruling = rulings.get(positions);
   if (!ruling) {
-    ruling = combine(matching);
+    const members = matching.flatMap((group) => group.members).sort(([a], [b]) => a - b);
+    ruling = combine(members.map(([, rule]) => rule));
     rulings.set(positions, ruling);
   }
   return ruling.settings.rewrite === undefined ? ruling : withRewrite(ruling, path);

@@ -4,6 +4,7 @@ import type { Cost, SiteRecord, WaitLedger } from '../../../protocol/advice/ledg
 import { printPattern } from '../../../protocol/advice/path-pattern.ts';
 import { REASONS, type Reason, specOfReason } from '../../../protocol/advice/reasons.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
+import { SITE_RULE } from '../../../protocol/charter/rule.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
@@ -116,7 +117,7 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
       listsHeaders: rulesOf(site).some((rule) => 'harmlessHeaders' in rule),
     })
       .slice(0, rows)
-      .map((proposal) => ({ ...describe(proposal, site), ...sharesOf(proposal.cost) })),
+      .map((proposal) => ({ ...appendable(describe(proposal, site), site), ...sharesOf(proposal.cost) })),
   };
 }
 
@@ -130,6 +131,12 @@ const ruleToml = (keys: Readonly<Record<string, string | boolean | readonly stri
       ([key, value]) => `${key} = ${JSON.stringify(value).replaceAll('","', '", "')}`,
     ),
   ].join('\n');
+
+/** The operator may have written the rules of the site as one list, to which TOML cannot add a table. */
+const appendable = (description: Description, { rules = [] }: Site): Description =>
+  rules.some(({ name }) => name !== SITE_RULE)
+    ? { ...description, toml: description.toml.replaceAll('[[sites.rules]]', '[[sites.moreRules]]') }
+    : description;
 
 function describe(proposal: Proposal, site: Site): Description {
   if (proposal.kind === 'preset') return describePreset(proposal, site);

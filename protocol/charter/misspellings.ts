@@ -1,0 +1,221 @@
+/** Checks of single entries that people have typed in the syntax of another program, or pasted from a page. */
+
+/** Why an entry cannot mean what it says. `meant` are the entries that were probably meant. */
+export interface Misspelling {
+  readonly why: string;
+  readonly meant?: readonly string[];
+}
+
+/** Judges an entry without its `!`. */
+export type Check = (entry: string) => Misspelling | undefined;
+
+/** Maximum number of entries that alternatives such as `{a,b}` are expanded to. */
+const EXPANDED_MAX = 16;
+const INVISIBLE = /\p{Cf}/gu;
+const ODD_BLANK = /[^\S ]/gu;
+const CURLY_QUOTES = /[“”„‘’«»]/g;
+const NGINX_VARIABLE =
+  /\$\{?(?:request_uri|uri|host|scheme|args|is_args|query_string|server_name|remote_addr|proxy_\w+|http_\w+|arg_\w+|cookie_\w+)\b|%\{\w+\}/;
+const METHODS =
+  'GET HEAD POST PUT PATCH DELETE OPTIONS TRACE CONNECT QUERY PURGE BAN PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH'.split(
+    ' ',
+  );
+const HEADER_NAMES: Readonly<Record<string, string>> = {
+  useragent: 'user-agent',
+  user_agent: 'user-agent',
+  referrer: 'referer',
+};
+
+/** Returns the first finding of several checks. Its proposals pass the later ones too. */
+const firstOf =
+  (...checks: readonly Check[]): Check =>
+  (entry) => {
+    for (const [at, check] of checks.entries()) {
+      const found = check(entry);
+      if (!found) continue;
+      const later = firstOf(...checks.slice(at + 1));
+      const meant = found.meant?.flatMap((one) => later(one)?.meant ?? one);
+      return meant ? { ...found, meant } : found;
+    }
+    return undefined;
+  };
+
+/** Objects to an entry that `corrected` changes. */
+const unless =
+  (why: string, corrected: (entry: string) => string | readonly string[]): Check =>
+  (entry) => {
+    const meant = [corrected(entry)].flat().filter((one) => one !== '');
+    return meant.length === 1 && meant[0] === entry ? undefined : { why, meant };
+  };
+
+const pasted = firstOf(
+  unless('has blanks or invisible characters, which count', (entry) =>
+    entry.replace(INVISIBLE, '').replace(ODD_BLANK, ' ').trim(),
+  ),
+  unless('has quotes, which count', (entry) =>
+    entry.replace(CURLY_QUOTES, '').replace(/^(["'])(.*)\1$/, '$2'),
+  ),
+);
+
+const several = (separator: RegExp): Check =>
+  unless('is one entry, and not a list', (entry) => entry.split(separator));
+
+/** Expands the first `{a,b}` or `(a|b)`, and then the others. */
+function alternativesOf(entry: string): string[] {
+  const found = /\{([^{}]*,[^{}]*)\}|\((?:\?:)?([^()]*\|[^()]*)\)/.exec(entry);
+  if (!found) return [entry];
+  const [before, after] = [entry.slice(0, found.index), entry.slice(found.index + found[0].length)];
+  const rests = alternativesOf(after);
+  const choices = found[1]?.split(',') ?? found[2]?.split('|') ?? [];
+  return choices
+    .flatMap((choice) => rests.map((rest) => before + choice.trim() + rest))
+    .slice(0, EXPANDED_MAX);
+}
+
+const alternatives = unless('has alternatives, but only * has a meaning', alternativesOf);
+
+const NO_REGEX = 'looks like a regular expression, but only * has a meaning';
+
+const withoutRegex = (entry: string): string =>
+  entry
+    .replace(/\(\.[*+]\)|\.\+|\\[dws][*+]?/g, '*')
+    .replace(/\\(?=[./-])|^\^|\$$/g, '')
+    .replace(/\*{2,}/g, (stars) => (entry.includes(stars) ? stars : '*'));
+
+export const checkPath: Check = firstOf(
+  pasted,
+  alternatives,
+  several(/\s*[,;|]\s*(?=!?[/*])|\s+(?=!?[/*])/),
+  unless(NO_REGEX, (path) =>
+    withoutRegex(path).replace(/\[\^?(?:\/|[\w-]*\w-\w[\w-]*)\](?:[*+]|\{[\d,]+\})?/g, '*'),
+  ),
+  unless('matches only names that start with a dot, which %2E would say', (path) =>
+    path.replace(/(?<=\w\/)\.\*$/, '*'),
+  ),
+  unless('has a placeholder, but only * has a meaning', (path) =>
+    path.replace(/(?<=\/)(?::[a-z_]\w*\*?|\{[\w.]+\}|<[\w:]+>)(?=\/|$)|%$/gi, '*'),
+  ),
+  unless('has a backslash or a dot segment', (path) => path.replaceAll('\\', '/').replace(/\/\.(?=\/)/g, '')),
+);
+
+/** The name of a cookie, parameter or header, which may have stars. */
+export const checkName: Check = firstOf(
+  pasted,
+  alternatives,
+  several(/\s*[,;|&]\s*(?=.)|\s+/),
+  unless('has a separator, which is no part of a name', (name) => name.replace(/^[?&]|[,;&]$/g, '')),
+  unless('is a variable of nginx', (name) => name.replace(/^\$(?:arg|cookie)_/, '')),
+  unless(NO_REGEX, (name) => withoutRegex(name).replace(/(?<=[_-]|^)\.\*/g, '*')),
+);
+
+const checkHeaderName: Check = firstOf(
+  checkName,
+  unless('is not how requests spell this header', (name) => {
+    const plain = /^\$?http_/i.test(name) ? name.replace(/^\$?http_/i, '').replaceAll('_', '-') : name;
+    return HEADER_NAMES[plain.toLowerCase()] ?? (plain === name ? name : plain.toLowerCase());
+  }),
+);
+
+const checkValue: Check = firstOf(
+  unless('has blanks, quotes or invisible characters, which count', (value) =>
+    value === ''
+      ? [value]
+      : value
+          .replace(INVISIBLE, '')
+          .replace(CURLY_QUOTES, '')
+          .replace(/^'(.*)'$/, '$1'),
+  ),
+  alternatives,
+  several(/(?<=\*)\s*,\s*(?=\*)|\s*\|\s*/),
+  unless(NO_REGEX, (value) =>
+    withoutRegex(value.replace(/^\.\*(.*?)(?:\.\*)?$|^(?:~\*?\s*|\(\?i\))(.*)$/, '*$1$2*')),
+  ),
+);
+
+/** Checks `name` or `name=value`. */
+const checkPair =
+  (name: Check): Check =>
+  (entry) => {
+    const [, key = '', operator = '', value = ''] = /^(.*?)([!~]?=+|$)(.*)$/s.exec(entry) ?? [];
+    if (operator.length > 1) {
+      const meant = `${operator[0] === '!' ? '!' : ''}${key}=${value}`;
+      return { why: `has ${operator}, but only = has a meaning`, meant: [meant] };
+    }
+    const [ofKey, ofValue] = [name(key), value === '' ? undefined : checkValue(value)];
+    const found = ofKey ?? ofValue;
+    const values = ofValue?.meant ?? [value];
+    const meant = (ofKey?.meant ?? [key]).flatMap((one) => values.map((text) => one + operator + text));
+    return found && { why: found.why, meant };
+  };
+
+export const checkHeader: Check = firstOf(
+  pasted,
+  unless('has a colon, but a value follows an equals sign', (entry) => entry.replace(/^([^:=]+):\s*/, '$1=')),
+  checkPair(checkHeaderName),
+  unless('must equal the whole header', (entry) => entry.replace(/^(user-agent=)([\w-]+)$/i, '$1*$2*')),
+);
+
+export const checkCookie: Check = firstOf(
+  pasted,
+  unless('has the name of the header', (entry) => entry.replace(/^cookie:\s*/i, '')),
+  several(/;\s*(?=.)|,\s*(?=[^\s,=]+=)/),
+  checkPair(checkName),
+);
+
+export const checkParameter: Check = firstOf(
+  pasted,
+  several(/(?<=.)&(?=.)|,\s*(?=[^\s,=]+=)/),
+  checkPair(checkName),
+);
+
+/** An entry of `dropParameters`. */
+export const checkDropped: Check = firstOf(
+  checkName,
+  unless('has a value, but only names are compared', (name) => name.replace(/=.*/s, '')),
+  (name) =>
+    /^!|\*./s.test(name)
+      ? { why: 'can have * only at its end, and no exception; `key.query` can' }
+      : undefined,
+);
+
+/** An entry of `allow`. */
+export const checkPop: Check = firstOf(pasted, several(/\s*[,;|]\s*|\s+/), (name) =>
+  name !== '*' && /^!|\*/.test(name)
+    ? { why: 'is no name of a PoP, and patterns have no meaning here' }
+    : undefined,
+);
+
+export const checkMethod: Check = (method) => {
+  if (/^(?:ALL|ANY)$/.test(method)) return { why: 'is no method', meant: ['*'] };
+  const meant = METHODS.filter((known) => method.includes(known) || known.startsWith(method));
+  const isSlip = !method.includes('*') && !METHODS.includes(method) && meant.length > 0;
+  return isSlip ? { why: 'is no usual method', meant } : undefined;
+};
+
+export const checkNetwork: Check = unless('is one address, which /32 would say', (text) =>
+  text === '0.0.0.0' ? ['0.0.0.0/0', '::/0'] : text.replace(/^(?:\d+\.){3}0$/, '$&/24'),
+);
+
+export const checkHostPattern: Check = firstOf(
+  unless('has a final dot, which requests lose', (host) => host.replace(/\.+$/, '')),
+  unless('starts with a dot', (host) => (host[0] === '.' ? [host.slice(1), `*${host}`] : host)),
+);
+
+/** A text that Presage sends as it is. */
+export const checkLiteral: Check = (text) => {
+  const [variable] = NGINX_VARIABLE.exec(text) ?? [];
+  return variable ? { why: `has ${variable}, which is sent as it is` } : undefined;
+};
+
+/** `location` or `rewrite`. */
+export const checkTemplate: Check = firstOf(
+  unless('is sent as it is, because only $1 to $9 have a meaning', (template) =>
+    template
+      .replace(/\$\{([1-9])\}|\\([1-9])|\{(?:R:)?([1-9])\}/g, '$$$1$2$3')
+      .replace(/:splat\b|\$0|(?<=\/)(?:\*|:[a-z]+\*?)$/g, '$$1'),
+  ),
+  (template) => {
+    const found = checkLiteral(template);
+    return found && { why: `${found.why}; only $1 to $9 have a meaning, and the query is appended` };
+  },
+);

@@ -1,0 +1,166 @@
+import * as v from 'valibot';
+import { matches, patternOf } from '../sites/patterns.ts';
+import type { Site } from './charter.ts';
+import {
+  type Check,
+  checkCookie,
+  checkDropped,
+  checkHeader,
+  checkHostPattern,
+  checkLiteral,
+  checkMethod,
+  checkName,
+  checkNetwork,
+  checkParameter,
+  checkPath,
+  checkPop,
+  checkTemplate,
+} from './misspellings.ts';
+import { OWN_HOST, originHost, origins } from './origin-settings.ts';
+import { CONDITIONS, type Rule, SITE_RULE, URL_CONDITIONS } from './rule.ts';
+import { SETTING_NAMES, SETTINGS } from './rule-settings.ts';
+
+type CheckedSite = Omit<Site, 'secret' | 'accessKeys'>;
+
+/** Maximum number of warnings that are listed. A generated file repeats its mistake in every rule. */
+const WARNINGS_MAX = 20;
+/** Maximum number of exceptions in a list that are compared with its other entries. */
+const EXCEPTIONS_MAX = 64;
+
+/**
+ * Returns a sentence for each part of the sites that cannot mean what it says. Releases have accepted these, so they are
+ * no errors.
+ */
+export function siteWarnings(sites: readonly CheckedSite[]): string[] {
+  const all = sites.flatMap((site) => [...ofSite(site)]);
+  const more = all.length - WARNINGS_MAX;
+  return more > 0 ? [...all.slice(0, WARNINGS_MAX), `The sites have ${more} more such warnings.`] : all;
+}
+
+/** Shows the characters that a terminal would hide. */
+const quoted = (text: string): string =>
+  JSON.stringify(text).replace(/[^\S ]|\p{Cf}/gu, (char) =>
+    char
+      .split('')
+      .map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
+      .join(''),
+  );
+
+/** Checks the entries of a key. With `hasExceptions`, a leading `!` is no part of an entry. */
+function* checked(key: string, entries: readonly string[] = [], check: Check, hasExceptions = true) {
+  for (const entry of entries) {
+    const mark = hasExceptions && entry[0] === '!' ? '!' : '';
+    const { why, meant = [] } = check(entry.slice(mark.length)) ?? {};
+    if (why === undefined) continue;
+    const proposal = meant.map((one) => quoted(one[0] === '!' ? one : mark + one)).join(', ');
+    yield `${key} ${quoted(entry)} ${why}.${proposal && ` Did you mean ${proposal}?`}`;
+  }
+}
+
+function* ofSite(site: CheckedSite): Iterable<string> {
+  for (const text of ofFields(site)) yield `site ${site.id}: ${text}`;
+  const checkHost = hostCheckOf(site.hosts);
+  const deciders = new Map<string, string>();
+  for (const rule of site.rules ?? []) {
+    const place = rule.name === SITE_RULE ? `site ${site.id}` : `site ${site.id}, rule ${rule.name}`;
+    for (const text of [...ofConditions(rule, checkHost), ...ofSettings(rule), ...ofOrder(rule, deciders)])
+      yield `${place}: ${text}`;
+  }
+}
+
+function* ofFields(site: CheckedSite): Iterable<string> {
+  if (site.hosts.length === 0) yield 'hosts is empty, so no request reaches the site.';
+  yield* checked('hosts', site.hosts, checkSiteHost, false);
+  yield* checked('allow', site.allow, checkPop, false);
+  yield* checked('normalise.dropParameters', site.normalise.dropParameters, checkDropped, false);
+  yield* checked('watch', site.watch, (entry) => (/^[/*]/.test(entry) ? checkPath(entry) : undefined));
+  if (/\s/.test(site.zone ?? '')) yield `zone ${quoted(site.zone ?? '')} has white space, which no name has.`;
+  if (site.originHost !== undefined && !v.is(originHost, site.originHost))
+    yield `originHost ${quoted(site.originHost)} is no host name. Remove the key to send the name that the client used, or write "${OWN_HOST}" for that of the origin.`;
+  if (v.is(origins, site.origin) && !/,https?:/.test(site.origin)) return;
+  const urls = site.origin.split(/[\s,;]+(?=https?:)/);
+  // The URL may have a password.
+  yield urls.length > 1
+    ? `origin is one URL, and not a list. Did you mean [${urls.map((url) => quoted(url.replace(/\/\/[^/]*@/, '//'))).join(', ')}]?`
+    : 'origin is no base URL such as "https://origin.example.net:8443". It may have no blanks, query or credentials, which belong in `originAuth`, and its port must be below 65536.';
+}
+
+const checkSiteHost: Check = (host) => {
+  const meant = host.replace(/^\.+|\.+$/g, '');
+  return meant === host ? undefined : { why: 'matches no request; list each name in full', meant: [meant] };
+};
+
+function hostCheckOf(hosts: readonly string[]): Check {
+  const names = new Set(hosts);
+  const isServed = (entry: string) =>
+    names.has('*') ||
+    names.has(entry) ||
+    (entry.includes('*') && hosts.some((host) => matches(patternOf(entry), host)));
+  return (entry) => {
+    const found = checkHostPattern(entry);
+    if (found || isServed(entry)) return found;
+    const meant = [`www.${entry}`, entry.replace(/^(?:www|\*)\./, '')].filter((host) => names.has(host));
+    return { why: 'matches none of the `hosts` of the site', meant };
+  };
+}
+
+function* ofConditions(rule: Rule, checkHost: Check): Iterable<string> {
+  yield* checked('host', rule.host, checkHost);
+  yield* checked('path', rule.path, (path) => checkPath(path) ?? checkPathOf(rule, path));
+  yield* checked('method', rule.method, checkMethod);
+  yield* checked('query', rule.query, checkParameter);
+  yield* checked('cookie', rule.cookie, checkCookie);
+  yield* checked('header', rule.header, checkHeader);
+  yield* checked('from', rule.from, checkNetwork);
+  if (rule.from?.includes('0.0.0.0/0') && !rule.from.includes('::/0'))
+    yield 'from "0.0.0.0/0" leaves out clients with IPv6. Did you mean "0.0.0.0/0", "::/0"?';
+  for (const key of URL_CONDITIONS) {
+    const entries = rule[key] ?? [];
+    const excepted = entries.filter((entry) => entry[0] === '!').slice(0, EXCEPTIONS_MAX);
+    const isExcepted = (entry: string) => excepted.some((one) => matches(patternOf(one.slice(1)), entry));
+    const lost = entries.find((entry) => entry[0] !== '!' && isExcepted(entry));
+    if (lost)
+      yield `${key} ${quoted(lost)} never matches, because an exception covers it, whatever the order.`;
+  }
+}
+
+/** Checks what is wrong with a path only because of the settings of its rule. */
+function checkPathOf(rule: Rule, path: string): ReturnType<Check> {
+  const hasCaptures = [rule.location, rule.rewrite].some((text) => /\$[1-9]/.test(String(text)));
+  if (hasCaptures && path.includes('**'))
+    return { why: 'has two captures, of which the first is empty', meant: [path.replace(/\*{2,}/g, '*')] };
+  const guards = rule.bypass === true || Number(rule.respond) >= 400;
+  const hasFolder = () => rule.path?.some((other) => other.replace(/^!/, '').startsWith(`${path}*`));
+  if (guards && /^[^*]+\/$/.test(path) && rule.path?.includes(path) && !hasFolder())
+    return { why: 'matches nothing below this folder', meant: [`${path}*`] };
+  if (path === '/.*' && rule.respond === undefined)
+    return { why: 'matches only names that start with a dot, which %2E would say', meant: ['/*'] };
+  return undefined;
+}
+
+function* ofSettings(rule: Rule): Iterable<string> {
+  const key = rule.key as { query?: string[]; cookies?: string[] } | undefined;
+  yield* checked('key.query', key?.query, checkName);
+  yield* checked('key.cookies', key?.cookies, checkName);
+  for (const name of ['location', 'rewrite'] as const)
+    if (typeof rule[name] === 'string') yield* checked(name, [rule[name]], checkTemplate, false);
+  for (const name of ['requestHeaders', 'responseHeaders'] as const)
+    for (const [header, value] of Object.entries(rule[name] ?? {})) {
+      // The value may be a secret.
+      const found = typeof value === 'string' && checkLiteral(value);
+      if (found) yield `${name}.${header} ${found.why}.`;
+    }
+}
+
+/** Finds settings that an earlier rule decides for the same requests. `deciders` collects the rules so far. */
+function* ofOrder(rule: Rule, deciders: Map<string, string>): Iterable<string> {
+  const conditions = JSON.stringify(CONDITIONS.map((name) => rule[name]));
+  const isGeneral = CONDITIONS.every((name) => rule[name] === undefined);
+  for (const setting of SETTING_NAMES) {
+    const { isTable, belongsTo } = SETTINGS[setting];
+    if (!(setting in rule) || isTable || belongsTo) continue;
+    const earlier = deciders.get(setting) ?? deciders.get(setting + conditions);
+    if (earlier) yield `${setting} has no effect, because the rule ${earlier} comes first and decides it.`;
+    else deciders.set(isGeneral ? setting : setting + conditions, rule.name);
+  }
+}

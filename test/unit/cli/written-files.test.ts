@@ -1,0 +1,94 @@
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, it } from 'vitest';
+import { explainConfig } from '../../../node/config/config.ts';
+import { openLog } from '../../../node/platform/log.ts';
+import { decodeWritten } from '../../../node/platform/written-text.ts';
+import { readPublished } from '../../../node/simulation/published.ts';
+import { ListReader } from '../../../protocol/release/list.ts';
+import { presage } from '../../command.ts';
+
+const cwd = mkdtempSync(join(tmpdir(), 'presage-written-'));
+afterAll(() => rmSync(cwd, { recursive: true }));
+
+function written(content: string | Buffer, name = 'presage.toml') {
+  writeFileSync(join(cwd, name), content);
+  return join(cwd, name);
+}
+
+const SITE = '[[sites]]\nid = "shop"\nhosts = ["*"]\norigin = "http://o"\n';
+
+describe('A written file', () => {
+  const text = 'a = "café €"\n';
+  const utf16 = (marked: string) => Buffer.from(marked, 'utf16le');
+
+  it.each([
+    ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
+    ['UTF-16', utf16(`\ufeff${text}`)],
+    ['UTF-16 without a mark', utf16(text)],
+    ['big-endian UTF-16', utf16(`\ufeff${text}`).swap16()],
+    ['lines that end in CR', Buffer.from(text.replace('\n', '\r'))],
+  ])('may be in %s', (_, content) => expect(decodeWritten(content)).toEqual({ text }));
+
+  it('may be in Windows-1252, with a warning', () =>
+    expect(decodeWritten(Buffer.from('#\na = "caf\xe9 \x80"\n', 'latin1'))).toEqual({
+      text: `#\n${text}`,
+      warning: expect.stringContaining('line 2 is not UTF-8'),
+    }));
+
+  it('is refused by its size before it is read', () => {
+    const file = written('');
+    truncateSync(file, 8 * 2 ** 30);
+    expect(() => explainConfig({ file })).toThrow('the limit is 16');
+  });
+
+  it('names curly quotes as the cause of an error', () =>
+    expect(() => explainConfig({ file: written('name = “fra1”') })).toThrow('curly quotes'));
+
+  it.each([
+    [
+      `${SITE}lifetime = "1M"`,
+      'sites.lifetime = "1M" means minutes. Write "1m" for those, or "30d" for months.',
+    ],
+    ['mirror.bandwidth = "100Mb/s"', 'Write "100MB/s" for those, or "12.5MB/s" for as many bits.'],
+    ['dataDir = "~/presage"', `"~/presage" means ${cwd}/~/presage`],
+  ])('gets a warning for %s', (toml, warning) =>
+    expect(explainConfig({ file: written(toml) }).warnings).toEqual([expect.stringContaining(warning)]),
+  );
+
+  it.each([['rules'], ['config', '--config']])('gets the warnings of its rules from %s', async (...args) => {
+    const file = written(
+      utf16(`\ufeff${SITE}rules = [{ path = ["/é/.*"], cookie = ["a,b"], respond = 403 }]`),
+    );
+    expect(await presage([...args, file], { cwd })).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('warning: site shop, rule rule-1: cookie "a,b"'),
+    });
+  });
+
+  it('takes further rules after a list', async () => {
+    const file = written(`${SITE}rules = [{ bypass = false }]\n[[sites.moreRules]]\nlifetime = "1h"`);
+    expect((await presage(['rules', file], { cwd })).out).toContain('rule-2: { lifetime = "1h" }');
+  });
+});
+
+it('reads the checksums of OpenSSL 3', () => {
+  const hash = 'ab'.repeat(32);
+  const file = new ListReader('list:', 'https://a.example/').read(`SHA2-256(x.iso)= ${hash}`);
+  expect(file).toEqual({ url: 'https://a.example/x.iso', hash });
+});
+
+it.each(['01.03.2026', '2026-02-30T08:00:00Z'])('refuses the time %s of a published file', (at) => {
+  const file = written(JSON.stringify({ at, url: '/a', index: 'i', bytes: 1 }), 'published.jsonl');
+  return expect(readPublished(file)).rejects.toThrow(':1: at: expected a time such as');
+});
+
+it.each([false, true])('logs no character that controls a terminal, readable: %s', (readable) => {
+  let line = '';
+  const write = (text: string) => {
+    line = text;
+  };
+  openLog({ readable, destination: { write } }).warn('a\x9b', { reason: 'b\u202e' });
+  expect(line).toMatch(/^[ -~]+\n$/);
+});
