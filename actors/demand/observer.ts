@@ -22,6 +22,8 @@ const CAPACITY = 65_536;
  * request would cost more than serving the request.
  */
 export class ObservationBuffer {
+  /** Called when the buffer stops being empty. Set by the observer. */
+  onWaiting: () => void = () => undefined;
   readonly #metrics: Metrics;
   /** The position in `#waiting` of the last observation that `merge` has added for each resource. */
   readonly #positions = new Map<Key16, number>();
@@ -37,7 +39,7 @@ export class ObservationBuffer {
       this.#metrics.count('observations_dropped_total');
       return false;
     }
-    this.#waiting.push(observation);
+    if (this.#waiting.push(observation) === 1) this.onWaiting();
     return true;
   }
 
@@ -88,6 +90,7 @@ export interface ObserverDeps {
   closed(epoch: number): void;
 }
 
+/** Longest wait of an observation, ms. Without requests, no timer runs. */
 const FLUSH_MS = 100;
 
 /** Summarizes local requests once per epoch, and exchanges summaries with the other PoPs. */
@@ -108,7 +111,8 @@ class Observer implements Behavior<Message> {
     this.#context = context;
     this.#window = new DemandWindow(deps.peers.self, deps.demand.now(), deps.sequence);
     subscribe(context, deps.gossip, SUMMARY_TOPIC, (author, summary) => this.#received(author, summary));
-    context.every(FLUSH_MS, { type: 'flush' });
+    deps.observations.onWaiting = () => context.schedule(FLUSH_MS, { type: 'flush' });
+    deps.observations.onWaiting();
     this.#scheduleEpoch();
   }
 
@@ -121,6 +125,10 @@ class Observer implements Behavior<Message> {
         this.#scheduleEpoch();
         return this.#close();
     }
+  }
+
+  release(): void {
+    this.#deps.observations.onWaiting = () => undefined;
   }
 
   /** All PoPs end their windows at the same multiples of the epoch, as far as their clocks agree. */
