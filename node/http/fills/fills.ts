@@ -15,6 +15,7 @@ import { heldAfterFailure } from '../cache/lookup.ts';
 import { type Fetched, isReusable, lifetimeRuleOf, storedFields } from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
+import { namedHashOf } from '../semantics/named-content.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { bornAtOf, whyNotStored } from '../semantics/terms.ts';
 import { unknownPartOf, variantFor } from '../semantics/variants.ts';
@@ -245,7 +246,8 @@ export class Fills {
 
   /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
   #expectedMs({ resolved, stored, isBackground }: FillRequest): number {
-    const isShareable = isBackground || (stored?.lifetimeMs ?? 0) > 0 || sliceOf(resolved.key);
+    const isFixed = sliceOf(resolved.key) || namedHashOf(resolved.key);
+    const isShareable = isBackground || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 

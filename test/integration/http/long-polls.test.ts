@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
@@ -66,6 +67,11 @@ describe('Collapsed requests', () => {
     answer(PERSONAL);
     expect(await polls).toEqual(['event', 'event', 'event']);
     expect(origin.seen).toHaveLength(3);
+  });
+
+  it('wait for one request if the URL names the hash of its content', async () => {
+    await beginHolding(10);
+    await expectCollapsed(`/v2/app/blobs/sha256:${hash('sha256', 'event')}`);
   });
 
   it('all reach the origin if the URL resembles shareable ones', async () => {
