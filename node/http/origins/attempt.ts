@@ -1,5 +1,6 @@
 import { type OriginTls, OWN_HOST } from '../../../protocol/charter/origin-settings.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { PresageError } from '../../../protocol/errors.ts';
 import { memoized } from '../../../protocol/memoized.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
@@ -70,7 +71,8 @@ function copyOf(request: OriginRequest, settings: Settings, origins: readonly st
 }
 
 const partsOf = memoized((origin) => {
-  const url = new URL(origin);
+  const url = URL.parse(origin);
+  if (!url) throw new PresageError('ORIGIN_UNREACHABLE', 'the `origin` of the site is no valid URL');
   return { url: url.origin, host: url.host, basePath: url.pathname.replace(/\/$/, '') };
 });
 
