@@ -92,9 +92,9 @@ describe('Warming', () => {
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
     await cluster.meshed();
     const old = [...cluster.pops] as [Daemon, Daemon];
+    expect((await statusOf(old[1])).warming.join, 'a founder does not wait').toBeNull();
     const kept = [...FILES, VARIED, LARGE];
     for (const pop of old) for (const path of [...kept, REMOVED]) await get(pop, path);
-    expect((await statusOf(old[1])).warming.join, 'a founder does not wait').toBeNull();
 
     Object.assign(origin, { version: 2, failures: 2, madeUp: [] });
     await old[0].rpc('purge', { tag: 'all', wait: true });
