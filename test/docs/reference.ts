@@ -4,6 +4,9 @@ import { type ConfigPath, flagOf, PATHS, specOf } from '../../node/config/keys.t
 import { RETIRED_KEYS } from '../../node/config/retired.ts';
 import { METHODS } from '../../node/rpc/methods/methods.ts';
 import { type JsonSchema, jsonSchema } from '../../node/rpc/openrpc.ts';
+import { SITES_MAX } from '../../protocol/charter/features.ts';
+import { CONDITION_ENTRIES_MAX, RULES_LENGTH_MAX, RULES_MAX } from '../../protocol/charter/rule.ts';
+import { CHARTER_BYTES, HOSTS_MAX, NETWORKS_MAX } from '../../protocol/charter/size.ts';
 import { ERRORS } from '../../protocol/errors.ts';
 import { LIMITS } from '../../protocol/ports/limits.ts';
 import { METRICS } from '../../protocol/ports/metrics.ts';
@@ -224,7 +227,21 @@ function metricsPage(): string {
 
 function limitsPage(): string {
   const rows = Object.entries(LIMITS).map(([name, { value, help }]) => [code(name), value, help]);
-  return page(LIMITS_INTRO, table(['limit', 'maximum', 'meaning'], rows));
+  const count = (number: number) => number.toLocaleString('en');
+  const ofSites = [
+    ['sites', count(SITES_MAX)],
+    ['`hosts` of a site', count(HOSTS_MAX)],
+    ['rules of a site', `${count(RULES_MAX)}, with ${RULES_LENGTH_MAX >> 20} MiB of text`],
+    ['entries of a condition, such as `from`', count(CONDITION_ENTRIES_MAX)],
+    ['`networks` of a charter', count(NETWORKS_MAX)],
+    ['all sites together, where equal lists of rules count once', `${CHARTER_BYTES >> 20} MiB`],
+  ];
+  return page(
+    LIMITS_INTRO,
+    table(['limit', 'maximum', 'meaning'], rows),
+    '## Sites\n\nA charter or configuration file beyond these limits is refused, and the error names the limit.',
+    table(['what', 'maximum'], ofSites),
+  );
 }
 
 const errorsPage = (): string =>
