@@ -78,7 +78,11 @@ export async function startPresage(
 }
 
 /** Starts nginx with one worker, `proxy_cache` on disk, an open file cache and request collapsing. */
-export async function startNginx(directory: string, origin: string): Promise<Served & { secure: string }> {
+export async function startNginx(
+  directory: string,
+  origin: string,
+  nginx = 'nginx',
+): Promise<Served & { secure: string }> {
   const [port, securePort] = [await freePort(), await freePort()];
   const { certificate, key } = await certificates(directory);
   const file = join(directory, 'nginx.conf');
@@ -125,7 +129,7 @@ http {
 }
 `,
   );
-  const child = start(['nginx', '-c', file, '-p', directory, '-e', join(directory, 'nginx.log')]);
+  const child = start([nginx, '-c', file, '-p', directory, '-e', join(directory, 'nginx.log')]);
   const url = (scheme: string, at: number) => `${scheme}://127.0.0.1:${at}`;
   return { process: child, url: url('http', port), secure: url('https', securePort) };
 }

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { readdir, readFile } from 'node:fs/promises';
 
 /** Clock ticks per second on Linux (`getconf CLK_TCK`). */
@@ -18,6 +19,22 @@ export async function cpuSeconds(pid: number | undefined): Promise<number> {
 /** Returns the CPU seconds of the first thread of a process. */
 export const mainThreadSeconds = async (pid: number | undefined): Promise<number> =>
   Number.parseInt(await readFile(`/proc/${pid}/task/${pid}/schedstat`, 'utf8'), 10) / 1e9;
+
+/** Like `cpuSeconds`, but exact to the nanosecond. It misses threads that have ended. */
+export async function runSeconds(pid: number | undefined): Promise<number> {
+  let nanoseconds = 0;
+  for (const each of await family(pid))
+    for (const thread of await readdir(`/proc/${each}/task`).catch(() => []))
+      nanoseconds += Number.parseInt(
+        await readFile(`/proc/${each}/task/${thread}/schedstat`, 'utf8').catch(() => '0'),
+        10,
+      );
+  return nanoseconds / 1e9;
+}
+
+/** Moves all threads of a process to one core. */
+export const pin = (pid: number | undefined, core: number) =>
+  execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', String(core), String(pid)]);
 
 /** Returns the resident memory of a process and its descendants. Shared pages count once per process. */
 export async function residentMiB(pid: number | undefined): Promise<number> {

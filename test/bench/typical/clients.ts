@@ -1,12 +1,13 @@
 import { once } from 'node:events';
-import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
+import { connect as connectPlain, type Socket } from 'node:net';
+import { type ConnectionOptions, connect, createSecureContext } from 'node:tls';
 import { browserHeaders, type Case, HOST, KB, type Request, requestFor } from './traffic.ts';
 
 // To keep up with the servers on one core, these clients read only the length of a response.
 
 const NETWORKS = 256;
 const IN_FLIGHT = 64;
-const INBOX = Buffer.alloc(64 * KB);
+const INBOX = Buffer.alloc(256 * KB);
 /** The curves are those of OpenSSL 3.0, as in curl, wget and Python. Such a client sends a key only for the first. */
 const CONTEXT = createSecureContext({
   ciphers: 'TLS_AES_128_GCM_SHA256',
@@ -22,6 +23,8 @@ interface Speaker {
   encode(requests: readonly Request[]): string;
   /** Reads from `INBOX`. Returns the size of all bodies once the last is complete. */
   read(length: number): number | undefined;
+  /** Returns what must be sent for a long response to continue. */
+  credit?(): string;
 }
 
 class Http1 implements Speaker {
@@ -84,6 +87,8 @@ class Http2 implements Speaker {
   #left = 0;
   #open = 0;
   #bodyBytes = 0;
+  /** Body bytes that the windows have not got back yet. */
+  #taken = 0;
 
   constructor(headers: Headers) {
     this.#headers = headers;
@@ -92,7 +97,8 @@ class Http2 implements Speaker {
 
   encode(requests: readonly Request[]): string {
     let frames = this.#owed;
-    if (this.#bodyBytes > 0) frames += frame(TYPE.windowUpdate, 0, 0, uint32(this.#bodyBytes));
+    if (this.#taken > 0) frames += frame(TYPE.windowUpdate, 0, 0, uint32(this.#taken));
+    this.#taken = 0;
     for (const { path, referer, cookie } of requests) {
       this.#stream += 2;
       const isFirst = this.#stream === 1;
@@ -124,34 +130,47 @@ class Http2 implements Speaker {
     return wasOpen && this.#open === 0 ? this.#bodyBytes : undefined;
   }
 
+  credit(): string {
+    if (this.#taken < 3 << 20) return '';
+    const bytes = uint32(this.#taken);
+    this.#taken = 0;
+    return frame(TYPE.windowUpdate, 0, 0, bytes) + frame(TYPE.windowUpdate, 0, this.#stream, bytes);
+  }
+
   #frameEnded(): void {
     const [type, flags] = [this.#frameHeader[3]!, this.#frameHeader[4]!];
     this.#frameHeaderBytes = 0;
     if (type === TYPE.reset || type === TYPE.goAway) throw new Error(`unexpected frame of type ${type}`);
     if (type === TYPE.settings && flags === 0) this.#owed += frame(TYPE.settings, 1, 0, '');
-    if (type === TYPE.data) this.#bodyBytes += this.#frameHeader.readUIntBE(0, 3);
+    const bytes = type === TYPE.data ? this.#frameHeader.readUIntBE(0, 3) : 0;
+    this.#bodyBytes += bytes;
+    this.#taken += bytes;
     if (type <= TYPE.headers && flags & 1) this.#open -= 1;
   }
 }
 
 /** A connection from one client network, a /24 within 127.0.0.0/8. */
 class Connection {
-  readonly socket: TLSSocket;
+  readonly socket: Socket;
   readonly #speaker: Speaker;
   #waiting: PromiseWithResolvers<number> | undefined;
 
-  constructor(port: number, network: number, isHttp2: boolean) {
+  constructor(port: number, network: number, protocol: Case['protocol']) {
+    const isHttp2 = protocol === 'h2';
     this.#speaker = new (isHttp2 ? Http2 : Http1)(browserHeaders(network));
-    this.socket = connect({
+    const options = {
       host: '127.0.0.1',
       port,
       localAddress: `127.1.${network}.1`,
+      onread: { buffer: INBOX, callback: (length: number) => this.#read(length) },
+    };
+    const secure: ConnectionOptions = {
       servername: HOST,
       secureContext: CONTEXT,
       ALPNProtocols: [isHttp2 ? 'h2' : 'http/1.1'],
       rejectUnauthorized: false,
-      onread: { buffer: INBOX, callback: (length: number) => this.#read(length) },
-    } as ConnectionOptions);
+    };
+    this.socket = protocol === 'plain' ? connectPlain(options) : connect({ ...options, ...secure });
     this.socket.setNoDelay(true).on('error', (error) => this.#waiting?.reject(error));
     this.socket.on('close', () => this.#waiting?.reject(new Error('the server has closed a connection')));
   }
@@ -164,37 +183,51 @@ class Connection {
       throw new Error(`${requests[0]?.path} has the wrong length`);
   }
 
-  #read(length: number): void {
+  #read(length: number): true {
     try {
       const bytes = this.#speaker.read(length);
       if (bytes !== undefined) this.#waiting?.resolve(bytes);
+      const credit = bytes === undefined && this.#speaker.credit?.();
+      if (credit) this.socket.write(credit, 'latin1');
     } catch (error) {
       this.#waiting?.reject(error);
     }
+    return true;
   }
 }
 
-/** Browsers in `NETWORKS` networks, which take turns. */
+/** Browsers in many networks, which take turns. */
 export class Clients {
   readonly #port: number;
   readonly #protocol: Case['protocol'];
-  readonly #idle = Array.from({ length: NETWORKS }, (_, network) => network);
+  readonly #idle: number[];
   readonly #connections = new Map<number, Connection>();
 
-  constructor(url: string, protocol: Case['protocol']) {
+  constructor(url: string, protocol: Case['protocol'], networks = NETWORKS) {
+    this.#idle = Array.from({ length: networks }, (_, network) => network);
     this.#port = Number(new URL(url).port);
     this.#protocol = protocol;
   }
 
   /** Sends `count` requests, `IN_FLIGHT` at a time. An HTTP/2 client sends four together. */
-  async load(folder: Case['folder'], draw: () => number, count: number): Promise<void> {
+  load(folder: Case['folder'], draw: () => number, count: number): Promise<void> {
     const burst = this.#protocol === 'h2' ? 4 : 1;
+    return this.#send(() => requestFor(folder, draw()), count, burst, IN_FLIGHT / burst);
+  }
+
+  /** Sends these requests, one at a time from each network. */
+  fetchAll(requests: readonly Request[]): Promise<void> {
+    const next = requests.values();
+    return this.#send(() => next.next().value as Request, requests.length, 1, this.#idle.length);
+  }
+
+  async #send(next: () => Request, count: number, burst: number, lanes: number): Promise<void> {
     let left = count;
     const lane = async () => {
       while (left > 0) {
         const length = Math.min(burst, left);
         left -= length;
-        const requests = Array.from({ length }, () => requestFor(folder, draw()));
+        const requests = Array.from({ length }, next);
         const network = this.#idle.shift()!;
         const connection = this.#connections.get(network) ?? (await this.#connect(network));
         await connection.fetch(requests);
@@ -203,7 +236,7 @@ export class Clients {
         this.#idle.push(network);
       }
     };
-    await Promise.all(Array.from({ length: IN_FLIGHT / burst }, lane));
+    await Promise.all(Array.from({ length: lanes }, lane));
   }
 
   close(): void {
@@ -211,8 +244,8 @@ export class Clients {
   }
 
   async #connect(network: number): Promise<Connection> {
-    const connection = new Connection(this.#port, network, this.#protocol === 'h2');
-    await once(connection.socket, 'secureConnect');
+    const connection = new Connection(this.#port, network, this.#protocol);
+    await once(connection.socket, this.#protocol === 'plain' ? 'connect' : 'secureConnect');
     return connection;
   }
 }

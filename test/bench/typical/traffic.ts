@@ -18,8 +18,8 @@ export interface Folder {
 
 export interface Case {
   readonly folder: keyof typeof FOLDERS;
-  /** `handshake` is HTTP/1.1 with a new connection for each request. */
-  readonly protocol: 'http/1.1' | 'h2' | 'handshake';
+  /** `handshake` is HTTP/1.1 with a new connection for each request, and `plain` is HTTP/1.1 without TLS. */
+  readonly protocol: 'http/1.1' | 'h2' | 'handshake' | 'plain';
   /** Requests in one round. */
   readonly requests: number;
   /** The status with which the origin answers each request, if it is asked. */

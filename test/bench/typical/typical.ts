@@ -1,12 +1,9 @@
-import { execFileSync } from 'node:child_process';
-import { mkdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startCluster } from '../../e2e/cluster.ts';
-import { CORES, certificates, type Served, startNginx, startPresage, stop } from '../http-servers.ts';
-import { cpuSeconds, mainThreadSeconds, median, residentMiB, say } from '../processes.ts';
+import { CORES, type Served, startNginx, startPresage, stop } from '../http-servers.ts';
+import { cpuSeconds, mainThreadSeconds, median, pin, residentMiB, say } from '../processes.ts';
 import { Clients } from './clients.ts';
 import { Origin } from './origin.ts';
+import { withPeer } from './peer.ts';
 import { CASES, type Case, FOLDERS, inTurn } from './traffic.ts';
 
 /** V8 needs several seconds of load to compile a path. */
@@ -75,42 +72,13 @@ export async function measureTypical({ names, rounds, preset, directory }: Typic
       for (const name of cases) if (THREADED.includes(name)) shares.push(await stage.share(name, threaded));
       await stop(threaded);
     }
-    if (names.includes('peer')) compared.push(await throughPeer(stage, directory, url, nginx));
+    const throughPeer = (asker: Served, holder: Served) =>
+      stage.compare('peer', { ...CASES.misses, requests: PEER_REQUESTS }, asker, nginx, holder);
+    if (names.includes('peer')) compared.push(await withPeer(directory, url, throughPeer));
     return { compared, shares };
   } finally {
     for (const server of started) await stop(server);
     origin.close();
-  }
-}
-
-const pin = (pid: number | undefined, core: number) =>
-  execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', String(core), String(pid)]);
-
-/** Measures a PoP whose misses another PoP holds. nginx has no peers, so it asks the origin. */
-async function throughPeer(
-  stage: Stage,
-  directory: string,
-  origin: string,
-  nginx: Served,
-): Promise<Compared> {
-  const { certificate, key } = await certificates(directory);
-  await mkdir(join(directory, 'cluster'));
-  const cluster = await startCluster(join(directory, 'cluster'), 2, {
-    origin,
-    // A long epoch prevents copies because of demand.
-    epoch: '10m',
-    founders: false,
-    // The holder fetches each file itself. The price makes it the better source, although the origin is just as near.
-    site: 'shield = "off"\noriginPrice = "60s"',
-    flags: () => ['--http-tls-certificate', certificate, '--http-tls-key', key, '--http-threads', '1'],
-  });
-  try {
-    await cluster.meshed();
-    const [asker, holder] = cluster.pops.map(({ process, ready }) => ({ process, url: ready.http! }));
-    pin(asker!.process.pid, CORES.server);
-    return await stage.compare('peer', { ...CASES.misses, requests: PEER_REQUESTS }, asker!, nginx, holder);
-  } finally {
-    await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
   }
 }
 
