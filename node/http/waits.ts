@@ -3,6 +3,7 @@ import { type Fingerprint, NO_COOKIES, UNCHANGED } from '../../protocol/advice/e
 import type { Entry, Wait, WaitLedger } from '../../protocol/advice/ledger.ts';
 import type { Reason } from '../../protocol/advice/reasons.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
+import { bytesOf } from '../../protocol/ports/extents.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { BodySource, Reply } from './cache/reply.ts';
@@ -120,7 +121,7 @@ function fingerprinted(body: BodySource, report: (content: Fingerprint) => void)
     async *read(start = 0, end) {
       const hash = createHash('sha256');
       let bytes = 0;
-      for await (const piece of body.read(start, end)) {
+      for await (const piece of bytesOf(body.read(start, end))) {
         bytes += piece.length;
         if (bytes <= HASHED_MAX) hash.update(piece);
         yield piece;

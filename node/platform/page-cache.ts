@@ -6,27 +6,51 @@ import { type LibcFunction, libcFunction } from './libc.ts';
 const BYTES_MAX = 512 * 1024;
 const RWF_NOWAIT = 8;
 const OPENAT2 = 437;
+const CACHESTAT = 451;
 const AT_FDCWD = -100;
 /** `struct open_how` with O_RDONLY | O_CLOEXEC, no mode, and RESOLVE_CACHED. */
 const OPEN_IF_CACHED = BigUint64Array.of(0o2000000n, 0n, 0x20n);
+const [PROT_READ, MAP_SHARED] = [1, 1];
+/** MSG_DONTWAIT | MSG_NOSIGNAL | MSG_MORE */
+const SEND_WITH_NEXT = 0x40 | 0x4000 | 0x8000;
 
-type Libc = Readonly<Record<'read' | 'syscall' | 'close', LibcFunction | undefined>>;
+const PROTOTYPES = {
+  read: 'long preadv64v2(int, const iovec *, int, int64_t, int)',
+  open: 'long syscall(long, long, const char *, const void *, size_t)',
+  close: 'int close(int)',
+  cachestat: 'long syscall(long, long, const void *, void *, long)',
+  pageSize: 'int getpagesize()',
+  map: 'intptr_t mmap64(intptr_t, size_t, int, int, int, int64_t)',
+  mincore: 'int mincore(intptr_t, size_t, void *)',
+  unmap: 'int munmap(intptr_t, size_t)',
+  send: 'long send(int, const void *, size_t, int)',
+  sendfile: 'long sendfile64(int, int, void *, size_t)',
+};
 
-/** Empty until it is loaded, which the first read starts. */
-let loaded: Partial<Libc> | undefined;
+type Libc = { readonly [name in keyof typeof PROTOTYPES]?: LibcFunction };
 
-function libc(): Partial<Libc> {
-  if (!loaded) void load();
-  loaded ??= {};
-  return loaded;
+/** Empty until it is loaded, which the first use starts. */
+let loaded: Libc = {};
+let loading: Promise<void> | undefined;
+let pageBytes = 0;
+/** The arguments and the result of `cachestat`, and the offset of `sendfile`. */
+const [range, counts, offset] = [new BigUint64Array(2), new BigUint64Array(5), new BigUint64Array(1)];
+
+/** Resolves once the functions of this module do all that they can on this system. */
+export function preparePageCache(): Promise<void> {
+  loading ??= (async () => {
+    const functions: Record<string, LibcFunction | undefined> = {};
+    for (const [name, prototype] of Object.entries(PROTOTYPES))
+      functions[name] = await libcFunction(prototype);
+    loaded = functions;
+    pageBytes = Number(loaded.pageSize?.() ?? 0);
+  })();
+  return loading;
 }
 
-async function load(): Promise<void> {
-  loaded = {
-    read: await libcFunction('long preadv64v2(int, const iovec *, int, int64_t, int)'),
-    syscall: await libcFunction('long syscall(long, long, const char *, const void *, size_t)'),
-    close: await libcFunction('int close(int)'),
-  };
+function libc(): Libc {
+  if (!loading) void preparePageCache();
+  return loaded;
 }
 
 /** Fills `bytes` from an open file. Returns false if that would need the disk, or if the file ends before. */
@@ -37,15 +61,49 @@ export function readIfCached(file: number, bytes: Uint8Array, position: number):
   );
 }
 
+/** Opens a file for reading, unless that would need the disk. */
+export function openIfCached(path: string): number | undefined {
+  const file = Number(
+    libc().open?.(OPENAT2, AT_FDCWD, path, OPEN_IF_CACHED, OPEN_IF_CACHED.byteLength) ?? -1,
+  );
+  return file < 0 ? undefined : file;
+}
+
 /** Like `readIfCached`, for a file that is not open. */
 export function readPathIfCached(path: string, bytes: Uint8Array, position: number): boolean {
-  const { syscall, close } = libc();
-  if (!syscall || !close || bytes.length > BYTES_MAX) return false;
-  const file = Number(syscall(OPENAT2, AT_FDCWD, path, OPEN_IF_CACHED, OPEN_IF_CACHED.byteLength));
-  if (file < 0) return false;
+  const file = bytes.length > BYTES_MAX ? undefined : openIfCached(path);
+  if (file === undefined) return false;
   try {
     return readIfCached(file, bytes, position);
   } finally {
-    close(file);
+    libc().close?.(file);
   }
+}
+
+/** Whether a part of a file is known to be in the page cache. Asking does not start a read. */
+export function isCached(file: number, position: number, length: number): boolean {
+  const { cachestat, map, mincore, unmap } = libc();
+  if (!cachestat || !map || !mincore || !unmap) return false;
+  const first = Math.floor(position / pageBytes);
+  const pages = Math.ceil((position + length) / pageBytes) - first;
+  range[0] = BigInt(position);
+  range[1] = BigInt(length);
+  if (cachestat(CACHESTAT, file, range, counts, 0) === 0 && Number(counts[0]) === pages) return true;
+  // That call needs Linux 6.5, and does not see through an overlay file system.
+  const address = map(0, pages * pageBytes, PROT_READ, MAP_SHARED, file, first * pageBytes);
+  if (address === -1) return false;
+  const states = Buffer.allocUnsafe(pages);
+  const isKnown = mincore(address, pages * pageBytes, states) === 0;
+  unmap(address, pages * pageBytes);
+  return isKnown && states.every((state) => state & 1);
+}
+
+/** Sends bytes that share a packet with the next ones. Returns how many the socket took. */
+export const sendAhead = (socket: number, bytes: Uint8Array, length: number): number =>
+  Math.max(0, Number(libc().send?.(socket, bytes, length, SEND_WITH_NEXT) ?? 0));
+
+/** Sends a part of a file without copying it. Returns how many bytes the socket took. */
+export function sendFile(socket: number, file: number, position: number, length: number): number {
+  offset[0] = BigInt(position);
+  return Math.max(0, Number(libc().sendfile?.(socket, file, offset, length) ?? 0));
 }

@@ -1,10 +1,11 @@
 import { hash } from 'node:crypto';
 import type { BlobHash } from '../ids.ts';
+import type { Extent, Piece } from './extents.ts';
+
+export { PIECE_BYTES } from './extents.ts';
 
 /** Chunk size of stored and transferred content, bytes. The last chunk of a blob may be shorter. */
 export const CHUNK_BYTES = 1 << 20;
-/** Maximum size of a piece that `read` yields, bytes. Slow clients have a deadline for each piece. */
-export const PIECE_BYTES = 256 * 1024;
 const HASH_BYTES = 32;
 const SIZE_BYTES = 8;
 
@@ -38,6 +39,10 @@ export interface Blobs {
    * waits for each chunk. Throws `CONTENT_MISSING` or `CONTENT_MISMATCH`.
    */
   read(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array>;
+  /** Like `read`, for a connection. Chunks that were verified in the page cache come as extents, without being hashed again. */
+  pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Piece>;
+  /** Returns a blob of one chunk as an extent, if it is ready to be sent. The caller must hold its file at once. */
+  extent(hash: BlobHash): Extent | undefined;
   /** SHA-256 of each chunk, in order. */
   chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]>;
   /** Stores a blob from one buffer. Throws `STORE_FULL`. */

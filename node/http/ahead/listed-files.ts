@@ -6,6 +6,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import { isDistress } from '../../../protocol/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { type Failure, failure } from '../../../protocol/release/progress.ts';
 import { algorithmOf, type ListedFile } from '../../../protocol/release/release.ts';
 import type { Replica } from '../../../protocol/replica.ts';
@@ -198,7 +199,9 @@ export class ListedFiles {
     yield* this.#read(stored, []);
     const { file } = stored;
     if (file)
-      yield* new SliceReader(this.#context, this.#fills, file, request).read({ start: 0, end: file.size });
+      yield* bytesOf(
+        new SliceReader(this.#context, this.#fills, file, request).read({ start: 0, end: file.size }),
+      );
   }
 
   #fillFor(file: SiteFile, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {

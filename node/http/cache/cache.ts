@@ -76,7 +76,7 @@ export class Cache {
       body: {
         size: replica.size,
         whole: replica.body ?? blobs.peek(replica.content),
-        read: (start, end) => this.#context.read(replica, start, end),
+        read: (start, end) => this.#context.pieces(replica, start, end),
       },
       source: { stored, isReusable: stored.isReusable, ...source },
       age: ageOf(stored, now),

@@ -6,6 +6,7 @@ import type { Change } from '../../../protocol/invalidation/writes.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Part } from '../../../protocol/placement/replica-worth.ts';
 import type { Blobs } from '../../../protocol/ports/blobs.ts';
+import type { Piece } from '../../../protocol/ports/extents.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import type { Replica, ReplicaIndex } from '../../../protocol/replica.ts';
@@ -128,6 +129,13 @@ export class EdgeContext {
   async *read({ body, content }: Replica, start?: number, end?: number): AsyncGenerator<Uint8Array> {
     if (body) yield body.subarray(start, end);
     else yield* this.deps.blobs.read(content, start, end);
+  }
+
+  /** Like `read`, for a connection, which also takes extents. */
+  pieces(replica: Replica, start?: number, end?: number): AsyncIterable<Piece> {
+    return replica.body
+      ? this.read(replica, start, end)
+      : this.deps.blobs.pieces(replica.content, start, end);
   }
 
   /** Returns a stored response in the form that readers take. */

@@ -1,5 +1,6 @@
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { Piece } from '../../../protocol/ports/extents.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Soon } from '../../platform/eventual.ts';
 import type { Body } from '../formats/text.ts';
@@ -41,7 +42,7 @@ export interface BodySource {
   readonly whole?: Uint8Array | undefined;
   /** Whether the origin has already applied the client's conditions and range, and has stated the length. */
   readonly isPassed?: boolean;
-  read(start?: number, end?: number): AsyncIterable<Uint8Array>;
+  read(start?: number, end?: number): AsyncIterable<Piece>;
   /** Returns the trailers. Call it after reading the complete body. */
   trailers?(): Fields;
 }

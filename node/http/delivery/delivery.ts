@@ -2,6 +2,7 @@ import { codeOf, type PresageError } from '../../../protocol/errors.ts';
 import { CLIENT_LEFT } from '../../../protocol/monitoring/response-counts.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { Extent, type Piece } from '../../../protocol/ports/extents.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Soon } from '../../platform/eventual.ts';
 import type { Loan } from '../cache/lender.ts';
@@ -26,6 +27,7 @@ import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
 import { withRemovedParameters } from './redirected-query.ts';
+import { drained, writeExtent } from './writing.ts';
 
 /** Maximum size of a body that is sent in one write, bytes. Sending larger ones in pieces detects stalled clients. */
 const WHOLE_MAX = PIECE_BYTES;
@@ -61,6 +63,10 @@ export class Delivery {
 
   constructor(deps: DeliveryDeps) {
     this.#deps = deps;
+  }
+
+  get clientTimeoutMs(): number {
+    return this.#deps.clientTimeoutMs;
   }
 
   /**
@@ -112,7 +118,7 @@ export class Delivery {
   ): Promise<Sent | Unsent> {
     const { clientTimeoutMs } = this.#deps;
     const { status, body } = reply;
-    let pieces: AsyncIterator<Uint8Array> | undefined;
+    let pieces: AsyncIterator<Piece> | undefined;
     try {
       pieces = body.read()[Symbol.asyncIterator]();
       // Until the first piece is there, another reply could take over. None can for one that is passed on.
@@ -122,8 +128,16 @@ export class Delivery {
       if (body.isPassed && hasEvents(reply.fields)) response.write(NO_BYTES);
       let next = first ?? (await pieces.next());
       while (!next.done && !response.destroyed) {
-        sent.bytes += next.value.length;
-        if (!response.write(next.value)) await drained(response, clientTimeoutMs);
+        const piece = next.value;
+        if (piece instanceof Extent) {
+          const { bytes, failure } = await writeExtent(response, piece, clientTimeoutMs);
+          sent.bytes += bytes;
+          if (failure) throw failure;
+          if (bytes < piece.length) response.destroy();
+        } else {
+          sent.bytes += piece.length;
+          if (!response.write(piece)) await drained(response, clientTimeoutMs);
+        }
         // Reading on could fetch another slice.
         if (!response.destroyed) next = await pieces.next();
       }
@@ -204,24 +218,4 @@ function switchProtocols(
 /** Trailers are sent only over HTTP/2 or with chunked encoding (RFC 9110 §6.5.1). */
 function addTrailers(response: HttpResponse, fields: Fields): void {
   if (fields.length > 0) response.addTrailers(groupByName(fields));
-}
-
-/**
- * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the
- * client is still reading slowly.
- */
-async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
-  if (response.destroyed || !response.writableNeedDrain) return;
-  await new Promise<void>((resolve) => {
-    // A queued response waits for an earlier one, which has this timeout too.
-    const late = response.isQueued ? undefined : setTimeout(() => response.destroy(), timeoutMs);
-    const done = () => {
-      clearTimeout(late);
-      response.off('drain', done);
-      response.off('close', done);
-      resolve();
-    };
-    response.on('drain', done);
-    response.on('close', done);
-  });
 }

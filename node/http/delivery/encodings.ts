@@ -3,6 +3,7 @@ import { finished } from 'node:stream/promises';
 import { constants, createBrotliCompress, createGzip, createZstdCompress } from 'node:zlib';
 import { LRUCache } from 'lru-cache';
 import type { BlobHash } from '../../../protocol/ids.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type BodySource, bodyInMemory } from '../cache/reply.ts';
@@ -178,7 +179,7 @@ async function* through(encoder: Transform, body: BodySource): AsyncGenerator<Ui
   const ended = finished(encoder);
   ended.catch(() => undefined);
   try {
-    for await (const piece of body.read()) {
+    for await (const piece of bytesOf(body.read())) {
       // An encoder that fails does not call back.
       await Promise.race([new Promise((resolve) => encoder.write(piece, resolve)), ended]);
       yield* output.splice(0);

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import type { Piece } from '../../../protocol/ports/extents.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import { NO_BODY, type Reply } from '../cache/reply.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
@@ -58,7 +59,7 @@ function severalParts(reply: Reply, ranges: readonly ByteRange[], size: number):
   const parts = ranges.map((range) => ({ ...range, head: partHead(BOUNDARY, range, size, type) }));
   const end = partsEnd(BOUNDARY);
   const length = parts.reduce((sum, part) => sum + part.head.length + part.end - part.start, end.length);
-  async function* read(): AsyncGenerator<Uint8Array> {
+  async function* read(): AsyncGenerator<Piece> {
     for (const part of parts) {
       // The head of a part waits for its first byte, so that nothing is sent if the source fails.
       const waiting = [Buffer.from(part.head, 'latin1')];

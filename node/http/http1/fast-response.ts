@@ -1,8 +1,10 @@
 import type { Socket } from 'node:net';
 import { fieldLines, flat, headText } from '../messages/head-text.ts';
 import { bodiless, type HttpResponse } from '../messages/messages.ts';
+import type { Transit } from '../messages/transit.ts';
 import { writeJoined } from '../messages/write-buffers.ts';
 import { forEachLine } from '../semantics/fields.ts';
+import { pump } from './pump.ts';
 
 /** The `persistence` of the last response on a connection. */
 export const CLOSE = 'Connection: close\r\n';
@@ -101,6 +103,19 @@ export class FastResponse implements HttpResponse {
     const more = socket.write('\r\n', 'latin1');
     socket.uncork();
     return more;
+  }
+
+  get takesExtents(): boolean {
+    return !this.#chunked && !this.#omitsBody && !this.writableFinished;
+  }
+
+  writeExtent(transit: Transit): void {
+    const { socket } = this.#host;
+    const head = this.#head;
+    this.#head = '';
+    this.#left = (this.#left ?? 0) - transit.left;
+    if (this.#left < 0) socket.destroy();
+    pump(socket, head, transit);
   }
 
   end(body?: Uint8Array | string): void {

@@ -1,10 +1,4 @@
-import {
-  createServer,
-  type IncomingMessage,
-  type Server,
-  type ServerResponse,
-  STATUS_CODES,
-} from 'node:http';
+import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import {
@@ -15,7 +9,9 @@ import {
 } from '../messages/messages.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
 import { declareTimeouts, HEADERS_TIMEOUT_MS, type Timeouts } from '../messages/timeouts.ts';
+import type { Transit } from '../messages/transit.ts';
 import { closeWithConnection, startInTurn } from './pipelining.ts';
+import { pump } from './pump.ts';
 import { feed, restoreMethod } from './purge-methods.ts';
 import { withEscapedTarget } from './request-head.ts';
 import { acceptUpgrade, UpgradableMessage } from './upgrade.ts';
@@ -63,6 +59,21 @@ export class NodeServer implements SlowPath {
   }
 }
 
+/** Node does not count the bytes of a body with Content-Length, so extents can go to the socket behind its back. */
+class PumpingResponse<Request extends IncomingMessage>
+  extends ServerResponse<Request>
+  implements HttpResponse
+{
+  get takesExtents(): boolean {
+    return this.socket !== null && !this.chunkedEncoding;
+  }
+
+  writeExtent(transit: Transit): void {
+    this.flushHeaders();
+    pump(this.req.socket, '', transit);
+  }
+}
+
 function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeServerDeps): Server {
   const options = {
     maxHeaderSize: HEADER_BYTES_MAX,
@@ -76,6 +87,7 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     // The edge rejects a missing Host itself, with an error code.
     requireHostHeader: false,
     IncomingMessage: UpgradableMessage as typeof IncomingMessage,
+    ServerResponse: PumpingResponse,
   };
   const server = createServer(options, (message, response) => {
     if (retired.has(message.socket)) response.shouldKeepAlive = false;

@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events';
 import type { HttpResponse } from '../messages/messages.ts';
+import type { Transit } from '../messages/transit.ts';
 
 /**
  * The response to a pipelined request that is served before its turn. It holds back what is written, and asks its
@@ -66,6 +67,14 @@ export class QueuedResponse extends EventEmitter implements HttpResponse {
     if (!this.isQueued) return this.#response.write(bytes);
     this.#hold(() => this.#response.write(bytes));
     return false;
+  }
+
+  get takesExtents(): boolean {
+    return !this.isQueued && this.#response.takesExtents === true;
+  }
+
+  writeExtent(transit: Transit): void {
+    this.#response.writeExtent?.(transit);
   }
 
   addTrailers(trailers: Record<string, string | string[]>): void {

@@ -58,7 +58,7 @@ export class Http2Connection implements ServedConnection, StreamHost {
   /** @param early bytes that were already read from the socket */
   constructor(socket: Socket, deps: Http2Deps, early = EMPTY) {
     this.socket = socket;
-    this.sender = new Sender(socket, (stream, frame) => this.#streams.onSent(stream, frame));
+    this.sender = new Sender(socket, (stream, frame, length) => this.#streams.onSent(stream, frame, length));
     this.overhead = new Overhead(deps.clock, deps.limits.overhead);
     this.#deps = deps;
     this.#streams = new Streams(this, deps);

@@ -195,16 +195,27 @@ export function headerFrames(id: number, flags: number, block: Uint8Array): Outg
   return frames;
 }
 
-/** Writes frames into one buffer. */
-export function serialize(frames: readonly OutgoingFrame[], allocate: (size: number) => Buffer): Buffer {
-  const bytes = allocate(frames.reduce((size, frame) => size + sizeOf(frame), 0));
+/** Writes the header of a frame into `bytes`. */
+export function writeHeader(
+  bytes: Buffer,
+  at: number,
+  { type, id }: OutgoingFrame,
+  flags: number,
+  length: number,
+): void {
+  bytes.writeInt32BE((length << 8) | type, at);
+  bytes[at + 4] = flags;
+  bytes.writeUInt32BE(id, at + 5);
+}
+
+/** Writes frames into `bytes`, and returns their length. */
+export function serialize(frames: readonly OutgoingFrame[], bytes: Buffer): number {
   let at = 0;
-  for (const { type, flags, id, payload } of frames) {
-    bytes.writeInt32BE((payload.length << 8) | type, at);
-    bytes[at + 4] = flags;
-    bytes.writeUInt32BE(id, at + 5);
+  for (const frame of frames) {
+    const { flags, payload } = frame;
+    writeHeader(bytes, at, frame, flags, payload.length);
     bytes.set(payload, at + FRAME_HEADER_BYTES);
     at += FRAME_HEADER_BYTES + payload.length;
   }
-  return bytes;
+  return at;
 }

@@ -1,6 +1,7 @@
 import { EventEmitter } from 'node:events';
 import { flat } from '../messages/head-text.ts';
 import { bodiless, type HttpResponse, headerOf } from '../messages/messages.ts';
+import type { Transit } from '../messages/transit.ts';
 import { isGrpc } from '../semantics/media-types.ts';
 import { responseBlock } from './fields.ts';
 import { EMPTY, FLAG, frameOf, TYPE } from './frames.ts';
@@ -68,9 +69,17 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
     if (this.destroyed || this.writableFinished) return false;
     if (this.#omitsBody || bytes.length === 0) return !this.writableNeedDrain;
     this.#send(TYPE.data, 0, bytes);
-    this.#unsent += bytes.length;
-    this.writableNeedDrain = this.#unsent >= UNSENT_MAX;
-    return !this.writableNeedDrain;
+    return this.#count(bytes.length);
+  }
+
+  get takesExtents(): boolean {
+    return !this.destroyed && !this.writableFinished && !this.#omitsBody;
+  }
+
+  writeExtent(transit: Transit): void {
+    this.#sender.enqueue(this.#stream, { ...frameOf(TYPE.data, 0, this.#stream.id), transit });
+    this.#sender.flushSoon();
+    this.#count(transit.left);
   }
 
   addTrailers(trailers: Record<string, string | string[]>): void {
@@ -103,6 +112,12 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
   closed(): void {
     this.destroyed = true;
     this.#emitSoon('close');
+  }
+
+  #count(bytes: number): boolean {
+    this.#unsent += bytes;
+    this.writableNeedDrain = this.#unsent >= UNSENT_MAX;
+    return !this.writableNeedDrain;
   }
 
   /** Listeners must not run while the sender goes through its queues. */

@@ -1,8 +1,10 @@
 import type { Writable } from 'node:stream';
-import { BUFFERS } from '../messages/write-buffers.ts';
+import type { Transit } from '../messages/transit.ts';
+import { COPIED_BYTES, REST_BYTES, writeFilled } from '../messages/write-buffers.ts';
 import {
   DEFAULT_WINDOW,
   FLAG,
+  FRAME_HEADER_BYTES,
   frameOf,
   headerFrames,
   type OutgoingFrame,
@@ -10,12 +12,26 @@ import {
   serialize,
   sizeOf,
   TYPE,
+  writeHeader,
 } from './frames.ts';
 import { NO_TABLE } from './hpack.ts';
-import type { Stream } from './stream.ts';
+import type { QueuedFrame, Stream } from './stream.ts';
 
 /** Size at which a write takes no further frame, bytes. With the last frame, it fits into 128 KiB. */
 const WRITE_BYTES = 111 * 1024;
+/** Payload of the frames of an extent, bytes. Each then fills one TLS record. */
+const RECORD_PAYLOAD = PAYLOAD_MAX - FRAME_HEADER_BYTES;
+const RUN_BYTES = (COPIED_BYTES / PAYLOAD_MAX) * RECORD_PAYLOAD;
+
+type OnSent = (stream: Stream, frame: OutgoingFrame, length: number) => void;
+
+/** The bytes of an extent that end a write. They are read straight into their frames. */
+interface Run {
+  readonly stream: Stream;
+  readonly frame: OutgoingFrame;
+  readonly transit: Transit;
+  readonly length: number;
+}
 
 /**
  * Sends the frames of a connection, within its flow-control windows (RFC 9113 §5.2). Streams take turns. Only one write
@@ -27,18 +43,17 @@ export class Sender {
   /** Whether the next header block must acknowledge a table size (RFC 7541 §4.2). */
   owesTableSize = false;
   readonly #socket: Writable;
-  readonly #onSent: (stream: Stream, frame: OutgoingFrame) => void;
+  readonly #onSent: OnSent;
   /** The frames of the next write. */
   #frames: OutgoingFrame[] = [];
   /** Streams with a queue, in the order of their turns. */
   #waiting: Stream[] = [];
-  /** The buffer of the write in progress. */
-  #buffer: Buffer | undefined;
+  #isWriting = false;
   #isEnding = false;
   #scheduled: NodeJS.Immediate | undefined;
 
   /** @param onSent called for each frame or header block that leaves the queue of a stream */
-  constructor(socket: Writable, onSent: (stream: Stream, frame: OutgoingFrame) => void) {
+  constructor(socket: Writable, onSent: OnSent) {
     this.#socket = socket;
     this.#onSent = onSent;
   }
@@ -53,13 +68,13 @@ export class Sender {
     if (!this.#isEnding) this.#frames.push(frame);
   }
 
-  enqueue(stream: Stream, frame: OutgoingFrame): void {
+  enqueue(stream: Stream, frame: QueuedFrame): void {
     if (stream.queue.push(frame) === 1) this.#waiting.push(stream);
   }
 
   discard(stream: Stream): void {
     if (stream.queue.length === 0) return;
-    stream.queue.length = 0;
+    for (const { transit } of stream.queue.splice(0)) transit?.end();
     this.#waiting = this.#waiting.filter((other) => other !== stream);
   }
 
@@ -76,35 +91,44 @@ export class Sender {
     });
   }
 
-  flush(): void {
-    if (this.#buffer || !this.#socket.writable) return;
-    this.#takeTurns();
+  readonly flush = (): void => {
+    if (this.#isWriting || !this.#socket.writable) return;
+    const run = this.#takeTurns();
     const frames = this.#frames;
-    if (frames.length > 0) {
+    if (frames.length > 0 || run) {
       this.#frames = [];
-      this.#socket.write(serialize(frames, this.#allocate), this.#written);
+      this.#isWriting = true;
+      let size = run ? run.length + FRAME_HEADER_BYTES * Math.ceil(run.length / RECORD_PAYLOAD) : 0;
+      for (const frame of frames) size += sizeOf(frame);
+      const fill = (bytes: Buffer) => {
+        const at = serialize(frames, bytes);
+        return run ? this.#addRun(run, bytes, at) : at;
+      };
+      writeFilled(this.#socket, size, fill, this.#written);
     }
     if (this.#isEnding) this.#socket.end();
-  }
-
-  readonly #allocate = (size: number): Buffer => {
-    this.#buffer = BUFFERS.take(size);
-    return this.#buffer.subarray(0, size);
   };
 
   readonly #written = (error?: Error | null): void => {
-    if (error || !this.#buffer) return;
-    BUFFERS.release(this.#buffer);
-    this.#buffer = undefined;
+    if (error) return;
+    this.#isWriting = false;
     this.flush();
   };
 
-  #takeTurns(): void {
-    if (this.#waiting.length === 0) return;
+  /** Moves frames from the queues to the next write, until that is full or it is the turn of an extent. */
+  #takeTurns(): Run | undefined {
+    if (this.#waiting.length === 0) return undefined;
     const blocked: Stream[] = [];
-    for (let bytes = 0; bytes < WRITE_BYTES; ) {
+    let run: Run | undefined;
+    for (let bytes = 0; bytes < WRITE_BYTES && !run; ) {
       const stream = this.#waiting.shift();
-      if (!stream) break;
+      const first = stream?.queue[0];
+      if (!stream || !first) break;
+      if (first.transit) {
+        run = this.#runOf(stream, first, first.transit, RUN_BYTES - bytes);
+        if (!run) blocked.push(stream);
+        continue;
+      }
       const frame = this.#next(stream);
       if (!frame) {
         blocked.push(stream);
@@ -114,9 +138,43 @@ export class Sender {
       else this.#frames.push(frame);
       bytes += sizeOf(frame);
       if (stream.queue.length > 0) this.#waiting.push(stream);
-      this.#onSent(stream, frame);
+      this.#onSent(stream, frame, frame.payload.length);
     }
     if (blocked.length > 0) this.#waiting.unshift(...blocked);
+    return run;
+  }
+
+  #runOf(stream: Stream, frame: OutgoingFrame, transit: Transit, room: number): Run | undefined {
+    const wanted = transit.left <= room + REST_BYTES ? transit.left : room;
+    const allowed = Math.min(wanted, stream.sendWindow, this.window);
+    const length = allowed > 0 ? transit.ready(allowed, this.flush) : 0;
+    return length > 0 ? { stream, frame, transit, length } : undefined;
+  }
+
+  /** Writes the frames of a run at `start`, and returns their end. If its file fails, it writes none. */
+  #addRun({ stream, frame, transit, length }: Run, bytes: Buffer, start: number): number {
+    const isLast = length === transit.left;
+    const views: Uint8Array[] = [];
+    let at = start;
+    for (let left = length; left > 0; left -= RECORD_PAYLOAD) {
+      const size = Math.min(left, RECORD_PAYLOAD);
+      writeHeader(bytes, at, frame, isLast && size === left ? frame.flags : 0, size);
+      at += FRAME_HEADER_BYTES + size;
+      views.push(bytes.subarray(at - size, at));
+    }
+    try {
+      transit.copyTo(views);
+    } catch (failure) {
+      transit.end(failure);
+      return start;
+    }
+    stream.sendWindow -= length;
+    this.window -= length;
+    if (isLast) stream.queue.shift();
+    if (stream.queue.length > 0) this.#waiting.push(stream);
+    if (isLast) transit.end();
+    this.#onSent(stream, isLast ? frame : frameOf(TYPE.data, 0, stream.id), length);
+    return at;
   }
 
   /** Takes as much from the start of a queue as one frame and the windows allow. */

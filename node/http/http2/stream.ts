@@ -1,3 +1,4 @@
+import type { Transit } from '../messages/transit.ts';
 import type { OutgoingFrame } from './frames.ts';
 import type { RequestBody } from './request-body.ts';
 
@@ -7,6 +8,11 @@ export interface StreamWriter {
   /** Reports that body bytes have left the queue. */
   sent(bytes: number): void;
   closed(): void;
+}
+
+export interface QueuedFrame extends OutgoingFrame {
+  /** Takes the place of the payload of DATA. */
+  readonly transit?: Transit;
 }
 
 /** A stream whose response is not sent completely. */
@@ -21,7 +27,7 @@ export class Stream {
   /** Size of the body of a prepared response. */
   hitBytes = 0;
   /** Unsent parts of the response. Header blocks and DATA may be larger than one frame. */
-  readonly queue: OutgoingFrame[] = [];
+  readonly queue: QueuedFrame[] = [];
   /** Number of consecutive checks that found the response waiting for the client. */
   stalls = 0;
 

@@ -159,10 +159,10 @@ export class Streams {
   }
 
   /** Advances the state of a stream after a part of its response has left the queue. */
-  onSent(stream: Stream, { type, flags, payload }: OutgoingFrame): void {
+  onSent(stream: Stream, { type, flags }: OutgoingFrame, length: number): void {
     stream.stalls = 0;
-    this.#host.overhead.earn(payload.length);
-    if (type === TYPE.data) stream.writer?.sent(payload.length);
+    this.#host.overhead.earn(length);
+    if (type === TYPE.data) stream.writer?.sent(length);
     if (!(flags & FLAG.endStream)) return;
     // The rest of the request is no longer needed (RFC 9113 §8.1).
     if (stream.body?.isComplete === false) this.#reset(stream.id, ERROR.none);

@@ -2,6 +2,7 @@ import { STATUS_CODES } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import type { Fields } from '../semantics/fields.ts';
+import type { Transit } from './transit.ts';
 
 /** Maximum size of a request's header section, bytes. Longer ones get 431. */
 export const HEADER_BYTES_MAX = 16 * 1024;
@@ -70,6 +71,8 @@ export interface HttpResponse {
   readonly writableNeedDrain: boolean;
   /** True while earlier responses on the connection are incomplete. `drain` follows when they are. */
   readonly isQueued?: boolean;
+  /** True if the connection is in another thread, which enforces the deadlines of extents. */
+  readonly isRelayed?: boolean;
   /** Whether an HTTP/1.1 connection stays open after this response. */
   shouldKeepAlive: boolean;
   writeProcessing(): void;
@@ -77,6 +80,10 @@ export interface HttpResponse {
   writeHead(status: number, fields: string[]): this;
   /** Also sends the head, even if `bytes` is empty. */
   write(bytes: Uint8Array): boolean;
+  /** Whether `writeExtent` may be called now. Otherwise, the response needs copies of the bytes. */
+  readonly takesExtents?: boolean;
+  /** Takes the bytes as fast as the client does, and ends the transit. Nothing else may be written until then. */
+  writeExtent?(transit: Transit): void;
   addTrailers(trailers: Record<string, string | string[]>): void;
   end(body?: Uint8Array | string): void;
   destroy(): void;

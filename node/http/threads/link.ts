@@ -1,4 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
+import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { LentFile } from '../../../protocol/ports/extents.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import type { Copy, NamedSite } from './thread-cache.ts';
 
@@ -21,7 +23,12 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   readonly endAfterHeaders: boolean | undefined;
 }
 
-/** A message between threads. A channel is a connection, a response, or the body of a request. */
+export interface LentExtent extends LentFile {
+  readonly position: number;
+  readonly length: number;
+}
+
+/** A message between threads. A channel is a connection, a response, its extents, or the body of a request. */
 export type Frame =
   | readonly [type: 'copy', channel: 0, copy: Copy]
   | readonly [type: 'site', channel: 0, site: NamedSite]
@@ -32,6 +39,10 @@ export type Frame =
   | readonly [type: 'hints' | 'trailers', channel: number, fields: NamedFields]
   | readonly [type: 'head', channel: number, status: number, fields: string[], shouldKeepAlive: boolean]
   | readonly [type: 'data', channel: number, bytes: Uint8Array]
+  | readonly [type: 'extent', channel: number, extent: LentExtent]
+  | readonly [type: 'load', channel: number, position: number, length: number]
+  | readonly [type: 'unreadable', channel: number, code: ErrorCode]
+  | readonly [type: 'taken', channel: number, bytes: number, failure: ErrorCode | undefined]
   | readonly [type: 'end', channel: number, bytes?: Uint8Array | string | undefined]
   // The sender of `wait` writes no more until it receives `drain`.
   | readonly [type: 'wait' | 'drain' | 'close', channel: number];

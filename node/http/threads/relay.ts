@@ -5,6 +5,7 @@ import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protoc
 import type { Channel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
+import { declineExtent, writeLentExtent } from './lent-extents.ts';
 import { type Frame, Link, type LinkEnd } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
@@ -58,6 +59,7 @@ export class Relay {
       else if (frame[0] === 'site') copies.addSite(frame[2]);
       // The client has left before its body was needed.
       else if (frame[0] === 'read') this.#link.send(['close', frame[2]]);
+      else if (frame[0] === 'extent') declineExtent(this.#link, frame[1]);
     });
     this.#unsent = new LRUCache({
       maxSize: options.unsentBytes,
@@ -176,6 +178,9 @@ export class Relay {
         return;
       case 'data':
         response.write(frame[2]);
+        return;
+      case 'extent':
+        void writeLentExtent(this.#link, [channel, response], frame[2], this.#delivery.clientTimeoutMs);
         return;
       case 'wait':
         if (response.writableNeedDrain) response.once('drain', () => this.#link.send(['drain', channel]));

@@ -1,7 +1,9 @@
 import { EventEmitter } from 'node:events';
 import { validateHeaderName, validateHeaderValue } from 'node:http';
 import type { HttpResponse } from '../messages/messages.ts';
+import type { Transit } from '../messages/transit.ts';
 import { forEachLine } from '../semantics/fields.ts';
+import { lendExtent } from './lent-extents.ts';
 import type { Frame, Link, NamedFields, RelayedRequest } from './link.ts';
 
 /** Bytes that may be written before the client's thread must confirm that it has sent them. */
@@ -12,6 +14,7 @@ const WRITE_BYTES_MIN = 512;
 /** A response in the main thread to a client of another thread. */
 export class RemoteResponse extends EventEmitter implements HttpResponse {
   readonly req: RelayedRequest;
+  readonly isRelayed = true;
   headersSent = false;
   destroyed = false;
   writableFinished = false;
@@ -60,6 +63,14 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
       this.#link.send(['wait', this.#channel]);
     }
     return !this.writableNeedDrain;
+  }
+
+  get takesExtents(): boolean {
+    return !this.destroyed && !this.writableFinished;
+  }
+
+  writeExtent(transit: Transit): void {
+    lendExtent(this.#link, this.#channel, transit);
   }
 
   addTrailers(trailers: NamedFields): void {

@@ -7,6 +7,7 @@ import type { Key16, RegionId } from '../../../protocol/ids.ts';
 import { declareLimit } from '../../../protocol/ports/metrics.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
+import { preparePageCache } from '../../platform/page-cache.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import type { ShelfPaths } from '../../storage/shelf.ts';
 import { Admission } from '../admission/admission.ts';
@@ -149,6 +150,7 @@ export class HttpWorker {
   }
 
   async apply(plan: ListenerPlan): Promise<void> {
+    await preparePageCache();
     await this.#listeners.apply(plan);
   }
 

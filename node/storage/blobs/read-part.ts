@@ -1,21 +1,29 @@
 import { close, open, read } from 'node:fs';
-import { readPathIfCached } from '../../platform/page-cache.ts';
+import { promisify } from 'node:util';
+import { readIfCached, readPathIfCached } from '../../platform/page-cache.ts';
 
 /** Returns `length` bytes of a file, or fewer if it ends before. Costs half as much as a `FileHandle`. Throws the system's error. */
-export function readPart(path: string, position: number, length: number): Promise<Buffer> {
+export async function readPart(path: string, position: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
-  if (readPathIfCached(path, bytes, position)) return Promise.resolve(bytes);
+  if (readPathIfCached(path, bytes, position)) return bytes;
+  const file = await promisify(open)(path, 'r');
+  return readOnPool(file, bytes, position).finally(() => close(file, () => undefined));
+}
+
+/** Like `readPart`, for an open file. */
+export function readAt(file: number, position: number, length: number): Promise<Buffer> {
+  const bytes = Buffer.allocUnsafeSlow(length);
+  return readIfCached(file, bytes, position) ? Promise.resolve(bytes) : readOnPool(file, bytes, position);
+}
+
+function readOnPool(file: number, bytes: Buffer, position: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    open(path, 'r', (failure, file) => {
-      if (failure) return reject(failure);
-      const readFrom = (at: number): void =>
-        read(file, bytes, at, length - at, position + at, (error, count) => {
-          if (!error && count > 0 && at + count < length) return readFrom(at + count);
-          close(file, () => undefined);
-          if (error) reject(error);
-          else resolve(bytes.subarray(0, at + count));
-        });
-      readFrom(0);
-    });
+    const readFrom = (at: number): void =>
+      read(file, bytes, at, bytes.length - at, position + at, (error, count) => {
+        if (error) reject(error);
+        else if (count > 0 && at + count < bytes.length) readFrom(at + count);
+        else resolve(bytes.subarray(0, at + count));
+      });
+    readFrom(0);
   });
 }

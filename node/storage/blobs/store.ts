@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { open, rm } from 'node:fs/promises';
-import { LRUCache } from 'lru-cache';
+import { rm } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import {
@@ -8,35 +7,25 @@ import {
   type Blobs,
   type BlobWriter,
   CHUNK_BYTES,
-  chunkHashOf,
   type Manifest,
-  PIECE_BYTES,
   type StoreOptions,
   type Tier,
 } from '../../../protocol/ports/blobs.ts';
+import { bytesOf, type Extent, type Piece } from '../../../protocol/ports/extents.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
+import { preparePageCache } from '../../platform/page-cache.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
-import { BlobFiles, diskError, frameOf, readExactly } from './files.ts';
-import {
-  type BlobName,
-  chunkPosition,
-  type Frame,
-  fileBytes,
-  HEADER_BYTES,
-  storedLength,
-  tablePosition,
-} from './format.ts';
+import { BlobFiles, diskError } from './files.ts';
+import { type BlobName, type Frame, fileBytes } from './format.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
-import { readPart } from './read-part.ts';
+import { BlobReader, piecesOf } from './reader.ts';
 import { BlobSpace, type FreeSpace } from './space.ts';
 import { StreamWriter } from './writer.ts';
 
-/** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
-const MANIFEST_CHUNKS_MAX = 65_536;
 /** Age at which an unused partial blob is deleted at startup. */
 const PARTIAL_AGE_MS = 24 * 60 * 60 * 1000;
 
@@ -67,14 +56,9 @@ export interface BlobDependencies {
   readonly lost?: (hash: BlobHash) => void;
 }
 
-interface Entry extends BlobName {
-  /** Number of complete reads from disk. A blob above `PIECE_BYTES` is cached in memory on its second read. */
-  reads: number;
-}
-
 /**
- * Opens the blob store. Blobs are stored by hash and verified chunk by chunk on every read from disk. Popular ones are
- * cached in memory. The index is rebuilt from a listing of the directory.
+ * Opens the blob store. Blobs are stored by hash and verified chunk by chunk when they come from the disk. The
+ * index is rebuilt from a listing of the directory.
  *
  * @example
  * const blobs = await openBlobs({ directory, budgetBytes: 10e9, memoryBytes: 256e6, maxObjectBytes: 1e9 }, deps);
@@ -82,6 +66,7 @@ interface Entry extends BlobName {
  * for await (const piece of blobs.read(hash)) response.write(piece);
  */
 export async function openBlobs(options: BlobOptions, deps: BlobDependencies): Promise<Blobs> {
+  await preparePageCache();
   try {
     const files = await BlobFiles.open(options.directory);
     const partials = await files.sweep(Date.now(), PARTIAL_AGE_MS);
@@ -96,9 +81,9 @@ class FileBlobs implements Blobs {
   readonly #deps: BlobDependencies;
   readonly #files: BlobFiles;
   readonly #space: BlobSpace;
-  readonly #index = new Map<BlobHash, Entry>();
+  readonly #index = new Map<BlobHash, BlobName>();
   readonly #memory: MemoryTier;
-  readonly #frames: LRUCache<BlobHash, Frame>;
+  readonly #reader: BlobReader;
   readonly #partials: BlobPartials;
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
@@ -120,12 +105,15 @@ class FileBlobs implements Blobs {
     this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
     this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#freeSpace(bytes), deps.usedElsewhere);
     this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.worthOf);
-    this.#frames = new LRUCache({
-      maxSize: MANIFEST_CHUNKS_MAX,
-      sizeCalculation: (frame) => frame.chunks.length + 1,
+    this.#reader = new BlobReader({
+      files,
+      memory: this.#memory,
+      encryptionKey: this.#encryptionKey,
+      isListed: (name) => this.#index.get(name.hash) === name && !this.#closed,
+      lose: (name, code) => this.#lose(name, code),
     });
     for (const name of found) {
-      this.#index.set(name.hash, { ...name, reads: 0 });
+      this.#index.set(name.hash, name);
       this.#space.add(fileBytes(name));
     }
     this.#partials = new BlobPartials(files, this.#space, partials);
@@ -144,7 +132,28 @@ class FileBlobs implements Blobs {
     return this.#memory.get(hash);
   }
 
-  async *read(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
+  extent(hash: BlobHash): Extent | undefined {
+    const entry = this.#index.get(hash);
+    return entry && this.#reader.extent(entry);
+  }
+
+  read(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array> {
+    return bytesOf(this.#read(hash, false, start, end));
+  }
+
+  pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Piece> {
+    const entry = this.#index.get(hash);
+    return entry
+      ? this.#reader.read(entry, start ?? 0, end ?? entry.size, true)
+      : this.#read(hash, true, start, end);
+  }
+
+  async *#read(
+    hash: BlobHash,
+    allowsExtents: boolean,
+    start = 0,
+    end = Number.POSITIVE_INFINITY,
+  ): AsyncGenerator<Piece> {
     let at = start;
     while (at < end && !this.#index.has(hash)) {
       const index = Math.floor(at / CHUNK_BYTES);
@@ -154,75 +163,11 @@ class FileBlobs implements Blobs {
       at = index * CHUNK_BYTES + chunk.length;
       if (chunk.length < CHUNK_BYTES) return;
     }
-    if (at < end) yield* this.#readStored(hash, at, end);
-  }
-
-  async *#readStored(hash: BlobHash, start: number, end: number): AsyncGenerator<Uint8Array> {
-    const entry = this.#entry(hash);
-    const last = Math.min(end, entry.size);
-    const held = this.#memory.get(hash);
-    if (held) {
-      yield* piecesOf(held, 0, start, last);
-      return;
-    }
-    if (entry.size <= PIECE_BYTES && entry.size > 0) {
-      yield* piecesOf(await this.#readShort(entry), 0, start, last);
-      return;
-    }
-    const whole = start <= 0 && last === entry.size;
-    const keep = whole && this.#mayKeep(entry) ? ([] as Buffer[]) : undefined;
-    const file = await this.#open(entry);
-    try {
-      const { chunks, salt } = await this.#frame(file, entry);
-      const cipher = salt && new ChunkCipher(this.#encryptionKey, salt);
-      for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < last; index++) {
-        const position = chunkPosition(index, entry.encrypted);
-        const stored = await readExactly(file, position, storedLength(entry, index));
-        const chunk = cipher?.decrypt(index, stored) ?? stored;
-        if (chunkHashOf(chunk) !== chunks[index])
-          throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of ${hash} is damaged`, { hash, index });
-        keep?.push(chunk);
-        yield* piecesOf(chunk, index * CHUNK_BYTES, start, last);
-      }
-      if (keep && this.#index.has(hash)) this.#cache(hash, keep);
-    } catch (error) {
-      throw await this.#failed(hash, error);
-    } finally {
-      await file.close();
-    }
-  }
-
-  /** Reads a blob of one piece with its frame, because each call of the thread pool costs more than these bytes. */
-  async #readShort(entry: Entry): Promise<Buffer> {
-    const { hash } = entry;
-    const file = await readPart(this.#files.path(entry), 0, fileBytes(entry)).catch((error) => {
-      throw this.#unreadable(entry, error);
-    });
-    try {
-      const { salt } = frameOf(file.subarray(0, HEADER_BYTES), file.subarray(tablePosition(entry)), entry);
-      const stored = file.subarray(HEADER_BYTES, tablePosition(entry));
-      const bytes = salt ? new ChunkCipher(this.#encryptionKey, salt).decrypt(0, stored) : stored;
-      if (chunkHashOf(bytes) !== hash)
-        throw new PresageError('CONTENT_MISMATCH', `chunk 0 of ${hash} is damaged`, { hash, index: 0 });
-      if (this.#index.has(hash)) this.#memory.offer(hash, bytes);
-      return bytes;
-    } catch (error) {
-      throw await this.#failed(hash, error);
-    }
+    if (at < end) yield* this.#reader.read(this.#entry(hash), at, end, allowsExtents);
   }
 
   async chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]> {
-    const entry = this.#entry(hash);
-    const known = this.#frames.get(hash);
-    if (known) return known.chunks;
-    const file = await this.#open(entry);
-    try {
-      return (await this.#frame(file, entry)).chunks;
-    } catch (error) {
-      throw await this.#failed(hash, error);
-    } finally {
-      await file.close();
-    }
+    return this.#reader.chunkHashes(this.#entry(hash));
   }
 
   async put(bytes: Uint8Array, options?: StoreOptions): Promise<BlobHash> {
@@ -299,6 +244,7 @@ class FileBlobs implements Blobs {
     this.#closed = true;
     await this.#partials.close();
     await Promise.all(this.#operations.values());
+    this.#reader.close();
   }
 
   #host() {
@@ -325,9 +271,9 @@ class FileBlobs implements Blobs {
       return;
     }
     await this.#files.commit(from, name);
-    this.#index.set(hash, { ...name, reads: 0 });
-    this.#frames.set(hash, frame);
-    if (whole) this.#memory.add(hash, whole);
+    this.#index.set(hash, name);
+    if (before) this.#reader.forget(before);
+    await this.#reader.written(name, frame, whole);
     if (before) {
       await this.#files.remove(before);
       this.#space.release(fileBytes(before));
@@ -343,65 +289,24 @@ class FileBlobs implements Blobs {
     if (lacking() > 0) await this.#deps.freeSpace?.(lacking());
   }
 
-  #mayKeep(entry: Entry): boolean {
-    entry.reads++;
-    return this.#memory.accepts(entry.size) && entry.reads > 1;
-  }
-
-  #cache(hash: BlobHash, pieces: readonly Uint8Array[]): void {
-    const only = pieces.length === 1 ? pieces[0] : undefined;
-    const bytes = only instanceof Buffer ? only : Buffer.concat(pieces);
-    this.#memory.add(hash, bytes);
-  }
-
-  async #frame(file: Awaited<ReturnType<typeof open>>, entry: Entry): Promise<Frame> {
-    const known = this.#frames.get(entry.hash);
-    // A reader may still have the plain file open that was encrypted a moment ago.
-    if (known && (known.salt !== undefined) === entry.encrypted) return known;
-    const frame = await this.#files.frame(file, entry);
-    if (this.#index.get(entry.hash) === entry) this.#frames.set(entry.hash, frame);
-    return frame;
-  }
-
-  async #open(entry: Entry) {
-    try {
-      return await open(this.#files.path(entry), 'r');
-    } catch (error) {
-      throw this.#unreadable(entry, error);
-    }
-  }
-
-  #unreadable(entry: Entry, error: unknown): PresageError {
+  /** Removes a blob from the index immediately. A damaged file is quarantined. */
+  async #lose(entry: BlobName, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Promise<void> {
     const { hash } = entry;
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') return diskError(error, 'opening a blob');
-    if (this.#index.get(hash) === entry) this.#lose(hash, 'CONTENT_MISSING');
-    return new PresageError('CONTENT_MISSING', `blob ${hash} has no file`, { hash }, error);
-  }
-
-  /** Handles a read error. A damaged blob is removed from the index immediately, and its file is quarantined. */
-  async #failed(hash: BlobHash, error: unknown): Promise<PresageError> {
-    const failure = diskError(error, 'reading a blob');
-    const entry = failure.code === 'CONTENT_MISMATCH' ? this.#lose(hash, failure.code) : undefined;
-    if (entry) await this.#serialized(hash, () => this.#files.quarantine(entry));
-    return failure;
-  }
-
-  #lose(hash: BlobHash, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Entry | undefined {
-    const entry = this.#forget(hash);
-    if (!entry) return undefined;
+    if (this.#index.get(hash) !== entry) return;
+    this.#forget(hash);
     this.#space.release(fileBytes(entry));
     this.#deps.metrics.count('blobs_lost_total', { code });
     this.#deps.log.warn('blob is damaged or missing', { hash, code });
     this.#report();
     this.#deps.lost?.(hash);
-    return entry;
+    if (code === 'CONTENT_MISMATCH') await this.#serialized(hash, () => this.#files.quarantine(entry));
   }
 
-  #forget(hash: BlobHash): Entry | undefined {
+  #forget(hash: BlobHash): BlobName | undefined {
     const entry = this.#index.get(hash);
     this.#index.delete(hash);
     this.#memory.delete(hash);
-    this.#frames.delete(hash);
+    if (entry) this.#reader.forget(entry);
     return entry;
   }
 
@@ -415,7 +320,7 @@ class FileBlobs implements Blobs {
     return turn;
   }
 
-  #entry(hash: BlobHash): Entry {
+  #entry(hash: BlobHash): BlobName {
     const entry = this.#index.get(hash);
     if (!entry) throw new PresageError('CONTENT_MISSING', undefined, { hash });
     return entry;
@@ -430,11 +335,4 @@ class FileBlobs implements Blobs {
     this.#deps.metrics.gauge('blobs_disk_bytes', this.#space.used);
     this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.usedBytes);
   }
-}
-
-/** Yields the part of `chunk` between the blob offsets `start` and `end`. `base` is the offset of the chunk. */
-function* piecesOf(chunk: Buffer, base: number, start: number, end: number): Generator<Uint8Array> {
-  const last = Math.min(chunk.length, end - base);
-  for (let at = Math.max(0, start - base); at < last; at += PIECE_BYTES)
-    yield chunk.subarray(at, Math.min(at + PIECE_BYTES, last));
 }

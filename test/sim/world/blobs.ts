@@ -144,6 +144,14 @@ export class OpenBlobs implements Blobs {
     return this.#memory.get(hash);
   }
 
+  extent(): undefined {
+    return undefined;
+  }
+
+  pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array> {
+    return this.read(hash, start, end);
+  }
+
   async *read(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): AsyncIterable<Uint8Array> {
     let at = start;
     const partial = this.#partials.get(hash);

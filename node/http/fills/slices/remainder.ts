@@ -1,4 +1,3 @@
-import { createCipheriv, randomBytes } from 'node:crypto';
 import { coded, PresageError } from '../../../../protocol/errors.ts';
 import type { SlicedFile } from '../../../../protocol/slices.ts';
 import type { Exchange } from '../../admission/exchange.ts';
@@ -9,6 +8,7 @@ import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { NARROWING } from '../../semantics/request-fields.ts';
 import type { Download } from './download.ts';
+import type { Fingerprint } from './fingerprint.ts';
 import { isVersion, rangeField, refusalOf } from './origin-ranges.ts';
 
 /** Requests that look for a server with the version, because the servers of an origin may each have their own ETag. */
@@ -19,22 +19,6 @@ const FAILURES_MAX = 3;
 const PAUSE_MS = 100;
 /** Errors that pass with time. */
 const LIMITS = new Set(['HTTP_LIMITED', 'ORIGIN_BUSY']);
-const KEY = randomBytes(16);
-
-/** A checksum of bytes. GMAC is several times faster than SHA-256, and as safe while key and result stay here. */
-export class Fingerprint {
-  readonly #mac = createCipheriv('aes-128-gcm', KEY, Buffer.alloc(12));
-
-  add(piece: Uint8Array): void {
-    this.#mac.setAAD(piece);
-  }
-
-  /** Call it once. */
-  finish(): Buffer {
-    this.#mac.final();
-    return this.#mac.getAuthTag();
-  }
-}
 
 /** The rest of a response whose slices have failed. It comes from the origin in one piece, and is not stored. */
 export class Remainder {
@@ -125,8 +109,7 @@ export class Remainder {
 
   /** Continues with a file that has another validator, if it starts with the bytes sent. The client gets just that file. */
   async *#takeIfEqual({ body }: OriginResponse, sent: Fingerprint): AsyncGenerator<Uint8Array> {
-    const expected = sent.finish();
-    const skipped = new Fingerprint();
+    const skipped = sent.comparison();
     const junction = this.#position;
     let at = 0;
     try {
@@ -136,8 +119,7 @@ export class Remainder {
         if (known.length > 0) skipped.add(known);
         at += piece.length;
         if (known.length === piece.length) continue;
-        if (this.#position === junction && !skipped.finish().equals(expected))
-          throw new PresageError('ORIGIN_CHANGED');
+        if (this.#position === junction && !skipped.isEqual()) throw new PresageError('ORIGIN_CHANGED');
         this.#position = at;
         yield piece.subarray(known.length);
       }

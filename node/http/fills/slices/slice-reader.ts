@@ -1,6 +1,7 @@
 import { buffer } from 'node:stream/consumers';
 import { coded, PresageError } from '../../../../protocol/errors.ts';
 import { type Key16, key16Of } from '../../../../protocol/ids.ts';
+import type { Piece } from '../../../../protocol/ports/extents.ts';
 import type { Replica } from '../../../../protocol/replica.ts';
 import {
   HEAD_BYTES,
@@ -105,7 +106,7 @@ export class SliceReader {
   }
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
-  async *read(range: ByteRange): AsyncGenerator<Uint8Array> {
+  async *read(range: ByteRange): AsyncGenerator<Piece> {
     const { clock } = this.#context.deps;
     const window = this.#windowOver(range);
     for (const [index, opening] of window) {
@@ -274,11 +275,11 @@ export class SliceReader {
     return body;
   }
 
-  async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Uint8Array> {
+  async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Piece> {
     if (content instanceof StreamingBody) return yield* content.read(start, end);
     try {
       this.#context.deps.index.touch(content);
-      yield* this.#context.read(content, start, end);
+      yield* this.#context.pieces(content, start, end);
     } catch (error) {
       await this.#context.lost(content, error);
       throw error;

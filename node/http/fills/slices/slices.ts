@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../../protocol/bounded-map.ts';
 import { coded, PresageError } from '../../../../protocol/errors.ts';
 import type { Key16 } from '../../../../protocol/ids.ts';
+import { Extent, type Piece } from '../../../../protocol/ports/extents.ts';
 import { isParticular } from '../../../../protocol/replica.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
 import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../../protocol/slices.ts';
@@ -19,8 +20,9 @@ import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import type { Growth } from '../growth.ts';
 import { clientRequest } from '../requests.ts';
+import { Fingerprint } from './fingerprint.ts';
 import { isVersion } from './origin-ranges.ts';
-import { Fingerprint, Remainder } from './remainder.ts';
+import { Remainder } from './remainder.ts';
 import { SliceReader } from './slice-reader.ts';
 
 /** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
@@ -98,7 +100,7 @@ export class Slices {
 
     let hasBegun = false;
     /** If a slice fails after the first byte, the rest comes in one piece. */
-    async function* read(start = 0, end = file.size): AsyncGenerator<Uint8Array> {
+    async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
       const mayFail = !isFromStore || isPartial || file.size > CHECKED_BYTES;
       const sent = end - start === file.size && mayFail ? new Fingerprint() : undefined;
       let at = start;
@@ -108,8 +110,9 @@ export class Slices {
         if (missing && (!request.range || isLater)) await reader.open(missing);
         const mayBeOutdated = isPartial || (needsSlices && !isLong);
         for await (const piece of joined(head.body, reader, { start, end }, mayBeOutdated)) {
+          if (piece instanceof Extent) await sent?.addExtent(piece);
+          else sent?.add(piece);
           at += piece.length;
-          sent?.add(piece);
           hasBegun = true;
           yield piece;
         }

@@ -1,0 +1,74 @@
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { Extent } from '../../../protocol/ports/extents.ts';
+import type { HttpResponse } from '../messages/messages.ts';
+import { Transit } from '../messages/transit.ts';
+
+/** The part of an extent that a connection has taken. If that is not all, the response must be aborted. */
+export interface Taken {
+  readonly bytes: number;
+  /** Set if the file is the cause. */
+  readonly failure?: unknown;
+}
+
+/** Writes an extent of a response. Aborts the response if the client takes longer than `timeoutMs` for a piece. */
+export function writeExtent(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {
+  if (!response.takesExtents) return writeCopies(response, extent, timeoutMs);
+  return new Promise((resolve) => {
+    let late: NodeJS.Timeout | undefined;
+    let due = PIECE_BYTES;
+    let hasWaited = false;
+    const transit = new Transit(extent, {
+      progressed({ taken }) {
+        if (taken < due) return;
+        due = taken + PIECE_BYTES;
+        late?.refresh();
+      },
+      ended({ taken: bytes }, failure) {
+        clearTimeout(late);
+        if (hasWaited) resolve({ bytes, failure });
+        // Otherwise, a fast client would have the thread to itself until the end of its file.
+        else setImmediate(resolve, { bytes, failure });
+      },
+    });
+    response.writeExtent?.(transit);
+    hasWaited = true;
+    if (!transit.isEnded && !response.isRelayed) late = setTimeout(() => response.destroy(), timeoutMs);
+  });
+}
+
+async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {
+  let bytes = 0;
+  extent.file.hold();
+  try {
+    for await (const piece of extent.bytes()) {
+      if (response.destroyed) break;
+      bytes += piece.length;
+      if (!response.write(piece)) await drained(response, timeoutMs);
+    }
+    return { bytes };
+  } catch (failure) {
+    return { bytes, failure };
+  } finally {
+    extent.file.release();
+  }
+}
+
+/**
+ * Waits until the write buffer drains or the client disconnects. Aborts the response after `timeoutMs`, even if the
+ * client is still reading slowly.
+ */
+export async function drained(response: HttpResponse, timeoutMs: number): Promise<void> {
+  if (response.destroyed || !response.writableNeedDrain) return;
+  await new Promise<void>((resolve) => {
+    // A queued response waits for an earlier one, which has this timeout too.
+    const late = response.isQueued ? undefined : setTimeout(() => response.destroy(), timeoutMs);
+    const done = () => {
+      clearTimeout(late);
+      response.off('drain', done);
+      response.off('close', done);
+      resolve();
+    };
+    response.on('drain', done);
+    response.on('close', done);
+  });
+}

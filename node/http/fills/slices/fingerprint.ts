@@ -1,0 +1,59 @@
+import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
+import type { Extent } from '../../../../protocol/ports/extents.ts';
+import type { ByteRange } from '../../semantics/ranges.ts';
+
+const KEY = randomBytes(16);
+
+/** A checksum of the bytes that a client has got. GMAC is several times faster than SHA-256, and as safe while key and result stay here. */
+export class Fingerprint {
+  readonly #mac = createCipheriv('aes-128-gcm', KEY, Buffer.alloc(12));
+  /** The parts for which their SHA-256 was added, because it was known. */
+  readonly #hashed: ByteRange[] = [];
+  #length = 0;
+
+  add(piece: Uint8Array): void {
+    this.#mac.setAAD(piece);
+    this.#length += piece.length;
+  }
+
+  /** Adds all of an extent, or throws and adds nothing. */
+  async addExtent(extent: Extent): Promise<void> {
+    if (extent.hash === undefined) {
+      const pieces: Uint8Array[] = [];
+      for await (const piece of extent.bytes()) pieces.push(piece);
+      for (const piece of pieces) this.add(piece);
+      return;
+    }
+    this.#mac.setAAD(Buffer.from(extent.hash, 'hex'));
+    this.#hashed.push({ start: this.#length, end: this.#length + extent.length });
+    this.#length += extent.length;
+  }
+
+  /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */
+  comparison(): { add(piece: Uint8Array): void; isEqual(): boolean } {
+    const other = new Fingerprint();
+    let [at, next] = [0, 0];
+    let hash: Hash | undefined;
+    const add = (piece: Uint8Array): void => {
+      for (let rest = piece; rest.length > 0; ) {
+        const { start = Number.POSITIVE_INFINITY, end = start } = this.#hashed[next] ?? {};
+        const part = rest.subarray(0, (at < start ? start : end) - at);
+        if (at < start) other.add(part);
+        else hash = (hash ?? createHash('sha256')).update(part);
+        at += part.length;
+        rest = rest.subarray(part.length);
+        if (!hash || at < end) continue;
+        other.add(hash.digest());
+        hash = undefined;
+        next += 1;
+      }
+    };
+    const expected = this.#finish();
+    return { add, isEqual: () => other.#finish().equals(expected) };
+  }
+
+  #finish(): Buffer {
+    this.#mac.final();
+    return this.#mac.getAuthTag();
+  }
+}

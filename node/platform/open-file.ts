@@ -1,0 +1,126 @@
+import { fstatSync, readFileSync, readvSync } from 'node:fs';
+import { PresageError } from '../../protocol/errors.ts';
+import type { ExtentFile, FileStamp, LentFile } from '../../protocol/ports/extents.ts';
+import { isCached, sendFile } from './page-cache.ts';
+
+const USUAL_FILES_MAX = 1_024;
+
+export interface FileOwner extends Pick<ExtentFile, 'load'> {
+  /** Absent for a file that is still being written. */
+  readonly stamp?: FileStamp | undefined;
+  /** Set if another thread has lent the file. */
+  readonly doubt?: Uint8Array;
+  /** Called after the last `release`. */
+  close(): void;
+}
+
+/** Returns how many files the process may have open. */
+export function openFilesMax(): number {
+  try {
+    return Number(
+      /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1] ?? USUAL_FILES_MAX,
+    );
+  } catch {
+    return USUAL_FILES_MAX;
+  }
+}
+
+/** Returns the present stamp of an open file. Its inode is in memory, so this does not wait for the disk. */
+export function stampOf(fd: number): FileStamp {
+  const { ctimeMs, mtimeMs, size } = fstatSync(fd);
+  return { ctimeMs, mtimeMs, size };
+}
+
+/**
+ * The file behind extents. Its owner has verified their bytes in the page cache, and they stay right until the file is
+ * written to or a page is read from the disk again. It starts with one hold.
+ */
+export class OpenFile implements ExtentFile {
+  readonly #owner: FileOwner;
+  #fd: number;
+  #holds = 1;
+  #isDoubted = false;
+  #sharedDoubt: Uint8Array | undefined;
+
+  constructor(fd: number, owner: FileOwner) {
+    this.#fd = fd;
+    this.#owner = owner;
+    this.#sharedDoubt = owner.doubt;
+  }
+
+  /** Is -1 after the last `release`, because the number may then belong to another file. */
+  get fd(): number {
+    return this.#fd;
+  }
+
+  /** Whether a page may have come from the disk without being verified. All bytes must then be loaded. */
+  get isDoubted(): boolean {
+    return this.#isDoubted || (this.#sharedDoubt !== undefined && Atomics.load(this.#sharedDoubt, 0) === 1);
+  }
+
+  doubt(): void {
+    this.#isDoubted = true;
+    if (this.#sharedDoubt) Atomics.store(this.#sharedDoubt, 0, 1);
+  }
+
+  /** Compares the file with its stamp. A deleted one still has its bytes. */
+  state(): 'same' | 'deleted' | 'changed' {
+    const { stamp } = this.#owner;
+    if (!stamp) return 'same';
+    const { ctimeMs, mtimeMs, size, nlink } = fstatSync(this.#fd);
+    if (mtimeMs !== stamp.mtimeMs || size !== stamp.size) return 'changed';
+    if (nlink === 0) return 'deleted';
+    return ctimeMs === stamp.ctimeMs ? 'same' : 'changed';
+  }
+
+  /** Throws `CONTENT_MISMATCH` if the file has changed. */
+  assertUnchanged(): void {
+    if (this.state() === 'changed')
+      throw new PresageError('CONTENT_MISMATCH', 'a file has changed while it was being sent');
+  }
+
+  hold(): void {
+    if (this.#holds > 0) this.#holds += 1;
+  }
+
+  release(): void {
+    if (this.#holds === 0 || --this.#holds > 0) return;
+    this.#fd = -1;
+    this.#owner.close();
+  }
+
+  isReady(position: number, length: number): boolean {
+    if (this.isDoubted) return false;
+    if (isCached(this.#fd, position, length)) return true;
+    this.doubt();
+    return false;
+  }
+
+  read(views: readonly Uint8Array[], position: number): void {
+    let missing = -readvSync(this.#fd, views, position);
+    for (const { length } of views) missing += length;
+    if (missing > 0) throw new PresageError('CONTENT_MISMATCH', 'a file is truncated');
+    // A write changes the stamp before the bytes, so this notices one during the read too.
+    this.assertUnchanged();
+  }
+
+  send(socket: number, position: number, length: number): number {
+    this.assertUnchanged();
+    return sendFile(socket, this.#fd, position, length);
+  }
+
+  async load(position: number, length: number): Promise<Uint8Array> {
+    this.hold();
+    try {
+      this.assertUnchanged();
+      return await this.#owner.load(position, length);
+    } finally {
+      this.release();
+    }
+  }
+
+  lend(): LentFile {
+    this.#sharedDoubt ??= new Uint8Array(new SharedArrayBuffer(1)).fill(Number(this.#isDoubted));
+    return { fd: this.#fd, stamp: this.#owner.stamp, doubt: this.#sharedDoubt };
+  }
+}

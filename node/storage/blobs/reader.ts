@@ -1,0 +1,223 @@
+import { LRUCache } from 'lru-cache';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
+import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
+import type { OpenFile } from '../../platform/open-file.ts';
+import { isCached } from '../../platform/page-cache.ts';
+import { ChunkCipher } from './cipher.ts';
+import { type BlobFiles, diskError, frameOf } from './files.ts';
+import {
+  type BlobName,
+  chunkCount,
+  chunkPosition,
+  type Frame,
+  fileBytes,
+  HEADER_BYTES,
+  storedLength,
+  tablePosition,
+} from './format.ts';
+import type { MemoryTier } from './memory-tier.ts';
+import { readAt } from './read-part.ts';
+import { VerifiedFiles } from './verified-files.ts';
+
+/** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
+const MANIFEST_CHUNKS_MAX = 65_536;
+
+export interface ReaderHost {
+  readonly files: BlobFiles;
+  readonly memory: MemoryTier;
+  readonly encryptionKey: Uint8Array;
+  /** Whether this is still the file of its blob. */
+  isListed(name: BlobName): boolean;
+  /** Removes a damaged or missing blob from the store. */
+  lose(name: BlobName, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Promise<void>;
+}
+
+/**
+ * Reads complete blobs. A chunk is verified when it comes from the disk, and is then sent from the page cache as an extent.
+ * The memory tier holds popular blobs of one piece, those for which extents are impossible, and those whose bytes are needed.
+ */
+export class BlobReader {
+  readonly #host: ReaderHost;
+  readonly #files: VerifiedFiles;
+  readonly #frames = new LRUCache<BlobHash, Frame>({
+    maxSize: MANIFEST_CHUNKS_MAX,
+    sizeCalculation: (frame) => frame.chunks.length + 1,
+  });
+  /** A blob above `PIECE_BYTES` is cached in memory on its second complete read. */
+  readonly #readOnce = new WeakSet<BlobName>();
+
+  constructor(host: ReaderHost) {
+    this.#host = host;
+    this.#files = new VerifiedFiles(host.files, async (file, name, position, length) => {
+      const start = (position - HEADER_BYTES) % CHUNK_BYTES;
+      const chunk = await this.#chunk(file, name, Math.floor((position - HEADER_BYTES) / CHUNK_BYTES));
+      return chunk.subarray(start, start + length);
+    });
+  }
+
+  /** Takes over a file that has just got its name. `whole` is its body, if the writer still has it. Never rejects. */
+  async written(name: BlobName, frame: Frame, whole?: Buffer): Promise<void> {
+    this.#frames.set(name.hash, frame);
+    const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
+    const hasExtents = file && frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
+    if (file) this.#release(name, file);
+    const belongsInMemory = !hasExtents || name.size <= PIECE_BYTES;
+    if (whole && belongsInMemory && this.#host.isListed(name)) this.#host.memory.add(name.hash, whole);
+  }
+
+  /** See `Blobs.extent`. */
+  extent(name: BlobName): Extent | undefined {
+    return name.size > 0 && name.size <= CHUNK_BYTES ? this.#files.extent(name, 0, name.size) : undefined;
+  }
+
+  /** Yields a part of a blob. Without `allowsExtents`, all pieces are bytes. */
+  async *read(name: BlobName, start: number, end: number, allowsExtents: boolean): AsyncGenerator<Piece> {
+    const { memory } = this.#host;
+    const last = Math.min(end, name.size);
+    const held = memory.get(name.hash);
+    if (held) return yield* piecesOf(held, 0, start, last);
+    if (start >= last) return;
+    const file = await this.#hold(name);
+    try {
+      let kept = this.#mayKeep(name, start <= 0 && last === name.size) ? ([] as Buffer[]) : undefined;
+      let hasExtents = false;
+      for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < last; index++) {
+        const base = index * CHUNK_BYTES;
+        const extent =
+          allowsExtents &&
+          this.#files.extent(name, Math.max(start, base), Math.min(last, base + CHUNK_BYTES));
+        if (extent && extent.file === file) {
+          [kept, hasExtents] = [undefined, true];
+          yield extent;
+          continue;
+        }
+        // The kernel may not have sent the earlier extents yet, so a write could have reached them too.
+        if (hasExtents) file.assertUnchanged();
+        const chunk = await this.#chunk(file, name, index);
+        this.#files.verified(name, file, index);
+        const mayBeExtent = allowsExtents && !name.encrypted && name.size > PIECE_BYTES;
+        if (mayBeExtent && isCached(file.fd, HEADER_BYTES + base, 1)) kept = undefined;
+        kept?.push(chunk);
+        if (kept?.length === chunkCount(name.size)) this.#cache(name, kept);
+        yield* piecesOf(chunk, base, start, last);
+      }
+    } finally {
+      this.#release(name, file);
+    }
+  }
+
+  async chunkHashes(name: BlobName): Promise<readonly BlobHash[]> {
+    const known = this.#frames.get(name.hash);
+    if (known) return known.chunks;
+    const file = await this.#hold(name);
+    try {
+      return (await this.#frame(file, name)).chunks;
+    } catch (error) {
+      throw await this.#failed(name, error);
+    } finally {
+      this.#release(name, file);
+    }
+  }
+
+  /** Forgets a file that is being deleted or replaced. */
+  forget(name: BlobName): void {
+    this.#frames.delete(name.hash);
+    this.#files.forget(name);
+  }
+
+  close(): void {
+    this.#files.close();
+  }
+
+  #mayKeep(name: BlobName, isWhole: boolean): boolean {
+    if (name.size <= PIECE_BYTES) return true;
+    if (!isWhole || !this.#host.memory.accepts(name.size)) return false;
+    const isRepeated = this.#readOnce.has(name);
+    this.#readOnce.add(name);
+    return isRepeated;
+  }
+
+  #cache(name: BlobName, chunks: readonly Buffer[]): void {
+    const { memory, isListed } = this.#host;
+    if (!isListed(name)) return;
+    const bytes = (chunks.length === 1 && chunks[0]) || Buffer.concat(chunks);
+    if (name.size <= PIECE_BYTES) memory.offer(name.hash, bytes);
+    else memory.add(name.hash, bytes);
+  }
+
+  /** Reads and verifies a chunk. Throws `CONTENT_MISMATCH` or `STORE_IO`. */
+  async #chunk(file: OpenFile, name: BlobName, index: number): Promise<Buffer> {
+    const { hash } = name;
+    try {
+      const [{ chunks, salt }, stored] = await this.#stored(file, name, index);
+      const chunk = salt ? new ChunkCipher(this.#host.encryptionKey, salt).decrypt(index, stored) : stored;
+      if (chunkHashOf(chunk) === chunks[index]) return chunk;
+      throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of ${hash} is damaged`, { hash, index });
+    } catch (error) {
+      throw await this.#failed(name, error);
+    }
+  }
+
+  async #stored(file: OpenFile, name: BlobName, index: number): Promise<[Frame, Buffer]> {
+    if (name.size > PIECE_BYTES) {
+      const frame = await this.#frame(file, name);
+      return [
+        frame,
+        await this.#bytes(file, name, chunkPosition(index, name.encrypted), storedLength(name, index)),
+      ];
+    }
+    // Each call of the thread pool costs more than the bytes of the frame.
+    const all = await this.#bytes(file, name, 0, fileBytes(name));
+    const frame = frameOf(all.subarray(0, HEADER_BYTES), all.subarray(tablePosition(name)), name);
+    return [frame, all.subarray(HEADER_BYTES, tablePosition(name))];
+  }
+
+  async #frame(file: OpenFile, name: BlobName): Promise<Frame> {
+    const known = this.#frames.get(name.hash);
+    // A reader may still have the plain file open that was encrypted a moment ago.
+    if (known && (known.salt !== undefined) === name.encrypted) return known;
+    const header = await this.#bytes(file, name, 0, HEADER_BYTES);
+    const table = await this.#bytes(file, name, tablePosition(name), fileBytes(name) - tablePosition(name));
+    const frame = frameOf(header, table, name);
+    if (this.#host.isListed(name)) this.#frames.set(name.hash, frame);
+    return frame;
+  }
+
+  async #bytes(file: OpenFile, name: BlobName, position: number, length: number): Promise<Buffer> {
+    this.#files.beforeRead(name, file, position, length);
+    const bytes = await readAt(file.fd, position, length);
+    if (bytes.length < length) throw new PresageError('CONTENT_MISMATCH', 'a blob file is truncated');
+    return bytes;
+  }
+
+  async #hold(name: BlobName): Promise<OpenFile> {
+    try {
+      return await this.#files.hold(name);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, 'opening a blob');
+      await this.#host.lose(name, 'CONTENT_MISSING');
+      throw new PresageError('CONTENT_MISSING', `blob ${name.hash} has no file`, { hash: name.hash }, error);
+    }
+  }
+
+  #release(name: BlobName, file: OpenFile): void {
+    // The blob may have been deleted while its file was being opened.
+    if (!this.#host.isListed(name)) this.#files.forget(name);
+    file.release();
+  }
+
+  async #failed(name: BlobName, error: unknown): Promise<PresageError> {
+    const failure = diskError(error, 'reading a blob');
+    if (failure.code === 'CONTENT_MISMATCH') await this.#host.lose(name, failure.code);
+    return failure;
+  }
+}
+
+/** Yields the part of `chunk` between the blob offsets `start` and `end`. `base` is the offset of the chunk. */
+export function* piecesOf(chunk: Buffer, base: number, start: number, end: number): Generator<Uint8Array> {
+  const last = Math.min(chunk.length, end - base);
+  for (let at = Math.max(0, start - base); at < last; at += PIECE_BYTES)
+    yield chunk.subarray(at, Math.min(at + PIECE_BYTES, last));
+}

@@ -1,0 +1,157 @@
+import { close, closeSync, open } from 'node:fs';
+import { promisify } from 'node:util';
+import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
+import { Extent, type FileStamp } from '../../../protocol/ports/extents.ts';
+import { OpenFile, openFilesMax, stampOf } from '../../platform/open-file.ts';
+import { isCached, openIfCached } from '../../platform/page-cache.ts';
+import type { BlobFiles } from './files.ts';
+import { type BlobName, HEADER_BYTES } from './format.ts';
+
+/** Maximum number of files that stay open for their next reader, and their share of the process's limit. */
+const KEPT = { max: 4_096, share: 1 / 8 };
+/**
+ * Time after which a chunk is hashed again, real ms. Another program, such as a backup, may have brought it back from the
+ * disk without our noticing.
+ */
+const VERIFIED_MS = 10 * 60_000;
+
+/** The chunks of a file that were found right while it had this stamp. */
+interface Verified {
+  readonly stamp: FileStamp;
+  readonly until: number;
+  readonly chunks: boolean[];
+}
+
+/** Reads and verifies the bytes at a position in the file of a blob. */
+export type LoadBytes = (
+  file: OpenFile,
+  name: BlobName,
+  position: number,
+  length: number,
+) => Promise<Uint8Array>;
+
+/** Opens the files of blobs, and knows which of their chunks in the page cache need not be hashed again. */
+export class VerifiedFiles {
+  readonly #paths: BlobFiles;
+  readonly #load: LoadBytes;
+  readonly #keptMax = Math.min(KEPT.max, Math.floor(KEPT.share * openFilesMax()));
+  readonly #verified = new WeakMap<BlobName, Verified>();
+  /** The open file of a blob, for as long as anybody holds it. */
+  readonly #open = new Map<BlobName, OpenFile>();
+  /** The files that this class holds, oldest first. */
+  readonly #kept = new Set<OpenFile>();
+
+  constructor(paths: BlobFiles, load: LoadBytes) {
+    this.#paths = paths;
+    this.#load = load;
+  }
+
+  /** Returns the file of a blob, which the caller must release. Throws the system's error. */
+  async hold(name: BlobName): Promise<OpenFile> {
+    const known = this.#current(name);
+    known?.hold();
+    if (known) return known;
+    const path = this.#paths.path(name);
+    const fd = openIfCached(path) ?? (await promisify(open)(path, 'r'));
+    if (!this.#open.has(name)) return this.#adopt(name, fd);
+    closeSync(fd);
+    return this.hold(name);
+  }
+
+  /** Returns a part of one chunk, if it is verified and needs no disk. The caller must hold its file at once. */
+  extent(name: BlobName, start: number, end: number): Extent | undefined {
+    const verified = this.#verified.get(name);
+    if (!verified?.chunks[Math.floor(start / CHUNK_BYTES)] || performance.now() > verified.until)
+      return undefined;
+    const file = this.#current(name) ?? this.#reopen(name);
+    const [position, length] = [HEADER_BYTES + start, end - start];
+    if (!file || this.#verified.get(name) !== verified || !file.isReady(position, length)) return undefined;
+    return new Extent(file, position, length, length === name.size ? name.hash : undefined);
+  }
+
+  /** Call it before a read. One from the disk may bring back other chunks too, which must then be verified again. */
+  beforeRead(name: BlobName, file: OpenFile, position: number, length: number): void {
+    const isTrusted = this.#verified.get(name)?.chunks.includes(true);
+    if (!isTrusted || isCached(file.fd, position, length)) return;
+    file.doubt();
+    this.#open.get(name)?.doubt();
+    this.forget(name);
+  }
+
+  /** Records that a chunk was just found right. Returns whether it can now be sent as an extent. */
+  verified(name: BlobName, file: OpenFile, index: number): boolean {
+    const known = this.#verified.get(name);
+    if (!known || name.encrypted || this.#open.get(name) !== file || file.isDoubted) return false;
+    if (!isCached(file.fd, HEADER_BYTES + index * CHUNK_BYTES, 1)) return false;
+    const verified = performance.now() > known.until ? this.#begin(name, known.stamp) : known;
+    verified.chunks[index] = true;
+    this.#keep(file);
+    return true;
+  }
+
+  /** Forgets what is known about a blob. Its readers keep their file. */
+  forget(name: BlobName): void {
+    const file = this.#open.get(name);
+    this.#verified.delete(name);
+    this.#open.delete(name);
+    if (file && this.#kept.delete(file)) file.release();
+  }
+
+  close(): void {
+    for (const name of [...this.#open.keys()]) this.forget(name);
+  }
+
+  /** Returns the open file of a blob, unless its bytes have to be verified again. */
+  #current(name: BlobName): OpenFile | undefined {
+    const file = this.#open.get(name);
+    if (!file || (!file.isDoubted && file.state() === 'same')) return file;
+    this.forget(name);
+    return undefined;
+  }
+
+  #reopen(name: BlobName): OpenFile | undefined {
+    // Beyond this number, slow clients hold many files. Further ones must come within their quotas.
+    const fd = this.#open.size < 2 * this.#keptMax ? openIfCached(this.#paths.path(name)) : undefined;
+    if (fd === undefined) return undefined;
+    const file = this.#adopt(name, fd);
+    this.#keep(file);
+    file.release();
+    return file;
+  }
+
+  #adopt(name: BlobName, fd: number): OpenFile {
+    const stamp = stampOf(fd);
+    const known = this.#verified.get(name)?.stamp;
+    if (known?.ctimeMs !== stamp.ctimeMs || known.size !== stamp.size) this.#begin(name, stamp);
+    const file: OpenFile = new OpenFile(fd, {
+      stamp,
+      load: (position, length) => this.#load(file, name, position, length),
+      close: () => {
+        // Closing a deleted file frees its blocks, which may wait for the disk.
+        if (this.#open.get(name) !== file) return close(fd, () => undefined);
+        this.#open.delete(name);
+        if (file.isDoubted) this.#verified.delete(name);
+        closeSync(fd);
+      },
+    });
+    this.#open.set(name, file);
+    return file;
+  }
+
+  #begin(name: BlobName, stamp: FileStamp): Verified {
+    const verified = { stamp, until: performance.now() + VERIFIED_MS, chunks: [] };
+    this.#verified.set(name, verified);
+    return verified;
+  }
+
+  #keep(file: OpenFile): void {
+    if (this.#kept.has(file)) return;
+    for (const oldest of this.#kept) {
+      if (this.#kept.size < this.#keptMax) break;
+      this.#kept.delete(oldest);
+      oldest.release();
+    }
+    file.hold();
+    this.#kept.add(file);
+  }
+}
