@@ -6,6 +6,9 @@ import { fileURLToPath } from 'node:url';
 /** Delay until the compile cache is written, ms. Node writes it on exit, but not if the daemon is killed. */
 const FLUSH_MS = 5000;
 
+/** Time for the last output of a start that has failed, ms. */
+const EXIT_MS = 500;
+
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
 const required: string = engines.node.replace('>=', '');
 if (rankOf(process.versions.node) >= rankOf(required)) void main();
@@ -55,4 +58,6 @@ async function main(): Promise<void> {
   process.on('unhandledRejection', fatal);
 
   process.exitCode = await runCli(process.argv.slice(2), io);
+  // `start` returns only if it fails. A thread or timer that is left must not keep a supervisor from restarting it.
+  if (process.argv[2] === 'start') setTimeout(() => process.exit(), EXIT_MS).unref();
 }

@@ -172,7 +172,7 @@ export const ERRORS = {
   ],
   STORE_CORRUPT: [
     'A record on disk is damaged and was quarantined.',
-    'No action needed; lost responses are fetched again. If this recurs, check the disk.',
+    'A running PoP needs no action, and fetches lost responses again. If a start fails, move the file or folder that the message names away. If this recurs, check the disk.',
   ],
   STORE_LOCKED: [
     'Another process uses the data directory.',

@@ -49,8 +49,13 @@ const KINDS = {
   },
   PURGES_UNWRITABLE: { meaning: 'Purges and votes cannot be written.', unready: 'purges cannot be written' },
   RESPONSES_UNWRITABLE: { meaning: 'Responses cannot be written.' },
+  DATABASE_FULL: {
+    meaning: 'The disk is full, so only purges and documents are written, into a reserve.',
+    effect: 'This PoP serves and purges, but does not vote.',
+  },
   PURGES_LOST: { meaning: 'Purges were lost on a damaged disk.' },
   PURGES_RESTORED: { meaning: 'Lost purges have been restored or replaced.' },
+  DATABASE_REPAIRED: { meaning: 'The database was damaged, and has been repaired.' },
   NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
   FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
   RESTART_NEEDED: { meaning: 'The charter or the certificate has a change that needs a restart.' },

@@ -142,7 +142,8 @@ async function readRecords({ database, genesis }: AgreementDeps): Promise<Record
       records[kind].set(key.join('/'), value);
     }
   }
-  await table.batch(foreign.map((key) => ({ type: 'del', key })));
+  // On a full disk, they stay until the next start.
+  await table.batch(foreign.map((key) => ({ type: 'del', key }))).catch(() => undefined);
   return records;
 }
 

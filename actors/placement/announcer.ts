@@ -115,7 +115,8 @@ class Announcer implements Behavior<Message> {
       if (open.length === list.length) continue;
       this.#announcements.set(pop, open);
       if (pop !== self) continue;
-      for (const { key16, at } of list) if (now > at + LEAD_MS) await table.del(key16);
+      // A row that a full disk cannot delete is dropped after the next start.
+      for (const { key16, at } of list) if (now > at + LEAD_MS) await table.del(key16).catch(() => undefined);
     }
     if (this.#context.clock.monotonic() - this.#publishedAt >= REPEAT_MS) await this.#publish();
     announced(

@@ -9,10 +9,10 @@ export const META: TableSpec<number> = {
   decode: (data) => decode(data, { name: 'meta row', maxBytes: 16, schema: uint() }),
 };
 
-/** Returns a number that rises with every start, at least the time in ms. It is on disk when the promise resolves. */
+/** Returns a number that rises with every start, at least the time in ms. If it cannot be written, the time must do. */
 export async function nextIncarnation(database: Database, now: number): Promise<number> {
   const meta = database.table(META);
   const incarnation = Math.max(((await meta.get('incarnation')) ?? 0) + 1, Math.floor(now));
-  await meta.put('incarnation', incarnation, { sync: true });
+  await meta.put('incarnation', incarnation, { sync: true }).catch(() => undefined);
   return incarnation;
 }

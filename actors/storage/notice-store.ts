@@ -26,7 +26,7 @@ import { Witness } from './witness.ts';
 
 /** Key of the summary, after those of all notices. */
 const SUMMARY = '~';
-/** `Checkpoint.ownSum` while notices are missing. It matches no set of purges. */
+/** The witnessed sum of this PoP's purges while notices are missing. It matches no set of purges. */
 const UNKNOWN_SUM = 2n ** 64n - 1n;
 /** Content that is evicted when the disk is full, bytes. The database needs half of it to recover. */
 const EVICTED_BYTES = 16 << 20;
@@ -35,7 +35,7 @@ const EVICTED_BYTES = 16 << 20;
 interface Summary {
   readonly count: number;
   readonly sum: bigint;
-  /** See `Checkpoint.generation`. */
+  /** Number of writes so far. */
   readonly generation: number;
   /** Whether an earlier loss is not repaired yet. */
   readonly damaged: boolean;
@@ -121,9 +121,10 @@ export class NoticeStore {
   #reconciled = false;
   #sum = 0n;
   #ownSum = 0n;
-  /** `Checkpoint.ownSum` when this PoP started. */
+  /** The witnessed sum of this PoP's purges when it started. */
   #expectedOwnSum = UNKNOWN_SUM;
   #generation = 0;
+  #ticksOnReserve = 0;
   #writeFailure: ErrorCode | undefined;
   #queue: PendingWrite[] = [];
   #writing: Promise<void> | undefined;
@@ -140,7 +141,7 @@ export class NoticeStore {
     { alone, ...options }: LedgerOptions & { readonly alone: boolean },
     deps: NoticeStoreDeps,
   ): Promise<NoticeStore> {
-    const store = new NoticeStore(options, await Witness.open(deps.disk), deps);
+    const store = new NoticeStore(options, await Witness.open(deps.disk, 'notices'), deps);
     await store.#load();
     store.reconciled = alone;
     store.caughtUp = alone;
@@ -172,13 +173,14 @@ export class NoticeStore {
   }
 
   async #detectLoss({ count, sum, generation, damaged }: Summary): Promise<void> {
-    const { log, metrics } = this.#deps;
+    const { log, metrics, database } = this.#deps;
     const checkpoint = await this.#witness.read();
-    const witnessed = checkpoint?.generation ?? 0;
-    this.ledger.restoreOwnSeq(checkpoint?.ownSeq ?? 0);
+    const [witnessed, ownSeq, ownSum] = checkpoint ?? [0, 0, UNKNOWN_SUM];
+    this.ledger.restoreOwnSeq(ownSeq);
     this.#generation = Math.max(generation, witnessed);
-    if (checkpoint && witnessed >= generation) this.#expectedOwnSum = checkpoint.ownSum;
+    if (witnessed >= generation) this.#expectedOwnSum = ownSum;
     this.damaged = damaged || generation < witnessed || count !== this.#stored.size || sum !== this.#sum;
+    this.damaged ||= !checkpoint && database.wasRepaired === true;
     this.wasDamaged = this.damaged;
     if (this.damaged) {
       metrics.count('errors_total', { code: 'STORE_CORRUPT' });
@@ -188,7 +190,9 @@ export class NoticeStore {
       log.warn('the witness file of the purges is damaged or missing, and is written again');
     }
     // After a crash between the two writes, the last notices would be acknowledged without a witness.
-    if (witnessed < generation) await this.#writeCheckpoint();
+    if (witnessed < generation) await this.#writeCheckpoint().catch(this.#failed);
+    // An empty file would need space for the first purge, which a full disk does not have.
+    else if (!checkpoint && !this.damaged) await this.#writeCheckpoint().catch(this.#failed);
   }
 
   /** Whether this PoP has all notices of at least one peer. Maintained by the actor. */
@@ -223,6 +227,17 @@ export class NoticeStore {
     if (!this.#writing) this.write([], []).catch(() => undefined);
   }
 
+  /**
+   * Evicts content while the database lives on its reserve. Call it once per second. The pauses double, because another
+   * program may take all that is freed.
+   */
+  relieveDisk(): void {
+    const { database, freeSpace } = this.#deps;
+    const ticks = database.isOnReserve ? this.#ticksOnReserve + 1 : 0;
+    this.#ticksOnReserve = ticks;
+    if (Number.isInteger(Math.log2(ticks))) freeSpace(EVICTED_BYTES).catch(() => undefined);
+  }
+
   /** Returns the notices that are active but not on disk, for example because the actor failed before writing them. */
   unwritten(): Notice[] {
     return [...this.ledger.list()].filter(({ id }) => !this.#stored.has(id));
@@ -247,13 +262,17 @@ export class NoticeStore {
         this.#writeFailure = undefined;
         for (const { resolve } of batch) resolve();
       } catch (error) {
-        this.#writeFailure = codeOf(error, 'STORE_IO');
+        this.#failed(error);
         for (const { reject } of batch) reject(error);
       }
     }
     // No `await` between the last queue check and this line, or a write queued in between would never start.
     this.#writing = undefined;
   }
+
+  readonly #failed = (error: unknown): void => {
+    this.#writeFailure = codeOf(error, 'STORE_IO');
+  };
 
   /** On a full disk, evicts content and tries once more, because a purge matters more than a cached response. */
   async #writeOrEvict(batch: readonly PendingWrite[]): Promise<void> {
@@ -302,9 +321,10 @@ export class NoticeStore {
     if (issuer === this.ledger.self && kind === 'purge') this.#ownSum ^= numberOf(id);
   }
 
+  /** Writes the generation, this PoP's last sequence number, and the exclusive or of the ids of its purges. */
   #writeCheckpoint(): Promise<void> {
     const ownSum = this.damaged ? UNKNOWN_SUM : this.#ownSum;
-    return this.#witness.write({ generation: this.#generation, ownSeq: this.ledger.lastOwnSeq, ownSum });
+    return this.#witness.write([this.#generation, this.ledger.lastOwnSeq, ownSum]);
   }
 
   async close(): Promise<void> {

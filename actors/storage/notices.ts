@@ -180,6 +180,7 @@ class NoticesActor implements Behavior<Message> {
   /** Takes the next step after a failed write or a loss of notices. */
   #recover(): void {
     const { store, roster } = this.#deps;
+    store.relieveDisk();
     if (store.writeFailure) store.probe();
     else if (store.damaged && !this.#isPurgingAll && store.unwritten().length === 0) {
       const step = this.#repair.tick({

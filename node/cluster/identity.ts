@@ -1,5 +1,5 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AgreementMembership } from '../../actors/supervision/parts.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
@@ -163,7 +163,13 @@ async function standaloneKey(path: string): Promise<KeyObject> {
     }
   }
   const { privateKey } = generateKeyPairSync('ed25519');
-  await writeFile(path, privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600, flag: 'wx' });
+  const pem = privateKey.export({ type: 'pkcs8', format: 'pem' });
+  await writeFile(path, pem, { mode: 0o600, flag: 'wx' }).catch(async (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOSPC') throw error;
+    // An empty file would make the next start fail too.
+    await rm(path, { force: true });
+    throw new PresageError('STORE_FULL', `${path} cannot be written`, {}, error);
+  });
   return privateKey;
 }
 

@@ -2,6 +2,7 @@ import { isIP } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
+import { VoteGuard } from '../../actors/demand/vote-guard.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
@@ -160,6 +161,8 @@ export async function startPop(
     estimates,
   });
   onClose('notices', () => store.notices.close());
+  const votes = await VoteGuard.open(identity.membership && store.witnesses, log);
+  onClose('votes', () => votes.close());
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
 
@@ -237,7 +240,7 @@ export async function startPop(
     self,
     charter: operator.charters,
     network: networkOf(self, { ...connections, operator }, alone),
-    storage: storageOf(store),
+    storage: { ...storageOf(store), database: votes.around(database) },
     resources: { sites, names },
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, edge, puller),

@@ -97,11 +97,25 @@ const diskRemedy = (code: string, config: Config): string =>
     ? `free space on ${diskOf(config)}`
     : `check that ${diskOf(config)} works and is writable`;
 
-function* resourceProblems({ store: { notices, replicas }, config, memory }: Examined): Iterable<Problem> {
+function* resourceProblems({
+  store: { database, notices, replicas },
+  config,
+  memory,
+}: Examined): Iterable<Problem> {
   if (replicas.writeFailure) {
     const what = `responses cannot be written (${replicas.writeFailure})`;
     yield problem('RESPONSES_UNWRITABLE', what, diskRemedy(replicas.writeFailure, config));
   }
+  if (database.isOnReserve) {
+    const what = 'the disk is full, so this PoP does not vote, and writes purges into a reserve';
+    yield problem('DATABASE_FULL', what, diskRemedy('STORE_FULL', config));
+  }
+  if (database.wasRepaired)
+    yield problem(
+      'DATABASE_REPAIRED',
+      'the database was damaged and has been repaired',
+      `check ${diskOf(config)}, then restart this PoP to clear this message`,
+    );
   if (notices.damaged)
     yield problem(
       'PURGES_LOST',

@@ -1,8 +1,9 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { chmod, open, readFile } from 'node:fs/promises';
+import { chmod, open, readFile, rm } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { PresageError } from '../../protocol/errors.ts';
+import { diskError } from '../storage/blobs/files.ts';
 
 /** File in the data directory that holds the bearer token of the loopback port. */
 export const TOKEN_FILE = 'rpc.token';
@@ -23,7 +24,9 @@ export async function openToken(dataDir: string): Promise<string> {
     }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') {
-      throw new PresageError('STORE_IO', `cannot write ${file}`, { file }, error);
+      // An empty file would make the next start fail too.
+      await rm(file, { force: true }).catch(() => undefined);
+      throw diskError(error, `cannot write ${file}`);
     }
   }
   await chmod(file, 0o600);

@@ -1,6 +1,4 @@
-import { rm, writeFile } from 'node:fs/promises';
 import { crc32 } from 'node:zlib';
-import { Level } from 'level';
 import { type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import {
   type Database,
@@ -10,10 +8,14 @@ import {
   type TableName,
   type TableSpec,
   type TableWrite,
+  VITAL_TABLES,
   type WriteOptions,
 } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { type LevelOptions, type Opened, openStore, probeRoom, type Store } from './leveldb/directory.ts';
+import { reasonOf, storeError } from './leveldb/errors.ts';
+import { type RawWrite, Reserve } from './leveldb/reserve.ts';
 
 /** Key prefix of quarantined records. All numbers in `TABLES` must be lower. */
 const QUARANTINE_PREFIX = 0xff;
@@ -23,75 +25,64 @@ const QUARANTINE_RECORDS_MAX = 1000;
 const CHECKSUM_BYTES = 4;
 /** Number of entries that an iterator fetches per call to LevelDB. */
 const ITERATOR_BATCH = 256;
-/** Size of the test file that recovery writes first. It exceeds the space that LevelDB needs to replay its log. */
-const PROBE_BYTES = 8 << 20;
 
-type Store = Level<string, Uint8Array>;
-/** In Node, `Level` is classic-level, whose `repair` the types of `level` omit. */
-type Repairing = typeof Level & { repair(location: string): Promise<void> };
-type Raw = { type: 'put'; key: string; value: Uint8Array } | { type: 'del'; key: string };
+type Entry = [key: string, value: Uint8Array];
 
-export interface LevelOptions {
-  readonly log: Log;
-  readonly metrics: Metrics;
+/** `gte` inclusive, `lt` exclusive. */
+interface Range {
+  readonly gte: string;
+  readonly lt: string;
+  readonly reverse: boolean;
 }
 
 /**
- * Opens or creates the database in `directory`. LevelDB lets concurrent `sync` writes share an fsync. Repairs damage
- * that LevelDB detects, and logs a warning. Throws `STORE_LOCKED`, `STORE_CORRUPT` (beyond repair) or `STORE_IO`.
+ * Opens or creates the database in `directory`, even if it is damaged or the disk is full. LevelDB lets concurrent `sync`
+ * writes share an fsync. Throws `STORE_LOCKED`, `STORE_FULL` or `STORE_IO`.
  */
-export async function openLevel(directory: string, { log, metrics }: LevelOptions): Promise<Database> {
-  const store: Store = new Level(directory, { keyEncoding: 'utf8', valueEncoding: 'view' });
-  try {
-    await store.open();
-  } catch (error) {
-    if (levelCode(error) !== 'LEVEL_CORRUPTION') throw storeError(error, directory);
-    log.warn('the database is damaged; repairing it, some recent records may be lost', {
-      directory,
-      reason: reasonOf(error),
-    });
-    metrics.count('errors_total', { code: 'STORE_CORRUPT' });
-    try {
-      await (Level as Repairing).repair(directory);
-      await store.open();
-    } catch (failure) {
-      throw new PresageError(
-        'STORE_CORRUPT',
-        `the database in ${directory} cannot be repaired: ${reasonOf(failure)}. ` +
-          'Move the directory away; the PoP then fetches its state again.',
-        { directory },
-        failure,
-      );
-    }
-    log.warn('the database is repaired', { directory });
-  }
-  return new LevelDatabase(store, directory, log, metrics);
+export async function openLevel(directory: string, options: LevelOptions): Promise<Database> {
+  const opened = await openStore(directory, options);
+  const database = new LevelDatabase(opened, await Reserve.open(`${directory}.reserve`), directory, options);
+  await database.resume();
+  return database;
 }
 
 class LevelDatabase implements Database {
-  readonly #store: Store;
+  wasRepaired = false;
+  #opened: Opened;
+  readonly #reserve: Reserve;
   readonly #directory: string;
   readonly #log: Log;
   readonly #metrics: Metrics;
   /** Writes in progress. Exclusive operations wait for them. */
-  readonly #writes = new Set<Promise<void>>();
+  readonly #writes = new Set<Promise<unknown>>();
   /** The exclusive operation in progress. New reads and writes wait for it. */
   #pause: Promise<void> | undefined;
-  /** Error of a failed write. Cleared when the store is reopened. */
+  /** Why LevelDB must not be written. Cleared when the store is reopened. */
   #broken: PresageError | undefined;
-  #triedAt = 0;
+  #triedAt = Number.NEGATIVE_INFINITY;
+  #recovery: Promise<void> | undefined;
+  #retries: NodeJS.Timeout | undefined;
   #quarantined: number | undefined;
   #closed = false;
 
-  constructor(store: Store, directory: string, log: Log, metrics: Metrics) {
-    this.#store = store;
+  constructor(opened: Opened, reserve: Reserve, directory: string, { log, metrics }: LevelOptions) {
+    this.#opened = opened;
+    this.#reserve = reserve;
     this.#directory = directory;
     this.#log = log;
     this.#metrics = metrics;
   }
 
+  get #store(): Store {
+    return this.#opened.store;
+  }
+
   get writeFailure(): ErrorCode | undefined {
-    return this.#broken?.code;
+    return this.isOnReserve ? undefined : this.#broken?.code;
+  }
+
+  get isOnReserve(): boolean {
+    return this.#broken?.code === 'STORE_FULL' && !this.#reserve.isExhausted;
   }
 
   table<V>(spec: TableSpec<V>): Table<V> {
@@ -101,65 +92,117 @@ class LevelDatabase implements Database {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
+    clearInterval(this.#retries);
+    await this.#recovery;
     await this.#pause;
     await Promise.allSettled(this.#writes);
-    await this.#store.close();
+    await this.#reserve.close();
+    await this.#opened.close();
   }
 
   async get(key: string): Promise<Uint8Array | undefined> {
-    while (this.#pause) await this.#pause;
-    this.#refuseClosed();
-    try {
-      return await this.#store.get(key);
-    } catch (error) {
-      throw storeError(error, this.#directory);
+    for (;;) {
+      while (this.#pause) await this.#pause;
+      this.#refuseClosed();
+      const reserved = this.#reserve.rows.get(key);
+      if (reserved !== undefined) return reserved ?? undefined;
+      const store = this.#store;
+      try {
+        return await store.get(key);
+      } catch (error) {
+        await this.#readFailed(store, error);
+      }
     }
   }
 
-  async *entries(range: { gte: string; lt: string; reverse: boolean; limit: number }) {
-    while (this.#pause) await this.#pause;
-    this.#refuseClosed();
-    const iterator = this.#store.iterator(range);
-    try {
-      for (;;) {
-        const batch = await iterator.nextv(ITERATOR_BATCH);
-        if (batch.length === 0) return;
-        yield* batch;
+  /** Yields the rows of LevelDB and of the reserve, which are newer. */
+  async *entries(range: Range): AsyncGenerator<Entry> {
+    const precedes = (a: string, b: string) => (range.reverse ? a > b : a < b);
+    const reserved = new Map([...this.#reserve.rows].filter(([key]) => key >= range.gte && key < range.lt));
+    const waiting = [...reserved]
+      .flatMap(([key, value]): Entry[] => (value ? [[key, value]] : []))
+      .sort(([a], [b]) => (precedes(a, b) ? -1 : 1));
+    for await (const batch of this.#batches(range))
+      for (const entry of batch) {
+        while (waiting[0] && precedes(waiting[0][0], entry[0])) yield* waiting.splice(0, 1);
+        if (!reserved.has(entry[0])) yield entry;
       }
-    } catch (error) {
-      throw storeError(error, this.#directory);
-    } finally {
-      await iterator.close();
+    yield* waiting;
+  }
+
+  /** Continues after the last key if the store is reopened meanwhile. */
+  async *#batches({ gte, lt, reverse }: Range): AsyncGenerator<Entry[]> {
+    for (let last: string | undefined; ; ) {
+      while (this.#pause) await this.#pause;
+      this.#refuseClosed();
+      const store = this.#store;
+      const rest = last === undefined ? { gte, lt } : reverse ? { gte, lt: last } : { gt: last, lt };
+      let iterator: ReturnType<typeof store.iterator<string, Uint8Array>> | undefined;
+      try {
+        iterator = store.iterator({ ...rest, reverse });
+        for (;;) {
+          const batch = await iterator.nextv(ITERATOR_BATCH);
+          if (batch.length === 0) return;
+          last = batch.at(-1)?.[0];
+          yield batch;
+        }
+      } catch (error) {
+        await this.#readFailed(store, error);
+      } finally {
+        await iterator?.close();
+      }
     }
   }
 
-  async write(writes: readonly Raw[], sync: boolean): Promise<void> {
-    if (this.#broken) await this.#recover();
-    while (this.#pause) await this.#pause;
-    this.#refuseClosed();
-    if (this.#broken) throw this.#broken;
-    // No `await` until the write is in `#writes`: exclusive operations wait only for the writes listed there.
-    const writing = this.#store.batch([...writes], { sync });
-    const settled = writing.then(
-      () => undefined,
-      () => undefined,
-    );
-    this.#writes.add(settled);
-    try {
-      await writing;
-    } catch (error) {
-      const failure = storeError(error, this.#directory);
-      this.#metrics.count('errors_total', { code: failure.code });
-      if (!this.#closed && !this.#broken) {
-        this.#broken = failure;
-        this.#triedAt = performance.now();
-        this.#log.error('the database cannot be written; reads continue', { error: failure });
-      }
-    } finally {
-      this.#writes.delete(settled);
+  /** Throws the error, unless the store has been reopened since, or can be repaired now. */
+  async #readFailed(store: Store, error: unknown): Promise<void> {
+    const failure = storeError(error, this.#directory);
+    if (failure.code === 'STORE_CORRUPT' && store === this.#store) {
+      this.#break(failure);
+      await this.#recover();
     }
-    // Also fail if a concurrent write failed: data after a torn record in LevelDB's log is lost at the next start.
-    if (this.#broken) throw this.#broken;
+    while (this.#pause) await this.#pause;
+    if (store === this.#store) throw failure;
+  }
+
+  /** A write that `isVital` goes to the reserve while the disk is full. */
+  async write(writes: readonly RawWrite[], sync: boolean, isVital: boolean): Promise<void> {
+    for (;;) {
+      if (this.#broken && !(isVital && this.isOnReserve)) await this.#recover();
+      while (this.#pause) await this.#pause;
+      this.#refuseClosed();
+      const broken = this.#broken;
+      // No `await` until the write is in `#writes`: exclusive operations wait only for the writes listed there.
+      if (broken) {
+        const isKept = isVital && broken.code === 'STORE_FULL' && this.#listed(this.#reserve.append(writes));
+        if (await isKept) return;
+        throw broken;
+      }
+      await this.#listed(
+        this.#store.batch([...writes], { sync }).catch((error: unknown) => this.#break(error)),
+      );
+      // Also fail if a concurrent write failed: data after a torn record in LevelDB's log is lost at the next start.
+      if (!this.#broken) return;
+      if (!isVital) throw this.#broken;
+    }
+  }
+
+  #listed<T>(writing: Promise<T>): Promise<T> {
+    this.#writes.add(writing);
+    return writing.finally(() => this.#writes.delete(writing));
+  }
+
+  /** Stops writing to LevelDB until it is reopened. */
+  #break(error: unknown): void {
+    const failure = storeError(error, this.#directory);
+    this.#metrics.count('errors_total', { code: failure.code });
+    if (!this.#broken) {
+      // Damage is repaired at once, but a disk needs time.
+      if (failure.code !== 'STORE_CORRUPT') this.#triedAt = performance.now();
+      this.#log.error('the database cannot be written; reads continue', { error: failure });
+    }
+    this.#broken ??= failure;
+    if (!this.#closed) this.#retries ??= setInterval(() => void this.#recover(), RECOVER_MS).unref();
   }
 
   /** Quarantines a damaged record, unless it has been overwritten since it was read. */
@@ -197,30 +240,50 @@ class LevelDatabase implements Database {
 
   /**
    * Reopens the store if the disk accepts writes again, which starts a new log. Until then only reads are allowed,
-   * because a failed write leaves a torn record in LevelDB's log and later records would be lost.
+   * because a failed write leaves a torn record in LevelDB's log and later records would be lost. Never rejects.
    */
   async #recover(): Promise<void> {
-    if (performance.now() - this.#triedAt < RECOVER_MS) return;
-    this.#triedAt = performance.now();
-    const probe = `${this.#directory}.probe`;
-    try {
-      await writeFile(probe, Buffer.alloc(PROBE_BYTES), { flush: true });
-    } catch {
-      return;
-    } finally {
-      await rm(probe, { force: true }).catch(() => undefined);
+    if (!this.#recovery && performance.now() - this.#triedAt >= RECOVER_MS) {
+      this.#triedAt = performance.now();
+      this.#recovery = this.#reopen().finally(() => {
+        this.#recovery = undefined;
+      });
     }
-    await this.#exclusively(async () => {
-      if (!this.#broken) return;
-      try {
-        await this.#store.close();
-        await this.#store.open();
-        this.#broken = undefined;
-        this.#log.info('the database can be written again', { directory: this.#directory });
-      } catch (error) {
-        this.#broken = storeError(error, this.#directory);
-      }
-    });
+    await this.#recovery;
+  }
+
+  async #reopen(): Promise<void> {
+    try {
+      // A damaged store is reopened even on a full disk, because it cannot be read either.
+      if (this.#broken?.code !== 'STORE_CORRUPT') await probeRoom(this.#directory);
+      await this.#exclusively(async () => {
+        if (!this.#broken) return;
+        await this.#opened.close();
+        this.#opened = await openStore(this.#directory, { log: this.#log, metrics: this.#metrics });
+        await this.resume();
+      });
+    } catch (error) {
+      this.#log.debug('the database cannot be reopened yet', { reason: reasonOf(error) });
+    }
+  }
+
+  /** Allows writes to a store that has just been opened, after those of the reserve. */
+  async resume(): Promise<void> {
+    const { store, failure, isRepaired } = this.#opened;
+    this.wasRepaired ||= isRepaired;
+    try {
+      if (failure) throw failure;
+      await this.#reserve.drain((writes) => store.batch(writes, { sync: true }));
+      await this.#reserve.grow();
+    } catch (error) {
+      this.#break(error);
+      this.#broken = storeError(error, this.#directory);
+      return;
+    }
+    if (this.#broken) this.#log.info('the database can be written again', { directory: this.#directory });
+    this.#broken = undefined;
+    clearInterval(this.#retries);
+    this.#retries = undefined;
   }
 
   /** Runs `work` after all writes in progress, and delays new operations until it ends. */
@@ -269,9 +332,8 @@ class LevelTable<V> implements Table<V> {
       gte: prefixed(prefix, range.gte ?? ''),
       lt: range.lt === undefined ? prefixed(prefix + 1, '') : prefixed(prefix, range.lt),
       reverse: range.reverse ?? false,
-      // The loop below applies the limit, because damaged records must not count toward it.
-      limit: -1,
     });
+    // The limit is applied here, because damaged records must not count toward it.
     if (limit === 0) return;
     let count = 0;
     for await (const [full, stored] of raw) {
@@ -293,13 +355,13 @@ class LevelTable<V> implements Table<V> {
 
   async batch(writes: readonly TableWrite<V>[], { sync = false }: WriteOptions = {}): Promise<void> {
     if (writes.length === 0) return;
-    const raw = writes.map((write): Raw => {
+    const raw = writes.map((write): RawWrite => {
       const key = prefixed(TABLES[this.name], write.key);
       return write.type === 'del'
         ? { type: 'del', key }
         : { type: 'put', key, value: this.#withChecksum(key, write.value) };
     });
-    await this.#database.write(raw, sync);
+    await this.#database.write(raw, sync, VITAL_TABLES.includes(this.name));
   }
 
   #withChecksum(key: string, value: V): Uint8Array {
@@ -329,31 +391,3 @@ class LevelTable<V> implements Table<V> {
 /** Prefixes a key with two hex digits, which preserves the order of keys within a table. */
 const prefixed = (prefix: number, key: string): string =>
   (prefix > QUARANTINE_PREFIX ? 'g' : prefix.toString(16).padStart(2, '0')) + key;
-
-const causes = (error: unknown): unknown[] =>
-  error instanceof Error && error.cause !== undefined ? [error, ...causes(error.cause)] : [error];
-
-const levelCode = (error: unknown): string =>
-  String((causes(error).at(-1) as { code?: unknown } | undefined)?.code ?? '');
-
-const reasonOf = (error: unknown): string => {
-  const last = causes(error).at(-1);
-  return last instanceof Error ? last.message : String(last);
-};
-
-function storeError(error: unknown, directory: string): PresageError {
-  if (error instanceof PresageError) return error;
-  const reason = reasonOf(error);
-  if (levelCode(error) === 'LEVEL_LOCKED') {
-    return new PresageError(
-      'STORE_LOCKED',
-      `${directory} is in use by another process`,
-      { directory },
-      error,
-    );
-  }
-  if (levelCode(error) === 'LEVEL_CORRUPTION')
-    return new PresageError('STORE_CORRUPT', reason, { directory }, error);
-  const code = /no space left|ENOSPC|disk quota|file too large/i.test(reason) ? 'STORE_FULL' : 'STORE_IO';
-  return new PresageError(code, `${directory}: ${reason}`, { directory }, error);
-}

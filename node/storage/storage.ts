@@ -35,6 +35,7 @@ import { regionId } from '../../protocol/wire/schemas.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
+import { diskError } from './blobs/files.ts';
 import { type BlobDependencies, openBlobs } from './blobs/store.ts';
 import { openLevel } from './level.ts';
 import { recordTable } from './record-table.ts';
@@ -97,6 +98,8 @@ export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
 /** The persistent state of this PoP. It is opened before its users and closed after them. */
 export interface Store {
   readonly database: Database;
+  /** The folder of the files that reveal losses of the database. */
+  readonly witnesses: Disk;
   readonly blobs: Blobs;
   readonly hybrid: HybridClock;
   readonly notices: NoticeStore;
@@ -144,7 +147,7 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
     }
   } catch (error) {
     throw new PresageError(
-      'STORE_IO',
+      diskError(error, config.dataDir).code,
       `dataDir: ${config.dataDir} cannot be created: ${(error as Error).message}`,
       {},
       error,
@@ -220,9 +223,10 @@ export async function openStore(
   const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret });
   const texts = new TextRecords();
   const drains = new DrainNotices();
+  const witnesses = await deps.openDisk('witness');
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
-    { database, disk: await deps.openDisk('witness'), freeSpace, clock, log, metrics },
+    { database, disk: witnesses, freeSpace, clock, log, metrics },
   );
   const audience = new OwnAudience(identity.name);
   const trust = new Trust((site) => sites.ofId(site));
@@ -260,6 +264,7 @@ export async function openStore(
   const [signatures, audits] = [new SignatureVerifier(), new Audits(cluster.audit, random)];
   return {
     database,
+    witnesses,
     blobs,
     hybrid,
     notices,

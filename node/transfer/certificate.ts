@@ -29,7 +29,10 @@ export async function writeCertificate(dataDir: string, name: string): Promise<T
   const created = createCertificate(name);
   const file = join(dataDir, 'transfer.pem');
   await rm(file, { force: true });
-  await writeFile(file, created.certificate + created.key, { mode: 0o600 });
+  // The PoP itself does not read the file, and must start on a full disk.
+  await writeFile(file, created.certificate + created.key, { mode: 0o600 }).catch(() =>
+    rm(file, { force: true }),
+  );
   return created;
 }
 

@@ -32,6 +32,15 @@ export const TABLES = {
 
 export type TableName = keyof typeof TABLES;
 
+/** Tables that can still be written while `Database.isOnReserve`. Votes are missing, because they would use it up. */
+export const VITAL_TABLES: readonly TableName[] = [
+  'notices',
+  'meta',
+  'pops',
+  'operatorDocuments',
+  'certificates',
+];
+
 /**
  * One typed table of the database. Keys are strings and iterate in byte order. A record that does not decode is
  * reported, moved to the quarantine table and treated as absent. Writes of one `batch` are atomic.
@@ -67,6 +76,10 @@ export const RECOVER_MS = 1_000;
 export interface Database {
   /** Set while the database refuses all writes because one has failed. */
   readonly writeFailure?: ErrorCode | undefined;
+  /** Whether the disk is full, and only `VITAL_TABLES` can be written, into space that was set aside for them. */
+  readonly isOnReserve?: boolean;
+  /** Whether damage has been repaired since the start, so that records may be lost. */
+  readonly wasRepaired?: boolean;
   table<V>(spec: TableSpec<V>): Table<V>;
   close(): Promise<void>;
 }

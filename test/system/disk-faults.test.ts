@@ -1,5 +1,14 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
@@ -65,7 +74,10 @@ describe('Daemon on a faulty disk', () => {
   });
 
   it('is not ready while a full disk refuses purges', async (context) => {
-    const daemon = await start(smallDisk(context), await origin());
+    const dataDir = smallDisk(context);
+    // Without a reserve, as if it were used up.
+    mkdirSync(join(dataDir, 'db.reserve'));
+    const daemon = await start(dataDir, await origin());
     await expect(purgeOnFullDisk(daemon)).rejects.toThrow(/is full/);
     const { ready, lacks } = await status(daemon);
     expect([ready, lacks[0]]).toEqual([false, expect.stringContaining('cannot be written (STORE_FULL)')]);
@@ -73,7 +85,31 @@ describe('Daemon on a faulty disk', () => {
     await until('it is ready again', async () => (await status(daemon)).ready);
   });
 
-  it.for([60_000, 2_000_000])('evicts responses of %i bytes to write a purge', async (size, context) => {
+  it('starts on a full disk, keeps its purges across a crash, and recovers when there is room', async (context) => {
+    const [dataDir, server] = [smallDisk(context), await origin()];
+    const fill = () =>
+      expect(() => appendFileSync(join(dataDir, 'filler'), Buffer.alloc(40 << 20))).toThrow();
+    const first = await start(dataDir, server);
+    for (const path of ['/kept', '/purged']) await get(first, path);
+    await until('both are stored', async () => (await status(first)).storage.replicas === 2);
+    await first.stop('SIGTERM');
+    fill();
+    const second = await start(dataDir, server);
+    await purge(second, '/purged');
+    await second.stop('SIGKILL');
+    fill();
+    const third = await start(dataDir, server);
+    for (const path of ['/kept', '/purged']) expect((await get(third, path)).status).toBe(200);
+    expect([server.asked.get('/purged'), (await status(third)).ready]).toEqual([2, true]);
+    rmSync(join(dataDir, 'filler'));
+    await until('the database can be written', async () =>
+      third.log().includes('database can be written again'),
+    );
+    await third.stop('SIGKILL');
+    expect((await status(await start(dataDir, server))).lacks).toEqual([]);
+  });
+
+  it.for([60_000, 2_000_000])('evicts responses of %i bytes for its database', async (size, context) => {
     const server = await origin();
     server.sizeOf = () => size;
     const daemon = await start(
@@ -90,7 +126,7 @@ describe('Daemon on a faulty disk', () => {
     for (let n = 0; n < count; n += 1) await get(daemon, `/file/${n}`);
     await until('all are stored', async () => (await status(daemon)).storage.replicas === count);
     await purgeOnFullDisk(daemon);
-    expect((await status(daemon)).storage.replicas).toBeLessThan(count);
+    await until('some are evicted', async () => (await status(daemon)).storage.replicas < count);
   });
 
   it('hides its data from other users in a directory that they can read', async () => {

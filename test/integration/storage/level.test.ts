@@ -96,6 +96,55 @@ describe('LevelDB database', () => {
     await database.close();
   });
 
+  it.each([
+    ['a block', 0.3, 2_500],
+    ['the filter', 0.975, 3_000],
+    ['the footer', 1, 0],
+  ])(
+    'opens with 200 wrong bytes in %s of a table, and keeps the other records',
+    async (_part, place, least) => {
+      let database = await open();
+      const writes = Array.from({ length: 3_000 }, (_, id) => ({
+        type: 'put' as const,
+        key: `k${id}`,
+        value: thing(id),
+      }));
+      await database.table(spec).batch(writes);
+      await database.close();
+      // Opening turns the log into a table.
+      await (await open()).close();
+      const path = join(directory, readdirSync(directory).find((name) => name.endsWith('.ldb')) ?? '');
+      const table = readFileSync(path);
+      const end = Math.floor(place * table.length);
+      writeFileSync(path, table.fill(0xa5, end - 200, end));
+      for (const isFirst of [true, false]) {
+        database = await open();
+        let count = 0;
+        for await (const [key, value] of database.table(spec).entries())
+          count += Number(key === `k${value.id}`);
+        const found = await Promise.all(writes.map(({ key }) => database.table(spec).get(key)));
+        expect(count).toBeGreaterThanOrEqual(least);
+        expect([found.filter(Boolean).length, database.wasRepaired]).toEqual([
+          count,
+          isFirst && least < 3_000,
+        ]);
+        await database.table(spec).del('none', { sync: true });
+        await database.close();
+      }
+    },
+  );
+
+  it.each(['CURRENT', 'MANIFEST'])('keeps the records if %s is missing', async (part) => {
+    let database = await open();
+    await database.table(spec).put('a', thing(1), { sync: true });
+    await database.close();
+    await (await open()).close();
+    rmSync(join(directory, readdirSync(directory).find((file) => file.startsWith(part)) ?? part));
+    database = await open();
+    expect(await database.table(spec).get('a')).toEqual(thing(1));
+    await database.close();
+  });
+
   it('keeps all synced writes when it is killed', async () => {
     const child = fork(new URL('./level-writer.ts', import.meta.url), [directory], {
       stdio: ['ignore', 'pipe', 'inherit', 'ipc'],

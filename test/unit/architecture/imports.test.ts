@@ -51,6 +51,7 @@ const FOLDERS = [
   'node/cluster',
   'node/storage/blobs',
   'node/storage/segments',
+  'node/storage/leveldb',
   'node/storage',
   'node/network',
   'node/replication',
