@@ -10,8 +10,18 @@ type Address = Endpoint | { readonly path: string };
 /** An entry of `http.listen`. `secure` is absent if it has no scheme. */
 export type ListenEntry = Address & { readonly secure?: boolean };
 
+/** A listening socket that outlives its listeners. Descriptors are reused, so only the name identifies it. */
+export interface KeptSocket {
+  readonly fd: number;
+  readonly name: string;
+}
+
 /** A TCP address or a Unix socket for HTTP clients, and whether they use TLS. */
-export type ListenerSpec = Address & { readonly secure: boolean };
+export type ListenerSpec = Address & {
+  readonly secure: boolean;
+  /** The socket to use instead of binding one. */
+  readonly kept?: KeptSocket | undefined;
+};
 
 interface HttpSection {
   readonly listen: readonly ListenEntry[];

@@ -43,13 +43,15 @@ import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
 import { sampleGauges } from './gauges.ts';
-import { openHttp } from './http.ts';
+import { openHttp, serveUntilQuiet } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
+import { KeptSockets } from './kept-sockets.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
 import { answerOperator } from './operator-calls.ts';
 import { openOrigins } from './origins.ts';
+import { Outages } from './outages.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
-import { checkCombinations, preflight } from './preflight.ts';
+import { checkCombinations, checkOpenFiles, preflight } from './preflight.ts';
 import { blockingProblems, findProblems } from './problems.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { type Phase, whyNotReady } from './readiness.ts';
@@ -117,11 +119,13 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const world = { clock, demand, random, log, metrics, events };
 
   checkCombinations(config);
+  await checkOpenFiles(config, world);
+  const sockets = await KeptSockets.open(process.env, log);
   await refuseNewer(config.dataDir);
   const isUpgrade = await isOfEarlierRelease(config.dataDir);
   const database = await openDatabase(config, world);
   onClose('database', () => database.close());
-  if (isUpgrade) await preflight(explained, world);
+  if (isUpgrade) await preflight(explained, sockets, world);
   const format = await checkFormat(config.dataDir, database, world);
   const identity = await loadIdentity(config, clock.now());
   if (format === 'old') await migrate(config, identity, database, world);
@@ -165,6 +169,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     trainer,
     signals,
     purgeLog,
+    sockets,
+    outages: new Outages(origins.health, pop.sites),
     memory: platform.memory,
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
@@ -183,7 +189,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   );
   onClose('rpc', () => rpc.close());
   addresses.rpc.push(rpc.socket, ...(rpc.url === undefined ? [] : [rpc.url]));
-  pop.edge.recorder = telemetry.recorder;
+  pop.edge.recorder = parts.outages.beside(telemetry.recorder);
   sampleGauges(metrics, parts, origins.health);
   await openSyslog(config, parts, world, onClose);
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
@@ -194,6 +200,10 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);
   if (dns) addresses.dns = dns;
+  sockets.warnOfUnused();
+  const { grace } = config.http;
+  if (sockets.areInUse)
+    onClose('long responses', () => serveUntilQuiet(pop.edge, grace, clock), grace + 5_000);
   certificates.start();
   onClose('certificates', () => certificates.stop());
   phase = 'running';

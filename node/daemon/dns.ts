@@ -10,6 +10,7 @@ import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts'
 import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
 import { canSharePorts } from '../http/threads/addresses.ts';
+import type { KeptSockets } from './kept-sockets.ts';
 import { isPortTaken } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
 
@@ -32,18 +33,24 @@ export interface DnsDeps
   readonly config: Config;
   readonly explained: Explained;
   readonly identity: Identity;
+  readonly sockets: KeptSockets;
   readonly world: World;
 }
 
 /** Serves DNS, if configured. Returns the addresses as `HOST:PORT`, separated by commas. */
 export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string | undefined> {
   const { listen } = daemon.config.dns;
+  const wanted = listen.flatMap((one) => (['udp', 'tcp'] as const).map((protocol) => ({ ...one, protocol })));
+  // A port that is taken fails again below, where that is handled.
+  const kept = await daemon.sockets.take('dns', wanted).catch(() => []);
+  daemon.sockets.retain('dns', kept);
   if (listen.length === 0) return undefined;
   const server = await createServer(daemon, onClose);
   onClose('dns', () => server.close());
   const addresses: string[] = [];
-  for (const { host, port } of listen) {
-    const { address } = await server.listen(host, port).catch((error: unknown) => {
+  for (const [at, { host, port }] of listen.entries()) {
+    const pair = { udp: kept[2 * at], tcp: kept[2 * at + 1] };
+    const { address } = await server.listen(host, port, pair).catch((error: unknown) => {
       // Multicast DNS takes the default port on most desktop computers.
       if (!isDefault(daemon.explained, 'dns.listen') || !isPortTaken(error)) throw error;
       daemon.world.log.warn(

@@ -1,19 +1,27 @@
 import { codeOf } from '../../protocol/errors.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { SITE_KEYS } from '../cluster/standalone.ts';
 import { type Config, type ConfigEntry, type Explained, explainConfig } from '../config/config.ts';
-import { httpListeners, printListener } from '../config/listeners.ts';
+import { httpListeners, isIpv6Only, printListener } from '../config/listeners.ts';
 import type { Edge } from '../http/edge.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { type EdgeTls, readTls, withAutomatic } from '../tls/certificates.ts';
 import type { AutomaticCertificates } from './certificates.ts';
 import { sampleCertificates } from './gauges.ts';
+import type { KeptSockets } from './kept-sockets.ts';
 import { explainListenError } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Time after `http.grace` for storing the last responses, real ms. */
 const STORE_MS = 5_000;
+
+/** Time for the last responses while new connections wait for the restart, real ms. */
+const LAST_MS = 5_000;
+/** A moment is quiet if all responses in progress end within this time, which is checked at an interval, real ms. */
+const QUIET = { withinMs: 1_000, everyMs: 25 };
 
 interface HttpParts {
   readonly operator: Pop['operator'];
@@ -21,6 +29,7 @@ interface HttpParts {
   readonly explained: Explained;
   readonly identity: Identity;
   readonly edge: Edge;
+  readonly sockets: KeptSockets;
   readonly certificates: Pick<AutomaticCertificates, 'holdings'>;
   readonly log: Log;
   readonly metrics: MetricsRegistry;
@@ -35,15 +44,27 @@ export async function openHttp(
   onListening: (urls: string | undefined) => void,
   onClose: OnClose,
 ): Promise<void> {
-  const { edge, log, metrics } = parts;
+  const { edge, sockets, log, metrics } = parts;
   const { holdings } = parts.certificates;
   let active = parts.config;
   let files: EdgeTls | undefined;
-  const listen = (config: Config, tls: EdgeTls | undefined) =>
-    edge.listeners.apply({
-      listeners: httpListeners(config.http),
+  const listen = async (config: Config, tls: EdgeTls | undefined) => {
+    const specs = httpListeners(config.http);
+    const kept = await sockets.take(
+      'http',
+      specs.map((spec) => ({
+        ...spec,
+        protocol: 'tcp',
+        ipv6Only: 'port' in spec && isIpv6Only(spec, specs),
+      })),
+    );
+    const bound = await edge.listeners.apply({
+      listeners: specs.map((spec, at) => ({ ...spec, kept: kept[at] })),
       tls: withAutomatic(tls, holdings.served()),
     });
+    sockets.retain('http', kept);
+    return bound;
+  };
   const apply = async (config: Config) => {
     const tls = httpListeners(config.http).some(({ secure }) => secure) ? await readTls(config) : undefined;
     const bound = await listen(config, tls);
@@ -62,7 +83,8 @@ export async function openHttp(
       await apply(active).catch(() => undefined);
     });
   const { grace } = active.http;
-  onClose('http', () => edge.close(grace), grace + STORE_MS);
+  // With kept sockets, `serveUntilQuiet` has had the grace period, and new clients wait from now on.
+  onClose('http', () => edge.close(sockets.areInUse ? Math.min(grace, LAST_MS) : grace), grace + STORE_MS);
   let reloading = apply(active);
   let isRenewing = false;
   const renew = async () => {
@@ -87,6 +109,21 @@ export async function openHttp(
     unwatch();
     return reloading;
   });
+}
+
+/**
+ * Keeps serving at the start of a shutdown until no long response is in progress, for at most `graceMs`. Connections to
+ * a kept socket would otherwise wait for the slowest download.
+ */
+export async function serveUntilQuiet(edge: Edge, graceMs: number, clock: Clock): Promise<void> {
+  const end = clock.monotonic() + graceMs;
+  while (clock.monotonic() < end) {
+    edge.retireConnections();
+    for (const until = Math.min(end, clock.monotonic() + QUIET.withinMs); clock.monotonic() < until; ) {
+      if ((await edge.unfinished()) === 0) return;
+      await sleep(clock, QUIET.everyMs);
+    }
+  }
 }
 
 const isReloadable = ({ key }: ConfigEntry): boolean =>

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { createServer, isIP } from 'node:net';
 import { PresageError } from '../../protocol/errors.ts';
+import { declareLimit } from '../../protocol/ports/metrics.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
@@ -8,11 +9,13 @@ import { type Config, type ConfigPath, type Explained, isDefault } from '../conf
 import { httpListeners } from '../config/listeners.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
+import { fileShortage, openFilesLimit } from '../platform/open-files.ts';
 import { clearSocket } from '../platform/unix-socket.ts';
 import { openToken } from '../rpc/auth.ts';
 import { socketPath } from '../rpc/socket.ts';
 import { readWebhookSecret } from '../signals/sources.ts';
 import { readTls } from '../tls/certificates.ts';
+import type { KeptSockets } from './kept-sockets.ts';
 import { isPortTaken } from './listen-error.ts';
 import { tryPorts } from './ports.ts';
 import { readPurgeTls } from './purging.ts';
@@ -34,16 +37,26 @@ export function checkCombinations({ p2p, cluster, front, http }: Config): void {
     );
 }
 
+/** Warns if connections would fail for lack of file descriptors, and shows their limit in `status`. */
+export async function checkOpenFiles({ http }: Config, { log, metrics }: World): Promise<void> {
+  const max = await openFilesLimit();
+  if (max === undefined) return;
+  declareLimit(metrics, 'process.files', { max });
+  const shortage = fileShortage(max, http.connections);
+  if (shortage) log.warn(shortage.what, { remedy: shortage.remedy });
+}
+
 /**
  * Tries every file and address that a start needs, and throws what that start would. It serves no client and no peer.
  * Call it before the format of the data directory changes, because the earlier release cannot take over afterwards.
  */
 export async function preflight(
   explained: Explained,
+  sockets: KeptSockets,
   world: World & { readonly metrics: MetricsRegistry },
 ): Promise<void> {
   await tryFiles(explained.config, world);
-  await tryAddresses(explained);
+  await tryAddresses(explained, sockets);
 }
 
 async function tryFiles(config: Config, world: World & { readonly metrics: MetricsRegistry }): Promise<void> {
@@ -60,11 +73,11 @@ async function tryFiles(config: Config, world: World & { readonly metrics: Metri
   await (await AccessLog.open(config, world)).close();
 }
 
-async function tryAddresses(explained: Explained): Promise<void> {
+async function tryAddresses(explained: Explained, sockets: KeptSockets): Promise<void> {
   const { config } = explained;
   await clearSocket(socketPath(config.dataDir), 'STORE_LOCKED');
   for (const entry of config.http.listen) {
-    if (!('path' in entry)) continue;
+    if (!('path' in entry) || sockets.occupies({ ...entry, protocol: 'tcp' })) continue;
     await clearSocket(entry.path, 'CONFIG_INVALID');
     const server = createServer((client) => client.destroy()).listen(entry.path);
     await once(server, 'listening');
@@ -75,7 +88,8 @@ async function tryAddresses(explained: Explained): Promise<void> {
     tried.filter(([{ key, host }]) => key === 'p2p.listen' && isIP(host) === version);
   // libp2p continues with IPv4 alone if no IPv6 address works.
   const lacksIpv6 = p2p(4).length > 0 && p2p(6).every(([, error]) => error);
-  for (const [{ key, host }, error] of tried) {
+  for (const [{ key, host, port, protocol }, error] of tried) {
+    if (sockets.occupies({ host, port, protocol: protocol === 'TCP' ? 'tcp' : 'udp' })) continue;
     const moves = MOVABLE.includes(key) && isDefault(explained, key) && isPortTaken(error);
     const isOmitted = lacksIpv6 && key === 'p2p.listen' && isIP(host) === 6;
     if (error && !moves && !isOmitted) throw error;

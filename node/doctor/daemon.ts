@@ -2,6 +2,7 @@ import { coded } from '../../protocol/errors.ts';
 import { readLack } from '../../protocol/legacy/problems.ts';
 import { PROBLEMS, type ProblemCode, problemCodeOf } from '../../protocol/problems.ts';
 import type { Config } from '../config/config.ts';
+import { fileShortage } from '../platform/open-files.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
@@ -51,6 +52,9 @@ export function checkDaemon(
   const findings = problems
     .filter(({ code }) => !PROBLEMS[code].isUnlisted && !CHECKED_ELSEWHERE.includes(code))
     .map(findingOf);
+  const maxOf = (limit: string) => daemon.status.limits?.find((row) => row.name === limit)?.max;
+  const shortage = fileShortage(maxOf('process.files'), maxOf('http.connections') ?? 0);
+  if (shortage) findings.push(warning(shortage.what, shortage.remedy));
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));
   return [

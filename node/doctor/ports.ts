@@ -1,13 +1,18 @@
 import type { Config } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
 import { type Listener, tryPorts } from '../daemon/ports.ts';
+import { fileShortage, openFilesLimit } from '../platform/open-files.ts';
 import { type Finding, failure, ok, reasonOf, skipped, warning } from './finding.ts';
 
 /** Checks the configured ports. If the daemon runs, they must be in use; otherwise, they must be free. */
-export const checkPorts = async (config: Config, running: boolean): Promise<Finding[]> =>
-  (await tryPorts(config))
+export async function checkPorts(config: Config, running: boolean): Promise<Finding[]> {
+  // A running daemon reports its own limit.
+  const shortage = !running && fileShortage(await openFilesLimit(), config.http.connections);
+  const findings = (await tryPorts(config))
     .filter(([{ port }]) => port !== 0)
     .map(([listener, error]) => findingOf(listener, error ? reasonOf(error) : 'free', running));
+  return shortage ? [...findings, warning(`in this shell, ${shortage.what}`, shortage.remedy)] : findings;
+}
 
 function findingOf(listener: Listener, state: string, running: boolean): Finding {
   const { key, port, protocol } = listener;

@@ -1,7 +1,18 @@
 export type LibcFunction = (...args: unknown[]) => unknown;
 
 /** Structures that prototypes may name. */
-const STRUCTS = { iovec: { base: 'void *', length: 'size_t' } };
+const STRUCTS = {
+  iovec: { base: 'void *', length: 'size_t' },
+  msghdr: {
+    name: 'void *',
+    nameLength: 'uint32_t',
+    pieces: 'iovec *',
+    pieceCount: 'size_t',
+    control: 'void *',
+    controlLength: 'size_t',
+    flags: 'int',
+  },
+};
 
 let library: Promise<{ func(prototype: string): LibcFunction }> | undefined;
 

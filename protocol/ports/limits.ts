@@ -62,6 +62,11 @@ export const LIMITS = {
     '`http.connections`',
     'Open connections. A new one replaces an idle one of a network that has more, or a busy one of a network that has over twice as many. Otherwise it is closed.',
   ),
+  'process.files': limit(
+    'count',
+    '`LimitNOFILE` or `ulimit -n`',
+    'Open files and sockets; their use is not measured. The start and `doctor` warn if `http.connections` needs more.',
+  ),
   'http.tunnels': limit(
     'count',
     'half of `http.connections`',

@@ -14,7 +14,7 @@ import { Cookies } from './cookie.ts';
 import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
 import { type Respond, Responder, TALLY, type Transport } from './responder.ts';
 import { listenTcp, type TcpOptions } from './tcp.ts';
-import { type Binding, type Listening, listenUdp } from './udp.ts';
+import { type Binding, type KeptPair, type Listening, listenUdp } from './udp.ts';
 
 /** Interval between metric updates. One update per packet would cost more than the response. */
 const FLUSH_MS = 1000;
@@ -58,7 +58,7 @@ export interface DnsServer {
    * Listens on UDP and TCP. Port 0 picks a port that is free for both. With a wildcard host, the system chooses the
    * source address of responses, so on a machine with several addresses, listen on each.
    */
-  listen(host: string, port: number): Promise<DnsListener>;
+  listen(host: string, port: number, kept?: KeptPair): Promise<DnsListener>;
   /** Sets a short-lived TXT record; see `TextRecords.put`. Resolves when every thread serves it. */
   setText(name: string, value: string, expiresAtMs: number): Promise<void>;
   /** Replaces all zones. On failure, throws `CONFIG_INVALID` and keeps the previous ones. */
@@ -119,9 +119,9 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
 
   const listeners = new Set<DnsListener>();
   return {
-    async listen(host, port) {
+    async listen(host, port, kept) {
       const sockets = await listenBoth(
-        { host, port, reusePort: options.reusePort ?? false, ...tcp },
+        { host, port, kept, reusePort: options.reusePort ?? false, ...tcp },
         respond,
         deps,
       );

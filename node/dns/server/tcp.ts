@@ -3,6 +3,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import { declareLimit, type Metrics } from '../../../protocol/ports/metrics.ts';
 import { prefixOf, senderAddress } from '../../platform/address.ts';
+import { descriptorOf } from '../../platform/socket-calls.ts';
 import type { Respond } from './responder.ts';
 import type { Binding, Listening } from './udp.ts';
 
@@ -20,11 +21,12 @@ export interface TcpOptions {
 }
 
 /** Serves length-prefixed, pipelined queries over TCP (RFC 7766). Throws `CONFIG_INVALID` if it cannot listen. */
-export function listenTcp(
+export async function listenTcp(
   options: TcpOptions & Binding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {
+  const fd = options.kept?.tcp && (await descriptorOf(options.kept.tcp));
   const open = new Set<Socket>();
   const perClient = new Map<string, number>();
   const limit = declareLimit(deps.metrics, 'dns.connections', {
@@ -62,7 +64,7 @@ export function listenTcp(
       reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));
     });
     const { host, port, reusePort } = options;
-    server.listen({ host, port, reusePort, exclusive: true }, () => {
+    server.listen(fd === undefined ? { host, port, reusePort, exclusive: true } : { fd }, () => {
       server.on('error', (error) =>
         deps.log.warn('dns: connection could not be accepted', { error: error.message }),
       );

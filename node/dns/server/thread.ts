@@ -13,6 +13,7 @@ import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.t
 import { type AskHolders, HolderCache } from '../answers/holders.ts';
 import type { ZoneConfig } from '../zones/zone.ts';
 import { createDnsServer, type DnsListener, type DnsServer, type DnsServerOptions } from './server.ts';
+import type { KeptPair } from './udp.ts';
 
 /** The part of the charter that a thread needs. It contains no secrets. */
 export interface ThreadCharter extends Pick<Charter, 'networks' | 'countries' | 'defaultRegion'> {
@@ -58,9 +59,9 @@ export class DnsThread {
   }
 
   /** Listens and returns the port. Expected errors are returned as data, because Comlink drops error codes. */
-  async listen(host: string, port: number): Promise<number | { readonly message: string }> {
+  async listen(host: string, port: number, kept?: KeptPair): Promise<number | { readonly message: string }> {
     try {
-      const listener = await this.#running().listen(host, port);
+      const listener = await this.#running().listen(host, port, kept);
       this.#listeners.add(listener);
       return listener.address.port;
     } catch (error) {

@@ -15,6 +15,7 @@ import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import type { DnsListener, DnsServer, DnsServerOptions } from './server.ts';
 import type { DnsThread, ThreadCharter } from './thread.ts';
+import type { KeptPair } from './udp.ts';
 
 const HEAP_MB = 256;
 const REPORT_MS = 1000;
@@ -51,7 +52,7 @@ export class DnsThreads implements DnsServer {
   readonly #options: DnsThreadsOptions;
   readonly #deps: DnsThreadsDeps;
   readonly #threads = new Set<Thread<DnsThread>>();
-  readonly #listeners = new Set<DnsListener>();
+  readonly #listeners = new Map<DnsListener, KeptPair | undefined>();
   readonly #texts = new TextRecords();
   #zones: Zones;
   #zoneConfigs: readonly ZoneConfig[];
@@ -76,9 +77,9 @@ export class DnsThreads implements DnsServer {
     return server;
   }
 
-  async listen(host: string, port: number): Promise<DnsListener> {
+  async listen(host: string, port: number, kept?: KeptPair): Promise<DnsListener> {
     let taken = port;
-    for (const { remote } of this.#threads) taken = await listenOn(remote, host, taken);
+    for (const { remote } of this.#threads) taken = await listenOn(remote, host, taken, kept);
     const listener: DnsListener = {
       address: { host, port: taken },
       close: async () => {
@@ -86,7 +87,7 @@ export class DnsThreads implements DnsServer {
         await this.#broadcast((remote) => remote.stopListening(host, taken));
       },
     };
-    this.#listeners.add(listener);
+    this.#listeners.set(listener, kept);
     return listener;
   }
 
@@ -140,7 +141,8 @@ export class DnsThreads implements DnsServer {
         // A record can outlive its zone. The thread would reject it and fail to start.
         if (this.#zones.zoneOf(keyOfText(name))) await remote.setText(name, value, expiresAtMs);
       }
-      for (const { address } of this.#listeners) await listenOn(remote, address.host, address.port);
+      for (const [{ address }, kept] of this.#listeners)
+        await listenOn(remote, address.host, address.port, kept);
     } catch (error) {
       this.#threads.delete(thread);
       await thread.terminate();
@@ -188,8 +190,13 @@ function withoutSecrets({ networks, countries, defaultRegion, sites }: ThreadCha
   return { networks, countries, defaultRegion, sites: sites.map(({ id, hosts }) => ({ id, hosts })) };
 }
 
-async function listenOn(remote: Remote<DnsThread>, host: string, port: number): Promise<number> {
-  const outcome = await remote.listen(host, port);
+async function listenOn(
+  remote: Remote<DnsThread>,
+  host: string,
+  port: number,
+  kept: KeptPair | undefined,
+): Promise<number> {
+  const outcome = await remote.listen(host, port, kept);
   if (typeof outcome === 'number') return outcome;
   throw new PresageError('CONFIG_INVALID', outcome.message);
 }

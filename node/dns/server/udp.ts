@@ -3,7 +3,9 @@ import { isIPv6 } from 'node:net';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { KeptSocket } from '../../config/listeners.ts';
 import { senderAddress } from '../../platform/address.ts';
+import { descriptorOf } from '../../platform/socket-calls.ts';
 import type { Respond } from './responder.ts';
 
 /** Room for bursts while the event loop is busy, bytes; the system may grant less. */
@@ -19,14 +21,19 @@ export interface Binding {
   readonly host: string;
   readonly port: number;
   readonly reusePort: boolean;
+  readonly kept?: KeptPair | undefined;
 }
 
+/** The sockets to use instead of binding new ones. */
+export type KeptPair = Readonly<Record<'udp' | 'tcp', KeptSocket | undefined>>;
+
 /** Serves queries over UDP. Throws `CONFIG_INVALID` if it cannot listen. */
-export function listenUdp(
+export async function listenUdp(
   options: Binding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {
+  const fd = options.kept?.udp && (await descriptorOf(options.kept.udp));
   const family = isIPv6(options.host) ? 6 : 4;
   const socket = createSocket({
     type: family === 6 ? 'udp6' : 'udp4',
@@ -45,7 +52,8 @@ export function listenUdp(
       reject(new PresageError('CONFIG_INVALID', `dns.listen: ${error.message}`, {}, error));
     };
     socket.once('error', refused);
-    socket.bind({ address: options.host, port: options.port, exclusive: true }, () => {
+    const place = fd === undefined ? { address: options.host, port: options.port } : { fd };
+    socket.bind({ ...place, exclusive: true }, () => {
       socket.off('error', refused);
       socket.on('error', (error) => {
         // For example, the destination is unreachable. The client will retry.

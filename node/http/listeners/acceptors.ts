@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type ListenOptions, type Server, type Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
-import { isIpv6Only, type ListenerSpec } from '../../config/listeners.ts';
+import { isIpv6Only, type KeptSocket, type ListenerSpec } from '../../config/listeners.ts';
+import { descriptorOf, KEPT_BACKLOG } from '../../platform/socket-calls.ts';
 import { limitUnsentBytes } from '../../platform/tcp-options.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { setRemoteAddress } from './proxy-protocol.ts';
@@ -9,8 +10,10 @@ import { setRemoteAddress } from './proxy-protocol.ts';
 /** Stands for the clients of Unix sockets in quotas, logs and `http.trusted`. */
 const LOCAL_ADDRESS = '127.0.0.1';
 
+type Options = ListenOptions & { readonly kept: KeptSocket | undefined };
+
 interface Acceptor {
-  readonly options: ListenOptions;
+  readonly options: Options;
   readonly server: Server;
   secure: boolean;
 }
@@ -54,7 +57,7 @@ export class Acceptors {
     return acceptors.map(boundSpec);
   }
 
-  #create(options: ListenOptions, secure: boolean): Acceptor {
+  #create(options: Options, secure: boolean): Acceptor {
     // Nagle's algorithm would delay streamed responses by 40 ms.
     const server = createServer({ noDelay: true });
     const acceptor = { options, server, secure };
@@ -69,14 +72,15 @@ export class Acceptors {
   }
 }
 
-function listenOptions(spec: ListenerSpec, all: readonly ListenerSpec[], reusePort: boolean): ListenOptions {
+function listenOptions(spec: ListenerSpec, all: readonly ListenerSpec[], reusePort: boolean): Options {
+  const { kept } = spec;
   // Like a loopback port, the socket is open to all users. The permissions of its directory can restrict it.
-  if ('path' in spec) return { path: spec.path, readableAll: true, writableAll: true };
-  return { host: spec.host, port: spec.port, ipv6Only: isIpv6Only(spec, all), reusePort };
+  if ('path' in spec) return { path: spec.path, readableAll: true, writableAll: true, kept };
+  return { host: spec.host, port: spec.port, ipv6Only: isIpv6Only(spec, all), reusePort, kept };
 }
 
 /** Whether an open socket can stay. With port 0, only the scheme tells the listeners of one host apart. */
-const matches = (open: Acceptor, options: ListenOptions, secure: boolean): boolean =>
+const matches = (open: Acceptor, options: Options, secure: boolean): boolean =>
   isDeepStrictEqual(open.options, options) && (options.port !== 0 || open.secure === secure);
 
 /** Opens `added` and closes `removed`, or does neither. */
@@ -96,9 +100,11 @@ async function exchange(removed: readonly Acceptor[], added: readonly Acceptor[]
 }
 
 async function listen({ server, options }: Acceptor): Promise<void> {
-  if (options.path !== undefined) await clearSocket(options.path, 'CONFIG_INVALID');
-  // Node changes the options that it gets.
-  await once(server.listen({ ...options }), 'listening');
+  const { kept, ...address } = options;
+  if (!kept && options.path !== undefined) await clearSocket(options.path, 'CONFIG_INVALID');
+  if (kept) server.listen({ fd: await descriptorOf(kept) }, KEPT_BACKLOG);
+  else server.listen(address);
+  await once(server, 'listening');
   if (options.path === undefined) await limitUnsentBytes(server);
 }
 

@@ -1,6 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, type PresageError } from '../../../protocol/errors.ts';
-import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
+import { isServerError, UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
@@ -14,6 +14,8 @@ const OUTAGES = { perSecond: 1 / 60, burst: 5 };
 const SILENT_MS = 10_000;
 /** Failures in a row after which clients get replicas and stale responses first. Unlike skipping, that risks nothing. */
 const DOUBTED_AFTER = 2;
+/** Time after which the last failure says nothing about an origin, real ms. */
+const RECENT_MS = 3_600_000;
 /** Weight of a new measurement, as in TCP (RFC 6298). */
 const GAIN = 1 / 8;
 const UNREACHABLE = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS']);
@@ -32,6 +34,14 @@ export interface Health {
   readonly responseMs: number | undefined;
 }
 
+/** A time in which no request to an origin has succeeded. */
+export interface Failing {
+  /** Unix ms. */
+  readonly since: number;
+  /** The last failure. */
+  readonly reason: string;
+}
+
 interface State {
   responses: number;
   goodResponses: number;
@@ -44,6 +54,8 @@ interface State {
   responseMs: number | undefined;
   /** `since` is Unix ms. */
   outage: { readonly since: number; failures: number } | undefined;
+  /** Failures since the last good response, including those with status 500. `at` is the last, Unix ms. */
+  streak: (Failing & { readonly at: number; readonly length: number }) | undefined;
   readonly budget: TokenBucket;
   readonly onHang: Set<() => void>;
 }
@@ -52,6 +64,7 @@ interface State {
 export class OriginHealth {
   readonly #deps: Pick<World, 'clock' | 'log'>;
   readonly #origins = new BoundedMap<string, State>(ORIGINS_MAX);
+  #streaks = 0;
 
   constructor(deps: Pick<World, 'clock' | 'log'>) {
     this.#deps = deps;
@@ -78,6 +91,25 @@ export class OriginHealth {
   downSince(origins: readonly string[]): number | undefined {
     const starts = origins.flatMap((origin) => this.of(origin).downSince ?? []);
     return starts.length === origins.length ? Math.max(...starts) : undefined;
+  }
+
+  /** Whether `failing` may return anything. Cheap enough for every request. */
+  get hasFailing(): boolean {
+    return this.#streaks > 0;
+  }
+
+  /** Returns since when all origins of a list have failed. `certainly` needs several failures of each, one of them recent. */
+  failing(origins: readonly string[], how: 'possibly' | 'certainly'): Failing | undefined {
+    let latest: Failing | undefined;
+    for (const origin of origins) {
+      const streak = this.#origins.get(origin)?.streak;
+      if (!streak) return undefined;
+      const { since, reason, at, length } = streak;
+      if (how === 'certainly' && (length < DOUBTED_AFTER || this.#deps.clock.now() - at > RECENT_MS))
+        return undefined;
+      if (!latest || since > latest.since) latest = { since, reason };
+    }
+    return latest;
   }
 
   /** Whether the caller may try a skipped origin. One request in `SKIP_MS` may. */
@@ -113,7 +145,10 @@ export class OriginHealth {
     const responded = (response: OriginResponse) => {
       this.#responded(origin, state);
       if (UNAVAILABLE.has(response.status)) failed(`status ${response.status}`, response.status === 504);
-      else this.#succeeded(state, isGrpc ? undefined : clock.monotonic() - startedAt);
+      else {
+        this.#succeeded(state, isGrpc ? undefined : clock.monotonic() - startedAt);
+        this.#continueStreak(state, isServerError(response.status) ? `status ${response.status}` : undefined);
+      }
       return response;
     };
     return Eventual.of(send).then(responded, (error) => {
@@ -142,8 +177,19 @@ export class OriginHealth {
     state.failures += 1;
     state.failure = { reason, at: clock.now() };
     state.hangs = hangs;
+    this.#continueStreak(state, reason);
     if (state.failures === FAILURES_MAX) state.retryAt = clock.monotonic() + SKIP_MS;
     if (hangs && state.failures >= FAILURES_MAX) for (const listener of state.onHang) listener();
+  }
+
+  /** Adds a failure, or ends the streak if there is no `reason`. */
+  #continueStreak(state: State, reason: string | undefined): void {
+    const { streak } = state;
+    if (!streak && reason === undefined) return;
+    const at = this.#deps.clock.now();
+    const length = (streak?.length ?? 0) + 1;
+    state.streak = reason === undefined ? undefined : { since: streak?.since ?? at, reason, at, length };
+    this.#streaks += Number(state.streak !== undefined) - Number(streak !== undefined);
   }
 
   #responded(origin: string, state: State): void {
@@ -176,6 +222,7 @@ export class OriginHealth {
       retryAt: 0,
       responseMs: undefined,
       outage: undefined,
+      streak: undefined,
       budget: new TokenBucket(OUTAGES, 0),
       onHang: new Set(),
     };

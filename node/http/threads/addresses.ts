@@ -27,6 +27,7 @@ export async function chooseAddresses(
 ): Promise<Binding[]> {
   const unmatched = new Set(open);
   const held = specs.map((wanted) => {
+    if (wanted.kept) return wanted;
     const kept = [...unmatched].find((binding) => isDeepStrictEqual(binding.wanted, wanted));
     if (kept) unmatched.delete(kept);
     return kept?.bound ?? (open.some(({ bound }) => overlap(bound, wanted)) ? wanted : undefined);

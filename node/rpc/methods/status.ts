@@ -33,6 +33,7 @@ import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../result
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
+import { outageRows, outages } from '../results/outages.ts';
 import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -123,6 +124,7 @@ const result = v.object({
     number('Time that `shield = "home"` adds to an average miss here, ms; null if no site has this setting'),
   ),
   requests,
+  outages: v.optional(outages),
   httpThreads,
   storage: v.object({
     replicas: count('Stored responses'),
@@ -193,6 +195,7 @@ interface Needs extends DrainNeeds {
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
   readonly network: Network | undefined;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
+  readonly outages?: { list(): NonNullable<Status['outages']> };
   readonly signals: Pick<SignalSources, 'rows'>;
   readonly store: Store;
   readonly traffic: Omit<Status['requests'], 'perSecond'> & { rate(nowMs: number): number };
@@ -239,6 +242,7 @@ export const status = method({
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
       homeWaitMs: homeWaitOf(daemon),
       requests: requestsOf(daemon),
+      outages: daemon.outages?.list() ?? [],
       httpThreads: threads,
       ...storageOf(daemon, copier),
       warming: warmingOf(warmer),
@@ -390,6 +394,7 @@ function identityRows(found: Status): Row[] {
     ['mode', isBeforeFirstDecision(found) ? `${found.mode} until the first decision` : found.mode],
     ['ready', found.ready],
     ...drainLines([found]).map(row('drain')),
+    ...outageRows(found.outages ?? [], found.now),
     ...warmingRows(found.warming, found.now),
     ['version', found.version],
     ['up', span(found.now - found.startedAt)],

@@ -64,6 +64,13 @@ export const MUTATIONS: readonly Mutation[] = [
     redraw: () => ({ purgeMs: Number.MAX_SAFE_INTEGER }),
     build: (pop) => {
       pop.database.liesAboutSync = true;
+      // The witness of the votes would reveal the loss, so each run gets a new one.
+      const open = pop.witness.open.bind(pop.witness);
+      let runs = 0;
+      pop.witness.open = (world) => {
+        const disk = open(world);
+        return { ...disk, open: (name) => disk.open(name === 'votes' ? `votes-${++runs}` : name) };
+      };
     },
   },
   {

@@ -1,0 +1,67 @@
+import type { Site } from '../../protocol/charter/charter.ts';
+import type { SiteId } from '../../protocol/ids.ts';
+import { mainOriginsOf } from '../../protocol/sites/origins.ts';
+import type { Sites } from '../../protocol/sites/sites.ts';
+import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';
+import type { Failing, OriginHealth } from '../http/origins/health.ts';
+
+/** What the clients of a site have got since its origins began to fail. */
+export interface Outage extends Failing {
+  readonly site: SiteId;
+  requests: number;
+  /** Requests that got no server error. */
+  answered: number;
+  /** Requests that got an expired response. */
+  stale: number;
+}
+
+/** Counts the requests of each site while its origins fail. */
+export class Outages {
+  readonly #health: OriginHealth;
+  readonly #sites: Pick<Sites, 'all' | 'ofId'>;
+  readonly #outages = new Map<SiteId, Outage>();
+
+  constructor(health: OriginHealth, sites: Pick<Sites, 'all' | 'ofId'>) {
+    this.#health = health;
+    this.#sites = sites;
+  }
+
+  /** Returns a recorder that also counts here. */
+  beside(recorder: RequestRecorder): RequestRecorder {
+    return {
+      around: recorder.around,
+      finished: (request) => {
+        recorder.finished(request);
+        if (this.#health.hasFailing) this.#count(request);
+      },
+    };
+  }
+
+  /** Returns the outages that last, the longest first. */
+  list(): Outage[] {
+    return this.#sites.all
+      .flatMap((site) => {
+        const failing = this.#health.failing(mainOriginsOf(site), 'certainly');
+        return failing ? { ...this.#of(site, failing), ...failing } : [];
+      })
+      .sort((a, b) => a.since - b.since);
+  }
+
+  #count({ site: id, status, cache, count = 1 }: FinishedRequest): void {
+    const site = id && this.#sites.ofId(id);
+    const failing = site && this.#health.failing(mainOriginsOf(site), 'possibly');
+    if (!site || !failing) return;
+    const outage = this.#of(site, failing);
+    outage.requests += count;
+    if (status < 500) outage.answered += count;
+    if (cache === 'stale') outage.stale += count;
+  }
+
+  #of({ id }: Site, failing: Failing): Outage {
+    const known = this.#outages.get(id);
+    if (known?.since === failing.since) return known;
+    const outage = { site: id, ...failing, requests: 0, answered: 0, stale: 0 };
+    this.#outages.set(id, outage);
+    return outage;
+  }
+}
