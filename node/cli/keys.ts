@@ -8,27 +8,18 @@ import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { REVOKE_CALL } from '../../protocol/operator/calls.ts';
-import {
-  decodeCertificateFile,
-  fromPem,
-  readCertificate,
-  readDocument,
-  readPrivateKey,
-  readText,
-} from '../cluster/files.ts';
+import { decodeCertificateFile, fromPem, readDocument, readPrivateKey, readText } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
   createCharter,
   createFounders,
   createOperator,
   createPop,
-  draftCertificate,
   type OperatorFiles,
   openOperator,
   popIdFrom,
   regionWarnings,
   revoke,
-  saveCertificate,
 } from '../cluster/issue.ts';
 import { readToml } from '../config/toml.ts';
 import { printKey } from '../dns/records/key.ts';
@@ -48,6 +39,7 @@ import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { inviteCommand } from './invite.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { renewCommand } from './renew.ts';
 import { deliver, type ViaOptions, withVia } from './via.ts';
 
 interface Common {
@@ -80,7 +72,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   clusterCommand(add('cluster', "Create a cluster and its operator's key", '.'), print);
   inviteCommand(add('invite', 'Create a token with which one machine can request to join'), io);
   approveCommand(add('approve', 'Answer or list requests to join'), io);
-  renewCommand(add('renew', "Renew a PoP's certificate"), print);
+  renewCommand(add('renew', 'Renew the certificates of PoPs'), io);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
   charterCommand(add('charter', 'Sign a charter written in TOML'), print, io);
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
@@ -200,30 +192,6 @@ function popCommand(command: Command, print: Print): void {
         { pop: made.pop, key: made.keyPath, certificate: made.certificatePath, changes: changesOf(made) },
         `${printCertificate(made)}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`,
         await regionWarnings(operator, made.certificate.region),
-      );
-    });
-}
-
-function renewCommand(command: Command, print: Print): void {
-  withCertificate(command)
-    .description("Renew a certificate without the PoP's key. All fields that no option sets stay the same.")
-    .argument('<NAME>', 'Name of the PoP')
-    .option('--out <DIR>', "Directory for the certificate [the operator's directory]")
-    .action(async (name: string, options: Common & CertificateOptions & { out?: string }) => {
-      const operator = await openOperator(options.dir);
-      const { pop } = await readCertificate(join(options.dir, `${name}.pem`));
-      const draft = await draftCertificate(
-        operator,
-        pop,
-        { name, ...fieldsOf(options) },
-        { now: Date.now() },
-      );
-      const certificate = await saveCertificate(operator, draft, options.out);
-      print(
-        options,
-        { pop, certificate, changes: changesOf(draft) },
-        `${printCertificate(draft)}\ncertificate  ${certificate}`,
-        await regionWarnings(operator, draft.certificate.region),
       );
     });
 }

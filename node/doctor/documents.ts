@@ -25,7 +25,7 @@ export const checkPopExpiry = (name: string, expiry: number): Finding =>
   checkExpiry(
     `the certificate of ${name}`,
     expiry,
-    `Run \`presage keys renew ${name}\`, install the result, and restart the PoP.`,
+    `Run \`presage keys renew ${name}\`, or renew all PoPs with --all.`,
   );
 
 /** Checks that the PoP's certificate is valid, and that clients can reach the addresses in it. */

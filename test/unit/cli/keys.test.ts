@@ -176,6 +176,19 @@ describe('presage keys', () => {
     },
   );
 
+  it('renews all certificates but revoked ones with one command', async () => {
+    await keys('cluster', '--name', 'demo');
+    for (const name of ['a', 'b', 'c']) await keys('pop', '--name', name, '--region', 'eu', '--days', '1');
+    await keys('revoke', at('c.pem'));
+    expect(JSON.parse(await keys('renew', '--all', '--json')).renewed).toMatchObject([
+      { name: 'a', delivered: false },
+      { name: 'b', delivered: false },
+    ]);
+    const { own } = await loadMembership(paths('b'), Date.now());
+    expect(own.expiry - own.notBefore).toBeGreaterThan(364 * 86_400_000);
+    await expect(keys('renew', '--all', '--region', 'us')).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
+  });
+
   it('revokes by file or peer id, raising the version each time', async () => {
     await keys('cluster', '--name', 'demo');
     const one = JSON.parse(await keys('pop', '--name', 'a', '--region', 'eu', '--json'));
