@@ -53,6 +53,16 @@ const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
   })),
 });
 
+/** Gives each run of a PoP a new witness of its votes, which would otherwise make up for their loss. */
+const blindVoteGuard: NonNullable<Mutation['build']> = ({ witness }) => {
+  const open = witness.open.bind(witness);
+  let runs = 0;
+  witness.open = (world) => {
+    const disk = open(world);
+    return { ...disk, open: (name) => disk.open(name === 'votes' ? `votes-${++runs}` : name) };
+  };
+};
+
 export const MUTATIONS: readonly Mutation[] = [
   {
     name: 'fsync returns before the data is on disk',
@@ -64,13 +74,7 @@ export const MUTATIONS: readonly Mutation[] = [
     redraw: () => ({ purgeMs: Number.MAX_SAFE_INTEGER }),
     build: (pop) => {
       pop.database.liesAboutSync = true;
-      // The witness of the votes would reveal the loss, so each run gets a new one.
-      const open = pop.witness.open.bind(pop.witness);
-      let runs = 0;
-      pop.witness.open = (world) => {
-        const disk = open(world);
-        return { ...disk, open: (name) => disk.open(name === 'votes' ? `votes-${++runs}` : name) };
-      };
+      blindVoteGuard(pop);
     },
   },
   {
@@ -79,6 +83,7 @@ export const MUTATIONS: readonly Mutation[] = [
     by: 'agreement',
     pops: 1,
     faults: ['crash'],
+    build: blindVoteGuard,
     start: (pop) => pop.database.forget('agreement'),
   },
   {
