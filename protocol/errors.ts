@@ -44,6 +44,10 @@ export const ERRORS = {
     'A certificate belongs to another key than that of the PoP.',
     'Install a key and certificate that were issued together by `presage keys pop`. Each PoP needs its own pair.',
   ],
+  ADMIT_RETIRED: [
+    'The operator has retired this identity.',
+    'Delete the key of the PoP, and create a new one with `presage join` or `presage keys pop`. A retired key cannot rejoin.',
+  ],
   ADMIT_REVOKED: [
     'The operator has revoked this identity.',
     'Delete the key of the PoP, and create a new one with `presage join` or `presage keys pop`. A revoked identity cannot rejoin.',
@@ -87,6 +91,10 @@ export const ERRORS = {
   CHARTER_TOO_NEW: [
     'A charter uses a feature that the release of a PoP cannot read.',
     'Upgrade every such PoP, or remove the key from the TOML file and sign the charter again with a higher version.',
+  ],
+  MEMBERS_INVALID: [
+    'The list of members is malformed or was not signed by the operator of this cluster.',
+    'Copy `members.pem` from the operator directory of this cluster, or delete the file.',
   ],
   FOUNDERS_INVALID: [
     'The list of founders is malformed or was not signed by the operator of this cluster.',

@@ -56,6 +56,11 @@ const KINDS = {
   PURGES_LOST: { meaning: 'Purges were lost on a damaged disk.' },
   PURGES_RESTORED: { meaning: 'Lost purges have been restored or replaced.' },
   DATABASE_REPAIRED: { meaning: 'The database was damaged, and has been repaired.' },
+  POP_RETIRED: {
+    meaning: 'The operator has retired this PoP.',
+    unready: 'retired',
+    effect: 'It gets no purges, so clients that still reach it may get outdated responses.',
+  },
   NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
   FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
   RESTART_NEEDED: { meaning: 'The charter or the certificate has a change that needs a restart.' },
@@ -72,6 +77,7 @@ const KINDS = {
   MEMORY_SHORT: { meaning: 'Memory is short.' },
   PEER_LEFT_BEHIND: { meaning: 'The release of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
+  MEMBERS_WITHHELD: { meaning: 'A new list of members waits for PoPs that cannot read it.' },
   PRESET_OUTDATED: { meaning: 'A preset has been corrected since it was signed.', subject: 'site' },
   FRONT_FAILING: { meaning: 'The front does not work correctly.', hasOneColon: true },
   FRONT_NOT_CLEARED: {

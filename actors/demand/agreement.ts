@@ -1,4 +1,4 @@
-import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../protocol/agreement/messages.ts';
+import { type Channel, channelOf } from '../../protocol/agreement/channel.ts';
 import { quorumOf } from '../../protocol/agreement/quorum.ts';
 import type {
   AgreementInput,
@@ -8,7 +8,7 @@ import type {
 } from '../../protocol/agreement/steps.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
 import type { MachineEffect, MachineVerdict } from '../../protocol/decision/participant.ts';
-import { encodeOperation } from '../../protocol/decision/roster.ts';
+import { chainIdOf, encodeOperation, type LaterGeneration } from '../../protocol/decision/roster.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { type Genesis, genesis8 } from '../../protocol/membership/genesis.ts';
@@ -28,6 +28,8 @@ const LEAVE_MS = 1_500;
 const HAND_OVER_MS = 3_500;
 /** Size of the roster up to which the connections of a PoP show how many members run. */
 const COUNTED_MEMBERS = 8;
+/** Time after the signing of a generation in which it decides at once, because the operator is waiting, ms. */
+const AWAITED_MS = 60_000;
 /** Number of heights for which a leave request is valid. Later, the PoP may have rejoined. */
 const LEAVE_HEIGHTS = 8;
 
@@ -39,7 +41,7 @@ const RECORDS: TableSpec<Uint8Array> = {
 };
 
 export type AgreementMessage =
-  /** Starts the agreement if the founders are known by now. */
+  /** Starts the agreement if the founders are known by now, and again if a later generation is. */
   | { readonly type: 'enter' }
   /** This PoP's next proposal is ready. */
   | { readonly type: 'propose' }
@@ -66,8 +68,9 @@ export interface AgreementMachine {
 
 export interface AgreementDeps {
   readonly self: PopId;
-  /** Records of another cluster, or of an earlier generation of this one, are dropped. */
   readonly genesis: Genesis;
+  /** Undefined for that of the founders. Records of another cluster or generation are dropped. */
+  readonly generation?: LaterGeneration | undefined;
   /** The members before the first decision. */
   readonly founders: readonly PopId[];
   readonly machine: AgreementMachine;
@@ -107,8 +110,9 @@ class Entry implements Behavior<Message> {
   }
 
   async enter(): Promise<void> {
-    const deps = this.#agreement ? undefined : this.#deps();
-    if (!deps) return;
+    const deps = this.#deps();
+    if (!deps || chainIdOf(deps) === this.#agreement?.chainId) return;
+    await this.#agreement?.end();
     await deps.machine.join(await readRecords(deps));
     this.#agreement = new AgreementActor(deps, this.#context);
   }
@@ -131,13 +135,13 @@ class Entry implements Behavior<Message> {
 
 type Records = Record<AgreementTable, Map<string, Uint8Array>>;
 
-async function readRecords({ database, genesis }: AgreementDeps): Promise<Records> {
+async function readRecords(deps: AgreementDeps): Promise<Records> {
   const records: Records = { own: new Map(), body: new Map(), header: new Map(), snapshot: new Map() };
-  const table = database.table(RECORDS);
+  const table = deps.database.table(RECORDS);
   const foreign: string[] = [];
   for await (const [path, value] of table.entries()) {
     const [cluster, kind, ...key] = path.split('/');
-    if (cluster !== genesis8(genesis)) foreign.push(path);
+    if (cluster !== genesis8(chainIdOf(deps))) foreign.push(path);
     else if (kind === 'own' || kind === 'body' || kind === 'header' || kind === 'snapshot') {
       records[kind].set(key.join('/'), value);
     }
@@ -147,7 +151,10 @@ async function readRecords({ database, genesis }: AgreementDeps): Promise<Record
   return records;
 }
 
+/** The agreement of one generation. */
 class AgreementActor {
+  readonly chainId: Genesis;
+  readonly #channel: Channel;
   readonly #deps: AgreementDeps;
   readonly #context: ActorContext<Message>;
   readonly #unwatch: () => void;
@@ -156,30 +163,49 @@ class AgreementActor {
   /** Set while this PoP waits for the decision on its leave request. */
   #leaving: { readonly reply: Reply<void>; readonly lastHeight: number } | undefined;
   #cancelTimer: (() => void) | undefined;
+  #isDegraded = false;
+  #hasEnded = false;
 
   constructor(deps: AgreementDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
-    const { machine, gossip, streams, peers } = deps;
+    const { machine, gossip, streams, peers, generation } = deps;
+    this.chainId = chainIdOf(deps);
+    this.#channel = channelOf(generation?.id);
     const { clock } = context;
-    this.#shell = new MachineShell(context, {
-      step: (input) => machine.step(input, clock.monotonic(), clock.now()),
-      perform: this.#performers(),
-    });
-    subscribe(context, gossip, AGREEMENT_TOPIC, (author, bytes) => {
+    // The next generation takes over the machine, which must get no result of this one's work.
+    const pipe: typeof context.pipe = (work, handle) =>
+      context.pipe(work, (result) => this.#hasEnded || handle?.(result));
+    const open = (bytes: Uint8Array) => (this.#hasEnded ? undefined : this.#channel.unwrap(bytes));
+    this.#shell = new MachineShell(
+      { pipe },
+      {
+        step: (input) => machine.step(input, clock.monotonic(), clock.now()),
+        perform: this.#performers(),
+      },
+    );
+    subscribe(context, gossip, this.#channel.topic, (author, wrapped) => {
+      const bytes = open(wrapped);
+      if (!bytes) return { verdict: 'ignore', code: 'WIRE_ORIGIN' };
       const result = machine.receive(author, bytes, clock.monotonic(), clock.now());
-      context.pipe(result, ({ effects }) => this.#shell.perform(effects));
+      pipe(result, ({ effects }) => this.#shell.perform(effects));
       return result.then(
         ({ verdict }) => verdict,
         (): Verdict => ({ verdict: 'ignore', code: 'ACTOR_FAILED' }),
       );
     });
-    streams.handle(AGREEMENT_PROTOCOL, async (from, bytes) => {
-      await context.serve(() => this.#shell.step({ type: 'direct', from, bytes }));
+    streams.handle(this.#channel.protocol, async (from, wrapped) => {
+      await context.serve(() => {
+        const bytes = open(wrapped);
+        if (bytes) this.#shell.step({ type: 'direct', from, bytes });
+      });
       return new Uint8Array(0);
     });
     this.#shell.step({ type: 'joining', operation: deps.joining });
     this.#shell.step({ type: 'start' });
+    if (generation && clock.now() - generation.at < AWAITED_MS) this.#shell.step({ type: 'hurry' });
+    for (const peer of peers.connected())
+      if (!deps.founders.includes(peer)) this.#shell.step({ type: 'peer', peer });
     this.#unwatch = peers.watch((peer, up) => up && context.send({ type: 'peer', peer }));
   }
 
@@ -197,6 +223,18 @@ class AgreementActor {
 
   release(): void {
     this.#unwatch();
+  }
+
+  /** Makes way for the next generation. */
+  end(): Promise<void> {
+    const { metrics } = this.#context;
+    this.#hasEnded = true;
+    this.#cancelTimer?.();
+    this.release();
+    metrics.gauge('agreement_degraded', 0);
+    metrics.gauge('agreement_diverged', 0);
+    if (this.#isDegraded) this.#deps.degraded(false);
+    return this.stop();
   }
 
   /**
@@ -232,7 +270,7 @@ class AgreementActor {
     const { metrics, log, clock } = this.#context;
     return {
       publish: ({ bytes }) => {
-        void publish(this.#context, this.#deps.gossip, AGREEMENT_TOPIC, bytes);
+        void publish(this.#context, this.#deps.gossip, this.#channel.topic, this.#channel.wrap(bytes));
         metrics.count('agreement_bytes_total', { path: 'gossip' }, bytes.length);
       },
       send: ({ to, bytes }) => this.#send(to, bytes),
@@ -249,6 +287,7 @@ class AgreementActor {
         this.#followLeave(decision);
       },
       degraded: ({ degraded, height }) => {
+        this.#isDegraded = degraded;
         metrics.gauge('agreement_degraded', degraded ? 1 : 0);
         log.warn(degraded ? 'no decision for three epochs' : 'decisions have resumed', { height });
         this.#deps.degraded(degraded);
@@ -274,7 +313,9 @@ class AgreementActor {
     const { metrics } = this.#context;
     metrics.count('agreement_bytes_total', { path: 'stream' }, bytes.length);
     try {
-      await this.#deps.streams.call(to, AGREEMENT_PROTOCOL, bytes, { deadlineMs: SEND_DEADLINE_MS });
+      await this.#deps.streams.call(to, this.#channel.protocol, this.#channel.wrap(bytes), {
+        deadlineMs: SEND_DEADLINE_MS,
+      });
     } catch (error) {
       metrics.count('agreement_send_failures_total', { code: codeOf(error) });
     }
@@ -282,7 +323,7 @@ class AgreementActor {
 
   async #write(token: number, writes: readonly AgreementWrite[]): Promise<AgreementInput> {
     const batch = writes.map(({ table, key, value }): TableWrite<Uint8Array> => {
-      const path = `${genesis8(this.#deps.genesis)}/${table}/${key}`;
+      const path = `${genesis8(this.chainId)}/${table}/${key}`;
       return value ? { type: 'put', key: path, value } : { type: 'del', key: path };
     });
     try {

@@ -331,6 +331,7 @@ class Forecaster implements Behavior<Message> {
 
   #decided(decision: Decision, plan: PlanSummary | undefined): void {
     this.#deps.events.emit('decision', {
+      generation: decision.generation,
       height: decision.height,
       hash: decision.hash,
       stateHash: decision.stateHash,

@@ -126,6 +126,7 @@ function agreementOf(
         streams,
         peers,
         genesis: membership.setup.genesis,
+        generation: membership.setup.generation,
         founders: membership.setup.founders.map(({ certificate }) => certificate.pop),
         joining: membership.joining,
         machine: machineOf(membership),

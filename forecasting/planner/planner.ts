@@ -97,7 +97,7 @@ export class Planner {
   readonly #progress = { pending: 0, done: 0 };
   #epoch: EpochInput | undefined;
   /** By height, the epoch in which this PoP proposed. */
-  readonly #proposedIn = new BoundedMap<number, number>(PROPOSALS_KEPT);
+  #proposedIn = new BoundedMap<number, number>(PROPOSALS_KEPT);
   /** Real time of the newest decision. */
   #decidedAt = 0;
   #plan: Plan;
@@ -220,8 +220,9 @@ export class Planner {
     };
   }
 
-  /** Starts to take part in the agreement, also when its actor restarts. */
+  /** Starts to take part in the agreement, also when its actor restarts or a generation begins. */
   join(setup: AgreementSetup): void {
+    this.#proposedIn = new BoundedMap(PROPOSALS_KEPT);
     const view = (state: DecidedState) => this.#localForecast(state.height + 1);
     this.#participant =
       this.#seams.participate?.(setup, view) ?? new Participant(this.#options.self, setup, view);

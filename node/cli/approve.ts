@@ -13,6 +13,7 @@ import {
   withCertificate,
 } from './certificate-options.ts';
 import { duration } from './daemon-options.ts';
+import { retireDisplaced } from './members.ts';
 
 const TIMEOUT_MS = 30_000;
 
@@ -38,7 +39,7 @@ export function approveCommand(command: Command, io: CommandIo): void {
       several(peerAddress),
     )
     .option('--timeout <DURATION>', 'Maximum wait for the requests [30s]', duration)
-    .option('--force', 'Approve even if another PoP has the name')
+    .option('--force', 'Approve even if another PoP has the name, and retire that PoP')
     .action(async (wanted: string[], options: ApproveOptions) => {
       // Imported on demand, because libp2p loads slowly.
       const { Approval } = await import('../joining/approval.ts');
@@ -79,7 +80,11 @@ async function approve(
   const approved = candidates.map((one) => ({ ...one.certificate, changes: changesOf(one) }));
   const names = approved.map(({ name }) => name).join(', ');
   const text = `${asks ? '' : shown}Approved ${names}${founded ? ', and signed the list of founders' : ''}.`;
-  io.stdout.write(`${json ? jsonText({ approved, founded }) : text}\n`);
+  const displaced = founded ? [] : candidates.flatMap((one) => one.displaced ?? []);
+  const reform = await retireDisplaced(await openOperator(options.dir), displaced, [], options);
+  for (const warning of reform?.warnings ?? []) io.stderr.write(`warning: ${printable(warning)}\n`);
+  const lines = reform ? `${text}\n${reform.text}` : text;
+  io.stdout.write(`${json ? jsonText({ approved, founded, ...reform?.result }) : lines}\n`);
 }
 
 /** Throws `CANCELLED` unless the answer is yes. */

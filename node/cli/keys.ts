@@ -5,6 +5,7 @@ import { PresageError } from '../../protocol/errors.ts';
 import { inspectCertificate } from '../../protocol/membership/certificate.ts';
 import { verifyFounders } from '../../protocol/membership/founders.ts';
 import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
+import { verifyMembers } from '../../protocol/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { REVOKE_CALL } from '../../protocol/operator/calls.ts';
@@ -38,18 +39,11 @@ import {
 import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { inviteCommand } from './invite.ts';
+import type { Common, Print } from './keys-output.ts';
+import { membersCommand, replaceCommand, retireCommand, retireDisplaced } from './members.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { renewCommand } from './renew.ts';
 import { deliver, type ViaOptions, withVia } from './via.ts';
-
-interface Common {
-  readonly dir: string;
-  readonly json?: boolean;
-  readonly force?: boolean;
-}
-
-/** Prints a result as JSON, or `text`. `warnings` go to standard error, and into the JSON. */
-type Print = (options: Common, result: object, text: string, warnings?: readonly string[]) => void;
 
 /** Adds the subcommands of `keys`. They run on the operator's machine, because the operator's key belongs on no PoP. */
 export function keysCommand(keys: Command, io: CommandIo): void {
@@ -78,10 +72,13 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
     io.stderr.write(`${warning}\n`),
   );
+  replaceCommand(add('replace', 'Give a PoP a new key, and retire the old one'), print);
+  retireCommand(add('retire', 'Remove PoPs for good, without distrusting them'), print);
+  membersCommand(add('members', 'Restore a lost quorum'), print);
   zoneCommand(add('zone', 'Create or print the DNSSEC key of a zone', '.'), print);
   revokeCommand(add('revoke', 'Revoke the identities of PoPs permanently'), print);
   add('show', 'Show the content of a key or signed document')
-    .argument('<FILE>', 'Key, certificate, charter, founders, revocations or cluster')
+    .argument('<FILE>', 'Key, certificate, charter, founders, members, revocations or cluster')
     .action(async (file: string, options: Common) => {
       const shown = await show(file, options.dir);
       print(options, shown, JSON.stringify(shown, undefined, 2));
@@ -176,24 +173,37 @@ function revokeCommand(command: Command, print: Print): void {
 }
 
 function popCommand(command: Command, print: Print): void {
-  withCertificate(command.requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster'))
+  withVia(withCertificate(command.requiredOption('--name <NAME>', 'Name of the PoP, unique in the cluster')))
     .option('--key <FILE>', 'Existing key, instead of a new one')
     .option('--out <DIR>', "Directory for the files [the operator's directory]")
-    .option('--force', 'Overwrite existing files')
-    .action(async (options: Common & CertificateOptions & { name: string; key?: string; out?: string }) => {
-      const operator = await openOperator(options.dir);
-      const made = await createPop(
-        operator,
-        { name: options.name, ...fieldsOf(options) },
-        { now: Date.now(), force: options.force ?? false, keyPath: options.key, directory: options.out },
-      );
-      print(
-        options,
-        { pop: made.pop, key: made.keyPath, certificate: made.certificatePath, changes: changesOf(made) },
-        `${printCertificate(made)}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`,
-        await regionWarnings(operator, made.certificate.region),
-      );
-    });
+    .option('--force', 'Overwrite existing files, and retire another key that has the name')
+    .action(
+      async (
+        options: Common & ViaOptions & CertificateOptions & { name: string; key?: string; out?: string },
+      ) => {
+        const operator = await openOperator(options.dir);
+        const made = await createPop(
+          operator,
+          { name: options.name, ...fieldsOf(options) },
+          { now: Date.now(), force: options.force ?? false, keyPath: options.key, directory: options.out },
+        );
+        const displaced = made.displaced ? [made.displaced] : [];
+        const reform = await retireDisplaced(operator, displaced, [made.certificatePath], options);
+        const text = `${printCertificate(made)}\nkey          ${made.keyPath}\ncertificate  ${made.certificatePath}`;
+        print(
+          options,
+          {
+            pop: made.pop,
+            key: made.keyPath,
+            certificate: made.certificatePath,
+            changes: changesOf(made),
+            ...reform?.result,
+          },
+          reform ? `${text}\n\n${reform.text}` : text,
+          [...(await regionWarnings(operator, made.certificate.region)), ...(reform?.warnings ?? [])],
+        );
+      },
+    );
 }
 
 /** Prints the key of a zone and its records for the parent zone. Creates the key if it does not exist. */
@@ -260,6 +270,12 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       const founders = verifyFounders(fromPem('FOUNDERS', text, path), cluster.operatorKey, genesis);
       const shown = founders.map(({ certificate: { pop, name, region } }) => ({ pop, name, region }));
       return { kind: 'founders', cluster: cluster.name, founders: shown };
+    }
+    case 'MEMBERS': {
+      const { cluster, genesis } = await clusterOf(directory);
+      const list = verifyMembers(fromPem('MEMBERS', text, path), cluster.operatorKey, genesis);
+      const members = list.members.map(({ certificate: { pop, name, region } }) => ({ pop, name, region }));
+      return { kind: 'members', generation: list.generation.number, members, retired: list.retired };
     }
     case 'REVOCATIONS': {
       const { cluster, genesis } = await clusterOf(directory);

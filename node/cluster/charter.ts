@@ -7,13 +7,15 @@ import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
 import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
+import type { Gated } from './upgrade-gate.ts';
 
-/** Table with the charter in effect and the founders received from a peer, under the keys `charter` and `founders`. */
+/** Table with the charter in effect, the founders received from a peer, and the lists of members. */
 export const OPERATOR_DOCUMENTS: TableSpec<Uint8Array> = {
   name: 'operatorDocuments',
   encode: (encoded) => encoded,
@@ -45,12 +47,12 @@ export interface ActiveCharterDeps {
 
 /**
  * Tracks the active charter. Signature and version order charters, so a newer one takes effect without a decision,
- * whether it comes from the file or from a peer. Only one that adds a feature waits, for `CharterGate`.
+ * whether it comes from the file or from a peer. Only one that adds a feature waits, for `UpgradeGate`.
  *
  * The cluster also decides on the terms of each charter. That sets the epoch and the committees of the agreement, chooses
  * between two charters with one version, and reaches PoPs of releases that take a charter in no other way.
  */
-export class ActiveCharter {
+export class ActiveCharter implements Gated {
   readonly #options: ActiveCharterOptions;
   readonly #deps: ActiveCharterDeps;
   readonly #table: Table<Uint8Array>;
@@ -152,12 +154,18 @@ export class ActiveCharter {
     return candidate && { version: candidate.terms.version, features: this.#addedBy(candidate) };
   }
 
-  /** Sets the function that is called with each new candidate. */
+  get isWaiting(): boolean {
+    return this.#candidate !== undefined;
+  }
+
+  suits({ features }: Profile): boolean {
+    return this.candidate()?.features.every((name) => features.includes(name)) ?? true;
+  }
+
   onCandidate(review: () => void): void {
     this.#onCandidate = review;
   }
 
-  /** Lets the candidate take effect, here and on the other PoPs. */
   release(): void {
     if (this.#candidate) this.#activate(this.#candidate);
   }

@@ -3,6 +3,7 @@ import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
 import type { BoundedMap } from '../../protocol/bounded-map.ts';
 import {
   type Enclosures,
+  FAREWELL_PROTOCOL,
   isEmpty,
   STANDING_PROTOCOL,
   type Standing,
@@ -61,6 +62,10 @@ export class Spreader implements Behavior<Message> {
     deps.streams.handle(STANDING_PROTOCOL, (from, request) =>
       context.serve(() => this.#answer(from, request)),
     );
+    deps.streams.handle(FAREWELL_PROTOCOL, async (from, members) => {
+      await context.serve(() => this.#take(from, { members }));
+      return new Uint8Array();
+    });
     this.#unwatch = deps.peers.watch((peer, up) => {
       if (up) context.send({ type: 'due', peer, pauseMs: RETRY_MS });
     });
@@ -95,10 +100,13 @@ export class Spreader implements Behavior<Message> {
   }
 
   #learn(peer: PopId, { standing, enclosed }: StandingMessage): void {
-    const { holder, standings } = this.#deps;
-    standings.set(peer, standing);
+    this.#deps.standings.set(peer, standing);
+    this.#take(peer, enclosed);
+  }
+
+  #take(peer: PopId, enclosed: Enclosures): void {
     try {
-      holder.take(enclosed);
+      this.#deps.holder.take(enclosed);
     } catch (error) {
       if (!(error instanceof PresageError)) throw error;
       this.#context.metrics.count('errors_total', { code: error.code });

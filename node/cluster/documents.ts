@@ -4,18 +4,20 @@ import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { type Certificate, renews } from '../../protocol/membership/certificate.ts';
+import { FIRST_GENERATION, type Generation, isLater } from '../../protocol/membership/members.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Config } from '../config/config.ts';
 import { ActiveCharter } from './charter.ts';
-import { CharterGate, type CharterReaders, type WithheldCharter } from './charter-gate.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import type { DocumentHolder } from './document-spreader.ts';
 import { Founders } from './founders.ts';
 import type { Identity } from './identity.ts';
+import { Members } from './members.ts';
 import { OwnCertificate } from './own-certificate.ts';
 import { Revocations } from './revocations.ts';
+import { type Readers, UpgradeGate } from './upgrade-gate.ts';
 
 /** An operation that proposes an operator document. It replaces earlier ones with the same purpose. */
 export interface OperatorOperation {
@@ -23,21 +25,31 @@ export interface OperatorOperation {
   readonly operation: Uint8Array;
 }
 
+/** A charter that waits, because it adds features that some PoPs cannot read. */
+export interface WithheldCharter {
+  readonly version: number;
+  readonly features: readonly string[];
+  /** Connected PoPs whose release cannot read one of the features. */
+  readonly lacking: readonly PopId[];
+}
+
 /** The parts of a decision that concern operator documents. */
 type DecidedDocuments = Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster'>;
 
 /**
- * Keeps the operator documents up to date: charter, founders and revocations. Also proposes this PoP's certificate if
+ * Keeps the operator documents up to date: charter, founders, members and revocations. Also proposes this PoP's certificate if
  * it is newer than the one in the roster.
  */
 export class ClusterDocuments implements DocumentHolder {
   readonly charters: ActiveCharter;
   readonly founders: Founders;
+  readonly members: Members;
   readonly revocations: Revocations;
   readonly certificate: OwnCertificate;
   readonly #log: Log;
   #documents: DocumentExchange | undefined;
-  #gate: CharterGate | undefined;
+  #gates: { readonly charter: UpgradeGate; readonly members: UpgradeGate } | undefined;
+  #decidedIn = FIRST_GENERATION;
   #decision: DecidedDocuments | undefined;
   #propose: (operation: OperatorOperation) => void = () => undefined;
 
@@ -45,6 +57,7 @@ export class ClusterDocuments implements DocumentHolder {
     certificate: OwnCertificate,
     charters: ActiveCharter,
     founders: Founders,
+    members: Members,
     revocations: Revocations,
     log: Log,
   ) {
@@ -53,6 +66,7 @@ export class ClusterDocuments implements DocumentHolder {
     certificate.watch(() => this.#offer());
     this.charters = charters;
     this.founders = founders;
+    this.members = members;
     this.revocations = revocations;
   }
 
@@ -75,13 +89,14 @@ export class ClusterDocuments implements DocumentHolder {
       new OwnCertificate(own, trust),
       charters,
       founders,
+      await Members.open({ trust, paths: config.cluster, own: trust?.members, founders }, deps),
       new Revocations({ trust, paths: config.cluster }, deps),
       deps.log,
     );
   }
 
   /** Starts exchanging documents with peers. See `Revocations.connect` for `revoke`. A standalone PoP has no `readers`. */
-  connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void, readers?: CharterReaders): void {
+  connect(documents: DocumentExchange, revoke: (signed: Uint8Array) => void, readers?: Readers): void {
     this.#documents = documents;
     this.charters.onStanding(() => {
       documents.spread();
@@ -90,7 +105,12 @@ export class ClusterDocuments implements DocumentHolder {
     this.revocations.connect(documents, revoke);
     this.charters.connect(documents);
     this.founders.connect(documents);
-    this.#gate = readers && new CharterGate(this.charters, readers, documents, this.#log);
+    this.members.connect(documents);
+    this.members.watch(() => documents.spread());
+    this.#gates = readers && {
+      charter: new UpgradeGate(this.charters, readers, documents, this.#log),
+      members: new UpgradeGate(this.members, readers, documents, this.#log),
+    };
   }
 
   /** Sets the function that submits operations to agreement. */
@@ -99,12 +119,13 @@ export class ClusterDocuments implements DocumentHolder {
   }
 
   /** Applies a decision, and proposes documents that are newer on this PoP. Call this after every decision. */
-  decided(decision: DecidedDocuments): void {
+  decided(decision: DecidedDocuments, generation: Generation = FIRST_GENERATION): void {
+    this.#decidedIn = generation;
     this.#decision = decision;
     this.founders.agreed();
     this.charters.decided(decision.charter);
     this.revocations.decided(decision.banned);
-    this.#gate?.decided(decision.roster);
+    for (const gate of Object.values(this.#gates ?? {})) gate.decided(decision.roster);
     this.#offer();
   }
 
@@ -113,24 +134,37 @@ export class ClusterDocuments implements DocumentHolder {
     return this.#decision?.roster ?? [];
   }
 
-  /** Returns the members with which the agreement has started. */
-  firstMembers(): Certificate[] {
-    return this.founders.cluster()?.founders.map(({ certificate }) => certificate) ?? [];
+  /** Returns the generation of the last decision. */
+  get decidedIn(): Generation {
+    return this.#decidedIn;
   }
 
-  /** Reloads the charter and revocation files on SIGHUP. */
+  /** Returns the founders, and the members with which the current generation has started. */
+  firstMembers(): Certificate[] {
+    const first = [...(this.members.list?.members ?? []), ...(this.founders.cluster()?.founders ?? [])];
+    return first.map(({ certificate }) => certificate);
+  }
+
+  /** Reloads the operator's files on SIGHUP. */
   async reread(): Promise<void> {
-    await Promise.all([this.charters.reread(), this.revocations.reread()]);
+    await Promise.all([this.charters.reread(), this.members.reread(), this.revocations.reread()]);
     this.#offer();
   }
 
   /** Returns the charter that waits for upgrades. */
   withheldCharter(): WithheldCharter | undefined {
-    return this.#gate?.withheld();
+    const candidate = this.charters.candidate();
+    const lacking = this.#gates?.charter.lacking() ?? [];
+    return candidate && lacking.length > 0 ? { ...candidate, lacking } : undefined;
+  }
+
+  /** Returns the PoPs for whose upgrade a list of members waits. */
+  withholdingMembers(): readonly PopId[] {
+    return this.#gates?.members.lacking() ?? [];
   }
 
   standing(): Standing {
-    return this.charters.standing();
+    return { ...this.charters.standing(), generation: this.members.generation };
   }
 
   /** See `DocumentExchange.standingOf`. */
@@ -145,10 +179,13 @@ export class ClusterDocuments implements DocumentHolder {
   }
 
   newerThan(standing: Standing): Enclosures {
-    return { charter: this.charters.newerThan(standing) };
+    const { list } = this.members;
+    const members = list && isLater(list.generation, standing.generation) ? list.signed : undefined;
+    return { charter: this.charters.newerThan(standing), members };
   }
 
-  take({ charter }: Enclosures): void {
+  take({ charter, members }: Enclosures): void {
+    if (members) this.members.receive(members);
     if (charter) this.charters.receive(charter);
   }
 

@@ -18,6 +18,7 @@ import {
   type Genesis,
   genesisOf,
 } from '../../protocol/membership/genesis.ts';
+import { isLater, type MemberList, verifyMembers } from '../../protocol/membership/members.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
@@ -30,8 +31,10 @@ import { readWritten } from '../platform/written-text.ts';
  * other file to verify the operator's signatures.
  */
 
-export type DocumentLabel = 'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'REVOCATIONS' | 'INVITATION';
+export type DocumentLabel =
+  'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'MEMBERS' | 'REVOCATIONS' | 'INVITATION';
 export const REVOCATIONS_FILE = 'revocations.pem';
+export const MEMBERS_FILE = 'members.pem';
 const CLUSTER_BYTES = 512;
 /** Maximum file size, bytes. The factor allows for base64 and line breaks. */
 const FILE_BYTES = 2 * Math.max(CHARTER_BYTES, REVOCATION_BYTES);
@@ -120,6 +123,27 @@ export async function readRevocations({
   return path && (await exists(path)) ? readDocument('REVOCATIONS', path) : undefined;
 }
 
+export type MembersPaths = { readonly [K in 'charter' | 'certificate']?: string | undefined };
+
+/**
+ * Returns the newer of two lists of members: the one beside the charter, and the one in the certificate file of a PoP
+ * that replaces another. Throws `CONFIG_INVALID` or `MEMBERS_INVALID`.
+ */
+export async function readMembers(
+  { charter, certificate }: MembersPaths,
+  { operatorKey, genesis }: { readonly operatorKey: Uint8Array; readonly genesis: Genesis },
+): Promise<MemberList | undefined> {
+  let newest: MemberList | undefined;
+  for (const path of [charter && join(dirname(charter), MEMBERS_FILE), certificate]) {
+    if (!path || !(await exists(path))) continue;
+    const text = await readText(path, 'the list of members');
+    if (path === certificate && !text.includes('PRESAGE MEMBERS')) continue;
+    const list = verifyMembers(fromPem('MEMBERS', text, path), operatorKey, genesis);
+    if (!newest || isLater(list.generation, newest.generation)) newest = list;
+  }
+  return newest;
+}
+
 export const exists = (path: string): Promise<boolean> =>
   stat(path).then(
     () => true,
@@ -165,6 +189,8 @@ export interface Membership {
   readonly charter?: SignedCharter;
   /** The cluster's first members, if `cluster.founders` is set. */
   readonly founders?: { readonly list: readonly Founder[]; readonly signed: Uint8Array };
+  /** The newest list of members in the files. */
+  readonly members?: MemberList;
   /** Problems to log that do not prevent the start. */
   readonly warnings: readonly string[];
 }
@@ -182,7 +208,7 @@ const SOON_MS = 14 * 86_400_000;
 
 /**
  * Reads and verifies the files of a PoP. Throws `CONFIG_INVALID`, `ADMIT_CERTIFICATE`, `ADMIT_IDENTITY`,
- * `ADMIT_REVOKED`, `CHARTER_INVALID` or `FOUNDERS_INVALID`.
+ * `ADMIT_REVOKED`, `CHARTER_INVALID`, `FOUNDERS_INVALID` or `MEMBERS_INVALID`.
  */
 export async function loadMembership(paths: MembershipPaths, now: number): Promise<Membership> {
   const warnings: string[] = [];
@@ -217,6 +243,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
     warnings.push(`the charter does not list the region ${own.region} of this PoP`);
   }
   const founders = await loadFounders(paths.founders, operatorKey, genesis);
+  const members = await readMembers(paths, { operatorKey, genesis });
   const revocations = await readRevocations(paths);
   if (
     revocations &&
@@ -233,6 +260,7 @@ export async function loadMembership(paths: MembershipPaths, now: number): Promi
     own,
     ...(charter && { charter }),
     ...(founders && { founders }),
+    ...(members && { members }),
     ...(revocations && { revocations }),
     warnings,
   };

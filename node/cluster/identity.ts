@@ -5,7 +5,12 @@ import type { AgreementMembership } from '../../actors/supervision/parts.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import type { Decision } from '../../protocol/decision/decision.ts';
-import { encodeOperation, leaveStatement } from '../../protocol/decision/roster.ts';
+import {
+  chainIdOf,
+  encodeOperation,
+  type LaterGeneration,
+  leaveStatement,
+} from '../../protocol/decision/roster.ts';
 import { sign } from '../../protocol/ed25519.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
@@ -39,7 +44,10 @@ export interface ClusterGenesis {
   readonly genesis: Genesis;
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
+  /** The first members of the generation. */
   readonly founders: readonly Founder[];
+  /** Undefined for the generation of the founders. */
+  readonly generation?: LaterGeneration;
   /** Based on `NO_CHARTER`. PoPs may start with different charter files, so even the first charter is decided. */
   readonly terms: CharterTerms;
 }
@@ -185,10 +193,11 @@ export function agreementMembership(
 ): AgreementMembership | undefined {
   const { cluster, epochMs, random, decided } = options;
   if (!cluster) return undefined;
-  const { genesis, operatorKey, founders } = cluster;
+  const { genesis, generation, operatorKey, founders } = cluster;
   return {
     setup: {
       genesis,
+      generation,
       operatorKey,
       founders,
       epochMs,
@@ -197,7 +206,7 @@ export function agreementMembership(
     },
     joining: membership && encodeOperation({ kind: 'join', certificate: own.signed }),
     leave(from, to) {
-      const signature = sign(leaveStatement(genesis, from, to), privateKey);
+      const signature = sign(leaveStatement(chainIdOf(cluster), from, to), privateKey);
       return encodeOperation({ kind: 'leave', pop: self, from, to, signature });
     },
     decided,

@@ -7,8 +7,12 @@ import { encodeCharter, featuresNeeded } from '../../protocol/charter/document.t
 import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
-import { type Certificate, issueCertificate } from '../../protocol/membership/certificate.ts';
-import { issueFounders, verifyFounders } from '../../protocol/membership/founders.ts';
+import {
+  type Certificate,
+  inspectCertificate,
+  issueCertificate,
+} from '../../protocol/membership/certificate.ts';
+import { type Founder, issueFounders, verifyFounders } from '../../protocol/membership/founders.ts';
 import {
   type Cluster,
   decodeCluster,
@@ -16,6 +20,7 @@ import {
   type Genesis,
   genesisOf,
 } from '../../protocol/membership/genesis.ts';
+import { type MemberList, retires } from '../../protocol/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import {
   issueRevocations,
@@ -30,8 +35,10 @@ import {
   exists,
   fromPem,
   loadCharter,
+  MEMBERS_FILE,
   REVOCATIONS_FILE,
   readCertificate,
+  readMembers,
   readPrivateKey,
   readRevocations,
   readText,
@@ -48,9 +55,14 @@ export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
 export const FOUNDERS_FILE = 'founders.pem';
 /** Names that a PoP cannot have, because its files would overwrite the operator's. */
-const RESERVED = [OPERATOR_KEY, CLUSTER_FILE, CHARTER_FILE, FOUNDERS_FILE, REVOCATIONS_FILE].map((file) =>
-  file.slice(0, file.lastIndexOf('.')),
-);
+const RESERVED = [
+  OPERATOR_KEY,
+  CLUSTER_FILE,
+  CHARTER_FILE,
+  FOUNDERS_FILE,
+  MEMBERS_FILE,
+  REVOCATIONS_FILE,
+].map((file) => file.slice(0, file.lastIndexOf('.')));
 const DAY_MS = 86_400_000;
 
 /** Key and cluster identity from an operator's directory. */
@@ -125,6 +137,8 @@ export interface CertificateDraft {
   readonly signed: Uint8Array;
   /** The certificate that it renews. */
   readonly previous: Certificate | undefined;
+  /** The certificate of the other key that had the name. That key must be retired. */
+  readonly displaced?: Certificate | undefined;
 }
 
 export interface PopFiles extends CertificateDraft {
@@ -154,7 +168,7 @@ export async function regionWarnings(operator: OperatorFiles, region: string): P
   ];
 }
 
-/** Signs a certificate. Throws `ADMIT_REVOKED`, `ADMIT_CERTIFICATE`, or `CONFIG_INVALID` if the name is taken. */
+/** Signs a certificate. Throws `ADMIT_*`, or `CONFIG_INVALID` if the name is taken. */
 export async function draftCertificate(
   operator: OperatorFiles,
   pop: PopId,
@@ -168,14 +182,15 @@ export async function draftCertificate(
   if ((await revocationsOf(operator)).revoked.some((entry) => entry.pop === pop)) {
     throw new PresageError('ADMIT_REVOKED', `the key of ${name} has been revoked`);
   }
+  if (retires(await membersOf(operator), pop))
+    throw new PresageError('ADMIT_RETIRED', `the key of ${name} has been retired`);
   const path = join(operator.directory, `${name}.pem`);
   const existing = (await exists(path)) ? await readCertificate(path) : undefined;
   const previous = existing?.pop === pop ? existing : undefined;
   if (existing && !previous && !options.force) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `${path} belongs to another PoP with that name; --force replaces it`,
-    );
+    throw new PresageError('CONFIG_INVALID', `${path} belongs to another PoP with that name`, {
+      remedy: `Choose another name. To replace that PoP and retire its key, add --force or run \`presage keys replace ${name}\`.`,
+    });
   }
   const region = fields.region ?? previous?.region ?? options.defaultRegion;
   if (region === undefined) throw new PresageError('CONFIG_INVALID', 'a new PoP needs --region');
@@ -197,7 +212,12 @@ export async function draftCertificate(
     notBefore: options.now,
     expiry: options.now + (fields.days ?? 365) * DAY_MS,
   };
-  return { certificate, signed: issueCertificate(certificate, operator.key), previous };
+  return {
+    certificate,
+    signed: issueCertificate(certificate, operator.key),
+    previous,
+    displaced: previous ? undefined : existing,
+  };
 }
 
 /**
@@ -338,7 +358,7 @@ export async function createFounders(
     ...(replaces && {
       warning:
         'The founders of a cluster must never change once a PoP has started with them: PoPs with different lists ' +
-        'never agree. To start over, create a new generation with `presage keys cluster --generation`.',
+        'never agree. To restart the agreement with other PoPs, run `presage keys members`.',
     }),
   };
 }
@@ -355,6 +375,20 @@ async function certificatesIn(directory: string): Promise<string[]> {
 /** Returns the certificates in the operator's directory. */
 export const issuedCertificates = async ({ directory }: OperatorFiles): Promise<Certificate[]> =>
   Promise.all((await certificatesIn(directory)).map((path) => readCertificate(path)));
+
+/** Returns the certificates in the operator's directory that the operator has signed, with their signed form. */
+export async function issuedPops({ directory, operatorKey, genesis }: OperatorFiles): Promise<Founder[]> {
+  const read = async (path: string): Promise<Founder> => {
+    const signed = decodeCertificateFile(await readText(path, 'a certificate'), path).certificate;
+    return { certificate: inspectCertificate(signed, operatorKey, genesis), signed };
+  };
+  const results = await Promise.allSettled((await certificatesIn(directory)).map(read));
+  return results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+}
+
+/** Returns the operator's list of members, if there is one. */
+export const membersOf = (operator: OperatorFiles): Promise<MemberList | undefined> =>
+  readMembers({ charter: join(operator.directory, CHARTER_FILE) }, operator);
 
 /** Returns the operator's revocation list. Before the first revocation, it is empty and has version 0. */
 export async function revocationsOf({

@@ -99,7 +99,7 @@ export async function openCertificates(
 
 /** Founders count before they have connected, so that the PoPs of a new cluster do not all order. */
 function membersOf({ operator, network, nameOf, peers }: Needs): Map<PopId, string> {
-  const founders = operator.founders.cluster()?.founders ?? [];
+  const founders = operator.members.cluster()?.founders ?? [];
   const members = new Map(founders.map(({ certificate: { pop, name } }) => [pop, name]));
   for (const pop of network?.known() ?? []) members.set(pop, nameOf(pop) ?? pop);
   for (const { pop } of operator.revocations.revoked) members.delete(pop);

@@ -308,6 +308,7 @@ async function connect(
       announce,
       bootstrap,
       known: known.cards,
+      inEffect: operator.members.list,
       clones: known.clones,
       transfer: transfers,
       desk,

@@ -1,5 +1,6 @@
 import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
 import {
+  MEMBERS_CALL,
   REVOKE_CALL,
   SURVEY_CALL,
   SURVEYED_ADDRESSES,
@@ -19,6 +20,12 @@ export function answerOperator(desk: OperatorDesk, pop: Pop, { membership }: Ide
   if (!network || !membership) return;
   desk.handle(SURVEY_CALL, () => survey(pop, network, membership));
   desk.handle(REVOKE_CALL, (list) => network.revoke(list));
+  desk.handle(MEMBERS_CALL, async (list) => {
+    const { operator, nameOf } = pop;
+    await operator.members.consider(list);
+    const lacking = operator.withholdingMembers().flatMap((peer) => nameOf(peer) ?? []);
+    return { decided: operator.decidedIn.id, lacking };
+  });
 }
 
 async function survey({ known, operator }: Pop, network: Network, membership: Membership): Promise<Survey> {
@@ -38,5 +45,9 @@ async function survey({ known, operator }: Pop, network: Network, membership: Me
     release: version,
     features: network.profileOf(certificate.pop)?.features,
   }));
-  return { pops: [own, ...others].slice(0, SURVEYED_POPS), revocations };
+  return {
+    pops: [own, ...others].slice(0, SURVEYED_POPS),
+    revocations,
+    members: (operator.members.candidate ?? operator.members.list)?.signed,
+  };
 }

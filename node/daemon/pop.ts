@@ -401,21 +401,23 @@ function planningOf(
   platform: Platform,
   { random }: World,
 ): Planning {
-  const { charters, founders } = operator;
+  const { charters, members } = operator;
   return {
     historyBytes: config.memory.history,
     start: (options) => platform.startPlanner(options),
     neuralNetwork: () => platform.neuralNetwork(),
-    membership: () =>
-      agreementMembership(
+    membership() {
+      const cluster = members.cluster();
+      return agreementMembership(
         { ...identity, own: operator.certificate.current },
         {
-          cluster: founders.cluster(),
+          cluster,
           random,
           epochMs: charters.current().epochMs,
-          decided: (decision) => operator.decided(decision),
+          decided: (decision) => operator.decided(decision, cluster?.generation),
         },
-      ),
+      );
+    },
   };
 }
 
@@ -426,7 +428,7 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
 });
 
-/** Applies new charters, founders and revocations, and proposes the documents that the operator has signed. */
+/** Applies new charters, members and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
   pop: Pick<
     Pop,
@@ -435,9 +437,14 @@ function followOperator(
   { events, log }: World,
 ): void {
   const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
-  const { charters, founders } = operator;
+  const { charters, members } = operator;
   operator.proposeTo((operation) => actors.agreement.notify({ type: 'operation', ...operation }));
-  const enter = () => actors.agreement.notify({ type: 'enter' });
+  const enter = () => {
+    if (members.list) pop.network?.retire(members.list);
+    actors.agreement.notify({ type: 'enter' });
+    actors.router.tell({ type: 'rebuild' });
+    actors.certificates.notify({ type: 'review' });
+  };
   const updateTrust = () => {
     store.trust.update(operator.revocations.revoked);
     actors.catalogue.notify({ type: 'trust-changed' });
@@ -465,7 +472,7 @@ function followOperator(
     actors.router.tell({ type: 'rebuild' });
     actors.forecaster.notify({ type: 'charter', charter, hash: charters.terms().hash });
   };
-  founders.watch(enter);
+  members.watch(enter);
   operator.revocations.watch(updateTrust);
   operator.certificate.watch(({ signed: certificate }) => {
     pop.network?.renew(certificate);

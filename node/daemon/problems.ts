@@ -1,6 +1,8 @@
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { whyLittleIsStored } from '../../protocol/advice/advice.ts';
 import { REASONS } from '../../protocol/advice/reasons.ts';
+import { quorumOf } from '../../protocol/agreement/quorum.ts';
+import type { AgreementStatus } from '../../protocol/decision/participant.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import { PROBLEM_CODES, type Problem, problem } from '../../protocol/problems.ts';
@@ -15,6 +17,9 @@ import type { AutomaticCertificates } from './certificates.ts';
 import { memberProblems } from './member-problems.ts';
 import type { Origins } from './origins.ts';
 import type { Pop } from './pop.ts';
+
+/** Maximum number of missing members that a problem names. In a large cluster, most are never connected to this PoP. */
+const NAMED_MEMBERS = 5;
 
 /** The parts of a daemon that can have a problem. */
 export interface Examined
@@ -75,10 +80,16 @@ export function* blockingProblems({
   store: { notices },
   fronts,
   config,
+  identity,
 }: Examined): Iterable<Problem> {
   if (operator.charters.current().sites.length === 0) {
     const remedy = 'start with --origin URL, add [[sites]] to the configuration, or give a charter';
     yield problem('NO_SITE', 'no site', remedy);
+  }
+  if (operator.members.isRetired(identity.self)) {
+    const remedy =
+      'stop it; to use the machine again, give it a new key with `presage join` or `presage keys pop`';
+    yield problem('POP_RETIRED', 'this PoP has been retired, and gets no purges or charters', remedy);
   }
   if (!notices.caughtUp) yield problem('PURGES_AWAITED', UNRECONCILED, null);
   if (notices.writeFailure) {
@@ -136,8 +147,8 @@ function* resourceProblems({
     );
 }
 
-function* documentProblems({ operator: { founders, charters } }: Examined): Iterable<Problem> {
-  if (!founders.cluster())
+function* documentProblems({ operator: { founders, members, charters } }: Examined): Iterable<Problem> {
+  if (!members.cluster())
     yield problem(
       'NO_FOUNDERS',
       'no list of founders, so the PoPs cannot agree',
@@ -174,6 +185,13 @@ function* versionProblems(pop: Examined): Iterable<Problem> {
         name(peer),
       );
   }
+  const withholding = operator.withholdingMembers().map(name).join(', ');
+  if (withholding)
+    yield problem(
+      'MEMBERS_WITHHELD',
+      `a new list of members waits, because ${withholding} cannot read it`,
+      'upgrade or stop every such PoP',
+    );
   const withheld = operator.withheldCharter();
   if (!withheld) return;
   const { version, features, lacking } = withheld;
@@ -232,17 +250,26 @@ function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iter
   }
 }
 
+/** Returns the end of a sentence that names the missing members, if too few are connected. */
+function whyNoQuorum({ network, identity }: Examined, { members }: AgreementStatus): string {
+  const absent = members.filter(({ pop }) => pop !== identity.self && !network?.isLinked(pop));
+  const { quorum } = quorumOf(members.length);
+  if (members.length - absent.length >= quorum || absent.length > NAMED_MEMBERS) return '';
+  const names = absent.map(({ name }) => name).sort();
+  return `, because a quorum is ${quorum} of its ${members.length} members, and ${names.join(', ')} cannot be reached`;
+}
+
 /** Yields the reasons why this PoP does not plan from the cluster's decisions. */
 function* agreementProblems(
   pop: Examined,
   { agreement: state, planned }: ForecasterStatus,
 ): Iterable<Problem> {
-  if (!state) return;
+  if (!state || pop.operator.members.isRetired(pop.identity.self)) return;
   if (state.diverged)
     yield problem(
       'STATE_DIVERGED',
       'this PoP computed another state than the cluster and stopped voting',
-      'run the same version on all PoPs, then give this one a new key, a new certificate and an empty data directory',
+      'run the same version on all PoPs, and each key on one machine; then run `presage keys members`',
     );
   else if (state.decision?.passive)
     yield problem(
@@ -253,8 +280,8 @@ function* agreementProblems(
   else if (state.degraded)
     yield problem(
       'NO_QUORUM',
-      'the cluster has decided nothing for three epochs',
-      'start the members that `presage peers` lacks; charters and purges work without them',
+      `the cluster has decided nothing for three epochs${whyNoQuorum(pop, state)}`,
+      'charters and purges still work; start the missing PoPs, or go on without them with `presage keys members`, or with `presage keys retire NAME` if they are gone for good',
     );
   const isAhead = pop.operator.charters.terms().version > (state.decision?.charter.version ?? 0);
   if (planned.charterDiffers && !isAhead)

@@ -17,7 +17,7 @@ const BY_CHANCE = new Set(['partial', 'overload']);
 /** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
 export function createPuller(
   config: Pick<Config, 'storage' | 'p2p'>,
-  { store, sites, peers, streams, transfers, network, audience, fetchTimes }: PopBase,
+  { store, sites, peers, streams, transfers, network, audience, fetchTimes, operator }: PopBase,
   { clock, demand, log, metrics, tracer }: World,
 ): Puller {
   const { replicas: index, blobs } = store;
@@ -31,6 +31,7 @@ export function createPuller(
     audience,
     // A signature counts only while the certificate of its PoP is valid.
     nameOf: (pop) => network?.certificateOf(pop)?.name,
+    retiredName: (pop) => (store.trust.isRevoked(pop) ? undefined : operator.members.retiredName(pop)),
     clock,
     demand,
     log,

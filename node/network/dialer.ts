@@ -18,6 +18,7 @@ interface Target {
   /** For a bootstrap address without a peer id, undefined until the first connection. */
   pop: PopId | undefined;
   addresses: readonly string[];
+  readonly isBootstrap: boolean;
   attempt: number;
   dialing: boolean;
   cancel: (() => void) | undefined;
@@ -31,6 +32,9 @@ export interface DialerDeps {
   readonly dial: (addresses: readonly string[], pop: PopId | undefined) => Promise<PopId>;
   readonly isConnected: (pop: PopId) => boolean;
 }
+
+/** Number of attempts in which a bootstrap address must lead to the PoP that it led to before. */
+const PINNED_ATTEMPTS = 2;
 
 const PEER_ID = /\/p2p\/(12D3KooW[1-9A-HJ-NP-Za-km-z]{44})$/;
 
@@ -124,7 +128,14 @@ export class Dialer {
   }
 
   #add(key: string, pop: PopId | undefined, addresses: readonly string[], delayMs: number): void {
-    const target: Target = { pop, addresses, attempt: 0, dialing: false, cancel: undefined };
+    const target: Target = {
+      pop,
+      addresses,
+      isBootstrap: key !== pop,
+      attempt: 0,
+      dialing: false,
+      cancel: undefined,
+    };
     this.#targets.set(key, target);
     this.#neighbors = undefined;
     this.#schedule(target, delayMs);
@@ -148,11 +159,17 @@ export class Dialer {
     target.dialing = true;
     target.attempt += 1;
     try {
-      const pop = await this.#deps.dial(target.addresses, target.pop);
+      // A PoP with a new key may have replaced the one at a bootstrap address. Admission checks it like any other.
+      const pop = await (target.isBootstrap && target.attempt > PINNED_ATTEMPTS
+        ? this.#deps.dial(
+            target.addresses.map((address) => address.replace(PEER_ID, '')),
+            undefined,
+          )
+        : this.#deps.dial(target.addresses, target.pop));
       if (pop === this.#self) {
         // A bootstrap list that all PoPs share also contains this PoP's address.
         for (const [key, each] of this.#targets) if (each === target) this.#targets.delete(key);
-      } else if (target.pop === undefined) {
+      } else if (target.pop !== pop) {
         target.pop = pop;
         this.#neighbors = undefined;
       }

@@ -101,6 +101,7 @@ export class Directory {
   #own: Founder;
   #revocations: { readonly bytes: Uint8Array; readonly version: number } | undefined;
   #revoked: ReadonlySet<PopId> = new Set();
+  #retired: ReadonlySet<PopId> = new Set();
   #ownRecord: { bytes: Uint8Array; fields: OwnFields; sequence: number } | undefined;
 
   constructor(options: DirectoryOptions, deps: DirectoryDeps) {
@@ -126,12 +127,12 @@ export class Directory {
     return this.#entries.get(pop)?.certificate;
   }
 
-  /** Returns all other PoPs that are not revoked, including expired ones. */
+  /** Returns all other PoPs that are neither revoked nor retired, including expired ones. */
   everKnown(): PopId[] {
     return [...this.#entries.keys()];
   }
 
-  /** Returns the certificate of a peer, unless it has expired or was revoked. */
+  /** Returns the certificate of a peer, unless it has expired, or was revoked or retired. */
   certificateOf(pop: PopId): Certificate | undefined {
     const certificate = this.#entries.get(pop)?.certificate;
     if (!certificate || certificate.expiry <= this.#deps.now() || this.isRevoked(pop)) return undefined;
@@ -152,12 +153,27 @@ export class Directory {
     const { operatorKey, genesis } = this.#options;
     const certificate = verifyCertificate(presented, operatorKey, genesis, this.#deps.now());
     if (certificate.pop !== remote) throw new PresageError('ADMIT_IDENTITY');
-    this.#remember(certificate);
+    if (this.isRetired(this.#options.self))
+      throw new PresageError('ADMIT_RETIRED', 'this PoP has been retired');
+    // A retired PoP gets as far as the news of its retirement.
+    if (this.isRevoked(remote) || !this.isRetired(remote)) this.#remember(certificate);
     return certificate;
   }
 
   isRevoked(pop: PopId): boolean {
     return this.#revoked.has(pop);
+  }
+
+  isRetired(pop: PopId): boolean {
+    return this.#retired.has(pop);
+  }
+
+  /** Sets the retired PoPs, and returns those that were not retired before. */
+  retire(pops: readonly PopId[]): PopId[] {
+    const added = pops.filter((pop) => !this.isRetired(pop));
+    this.#retired = new Set(pops);
+    for (const pop of added) this.#forget(pop);
+    return added;
   }
 
   /** Applies a revocation list if it is newer. Throws `ADMIT_CERTIFICATE`. */
@@ -186,6 +202,7 @@ export class Directory {
       if (own && sequence >= own.sequence) this.setOwn(own.fields, sequence + 1);
       return;
     }
+    if (this.isRetired(certificate.pop)) return;
     if (this.#deps.now() + CLOCK_TOLERANCE_MS < certificate.notBefore)
       throw new PresageError('ADMIT_CERTIFICATE', 'the certificate is not valid yet');
     const entry = this.#remember(certificate);

@@ -1,3 +1,4 @@
+import { GENERATION_PROTOCOL } from '../../protocol/agreement/channel.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Network } from './network.ts';
@@ -8,7 +9,7 @@ export const CANNOT_FOLLOW = 'cannot follow the cluster';
 
 export interface IncompatibilityNeeds {
   readonly network: Pick<Network, 'profileOf'> | undefined;
-  readonly operator: Pick<ClusterDocuments, 'charters'>;
+  readonly operator: Pick<ClusterDocuments, 'charters' | 'members'>;
 }
 
 /**
@@ -25,6 +26,8 @@ export function incompatibilityOf(
   if (!takesPurges(profile)) return `${release} cannot exchange purges with this one`;
   const protocols = missingProtocols(profile);
   if (protocols.length > 0) return `${release} has no common version of ${protocols.join(', ')}`;
+  if (operator.members.list && !profile.protocols.includes(GENERATION_PROTOCOL.id))
+    return `${release} cannot read the list of members`;
   const features = operator.charters.featuresInUse().filter((name) => !profile.features.includes(name));
   return features.length > 0 ? `${release} cannot read ${features.join(', ')} in the charter` : undefined;
 }

@@ -1,11 +1,13 @@
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { multiaddr } from '@multiformats/multiaddr';
 import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
+import { FAREWELL_PROTOCOL } from '../../protocol/charter/standing.ts';
 import { codeOf, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { profileBeforeAdmit2 } from '../../protocol/legacy/profile.ts';
 import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../protocol/membership/admission.ts';
 import { warningLeadMs } from '../../protocol/membership/certificate.ts';
+import type { MemberList } from '../../protocol/membership/members.ts';
 import { type PeerRecord, verifyPeerRecord } from '../../protocol/membership/peer-record.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { FORWARD_PROTOCOL } from '../../protocol/operator/orders.ts';
@@ -90,7 +92,7 @@ export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'ran
   readonly onPeerRecord?: (record: PeerRecord, bytes: Uint8Array) => void;
   /** Called with the machines that run with the key of a PoP, and with none when one is left. Store them. */
   readonly onClones?: (pop: PopId, machines: readonly Machine[]) => void;
-  /** Called when a PoP is revoked or its certificate has expired. */
+  /** Called when a PoP is revoked or retired, or its certificate has expired. */
   readonly onRemoved?: (pop: PopId) => void;
   /** Called with each newer revocation list, which the caller should store. */
   readonly onRevocations?: (list: Uint8Array) => void;
@@ -120,6 +122,8 @@ export class Mesh {
   readonly #withoutGossip = new Map<PopId, number>();
   /** The functions that cancel the timers of `#warmSoon`. */
   readonly #warmings = new Set<() => void>();
+  /** The signed list of members, for the PoPs that it retires. */
+  #members: Uint8Array | undefined;
   #closing = false;
   #ticks = 0;
   #warnedAt = 0;
@@ -149,7 +153,8 @@ export class Mesh {
         ...deps,
         check: (bytes, remote) => this.directory.check(bytes, remote),
         ready: (connection, profile) => {
-          if (profile) this.#admitted(connection, profile);
+          if (this.directory.isRetired(popOf(connection.remotePeer))) void this.#dismiss(connection);
+          else if (profile) this.#admitted(connection, profile);
           else void this.#admitWithoutProfile(connection);
         },
         lost: (connection) => this.#lost(connection),
@@ -228,6 +233,16 @@ export class Mesh {
     this.#dialer.retry();
   }
 
+  /** Disconnects and forgets the PoPs that a list retires. If this PoP is among them, it disconnects all. */
+  retire({ retired, signed }: Pick<MemberList, 'retired' | 'signed'>): void {
+    this.#members = signed;
+    const added = this.directory.retire(retired.map(({ pop }) => pop));
+    for (const pop of added) this.#remove(pop, 'ADMIT_RETIRED');
+    if (!added.includes(this.peers.self)) return;
+    for (const peer of [...this.#connections.keys()])
+      this.gate.disconnect(peer, new PresageError('ADMIT_RETIRED'));
+  }
+
   /** Returns the profile of a peer that is connected, or was connected and has announced no other release since. */
   profileOf(peer: PopId): Profile | undefined {
     const profile = this.#profiles.get(peer);
@@ -285,6 +300,17 @@ export class Mesh {
       }
     };
     return wait();
+  }
+
+  /** Tells a PoP that it has been retired, and disconnects it. It cannot open streams in the meantime. */
+  async #dismiss(connection: Connection): Promise<void> {
+    const list = this.#members;
+    // An earlier release lacks the protocol, and one that is starting will dial again.
+    if (list)
+      await this.#requests
+        .callOn(connection, FAREWELL_PROTOCOL, list, EXCHANGE_DEADLINE_MS)
+        .catch(() => undefined);
+    connection.abort(new PresageError('ADMIT_RETIRED'));
   }
 
   /** Learns from the identify protocol what a peer speaks whose admission had no profile. */
@@ -416,8 +442,8 @@ export class Mesh {
     for (const peer of this.#connections.keys()) void this.#exchange(peer);
   }
 
-  #remove(pop: PopId, code: 'ADMIT_REVOKED' | 'ADMIT_EXPIRED'): void {
-    if (code === 'ADMIT_REVOKED') {
+  #remove(pop: PopId, code: 'ADMIT_REVOKED' | 'ADMIT_RETIRED' | 'ADMIT_EXPIRED'): void {
+    if (code !== 'ADMIT_EXPIRED') {
       this.#dialer.forget(pop);
       this.clones.forget(pop);
     }

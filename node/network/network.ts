@@ -5,6 +5,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import { JoinRelay } from '../../protocol/joining/relay.ts';
 import type { Certificate } from '../../protocol/membership/certificate.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import type { MemberList } from '../../protocol/membership/members.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
@@ -39,6 +40,8 @@ export interface NetworkOptions {
   readonly transfer: { readonly fingerprint: string; readonly address: Endpoint | undefined };
   readonly bootstrap?: readonly string[];
   readonly revocations?: Uint8Array;
+  /** The list of members in effect. */
+  readonly inEffect?: MemberList | undefined;
   /** Signed peer records from an earlier run. Invalid ones are skipped. */
   readonly known?: readonly Uint8Array[];
   /** The machines with one key that an earlier run has found. */
@@ -79,6 +82,8 @@ export interface Network {
   addresses(): readonly string[];
   /** Applies a revocation list if it is newer, and disconnects the revoked PoPs. Throws `ADMIT_CERTIFICATE`. */
   revoke(list: Uint8Array): void;
+  /** Disconnects and forgets the PoPs that the list of members retires. */
+  retire(list: MemberList): void;
   close(): Promise<void>;
 }
 
@@ -95,7 +100,8 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
   const node = await createNode(
     { privateKey, listen, announce, genesis },
     {
-      accepts: (connection) => mesh.gate.accepts(connection),
+      accepts: (connection) =>
+        mesh.gate.accepts(connection) && !mesh.directory.isRetired(connection.remotePeer.toString() as PopId),
       connected: (socket) => mesh.gate.connected(socket),
       secured: (socket) => mesh.gate.secured(socket),
       refused: () => metrics.count('streams_refused_total'),
@@ -122,6 +128,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
   for (const [pop, machines] of options.clones ?? []) mesh.clones.restore(pop, machines);
   // Apply revocations before listening, or a revoked PoP could connect during startup.
   if (options.revocations) directory.revoke(options.revocations);
+  if (options.inEffect) mesh.retire(options.inEffect);
   try {
     await node.start();
   } catch (error) {
@@ -151,11 +158,12 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     everKnown: () => directory.everKnown(),
     lastCertificateOf: (peer) =>
       peer === self ? directory.own.certificate : directory.lastCertificateOf(peer),
-    isExcluded: (pop) => directory.isRevoked(pop),
+    isExcluded: (pop) => directory.isRevoked(pop) || directory.isRetired(pop),
     clones: () => mesh.clones.list(),
     renew: (certificate) => mesh.renew(certificate),
     addresses: () => own.map((address) => `${address}/p2p/${self}`),
     revoke: (list) => directory.revoke(list),
+    retire: (list) => mesh.retire(list),
     close: () => mesh.close(),
   };
 }

@@ -1,8 +1,9 @@
+import { GENERATION_PROTOCOL, GENERATION_TOPIC } from '../../protocol/agreement/channel.ts';
 import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../protocol/agreement/messages.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../protocol/certificates/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
-import { STANDING_PROTOCOL } from '../../protocol/charter/standing.ts';
+import { FAREWELL_PROTOCOL, STANDING_PROTOCOL } from '../../protocol/charter/standing.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
@@ -40,6 +41,8 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   COPIES_PROTOCOL,
   DEMAND_PROTOCOL,
   DOCUMENT_PROTOCOL,
+  FAREWELL_PROTOCOL,
+  GENERATION_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
   ORIGIN_TIME_PROTOCOL,
@@ -65,6 +68,7 @@ export const TOPICS: readonly GossipTopic[] = [
   AGREEMENT_TOPIC,
   ANNOUNCEMENT_TOPIC,
   CATALOGUE_TOPIC,
+  GENERATION_TOPIC,
   NOTICES_TOPIC,
   BURST_TOPIC,
   REPORT_TOPIC,
@@ -72,7 +76,12 @@ export const TOPICS: readonly GossipTopic[] = [
   SUMMARY_TOPIC,
 ];
 /** Topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. */
-export const DIRECT_TOPICS: readonly GossipTopic[] = [AGREEMENT_TOPIC, CATALOGUE_TOPIC, REPORT_TOPIC];
+export const DIRECT_TOPICS: readonly GossipTopic[] = [
+  AGREEMENT_TOPIC,
+  CATALOGUE_TOPIC,
+  GENERATION_TOPIC,
+  REPORT_TOPIC,
+];
 
 /**
  * Without one of these, a peer cannot follow the cluster. Callers of the others must work without them: ask

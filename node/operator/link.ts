@@ -3,15 +3,16 @@ import type { Libp2p } from '@libp2p/interface';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import type { MemberList } from '../../protocol/membership/members.ts';
 import type { RevocationList } from '../../protocol/membership/revocation.ts';
 import { type OperatorCall, SURVEY_CALL } from '../../protocol/operator/calls.ts';
 import { OPERATOR_PROTOCOL, OUTCOME, signOrder } from '../../protocol/operator/orders.ts';
-import { type OperatorFiles, revocationsOf } from '../cluster/issue.ts';
+import { membersOf, type OperatorFiles, revocationsOf } from '../cluster/issue.ts';
 import { createCallingNode } from '../joining/relays.ts';
 import { OPERATOR_CALL_MS } from '../network/operator-calls.ts';
 import { callOnce } from '../network/single-calls.ts';
 import { guessedAddresses, knownAddresses, saveAddresses } from './addresses.ts';
-import { type Findings, type FoundPop, Search } from './survey.ts';
+import { type Findings, type FoundPop, type OwnLists, Search } from './survey.ts';
 
 /** Timeout of the first call to an address, ms. */
 const SURVEY_MS = 10_000;
@@ -42,7 +43,7 @@ export class ClusterLink {
   readonly #closed = new AbortController();
   /** The last dial of each peer or address. */
   readonly #dials = new Map<string, Promise<unknown>>();
-  #findings: Findings = { pops: [], revocations: undefined };
+  #findings: Findings = { pops: [], revocations: undefined, members: undefined };
 
   private constructor(node: Libp2p, credentials: Credentials) {
     this.#node = node;
@@ -53,7 +54,8 @@ export class ClusterLink {
   static async open(operator: OperatorFiles, { via, guess = true }: LinkOptions = {}): Promise<ClusterLink> {
     const known = await knownAddresses(operator);
     const addresses = via ?? [...known, ...(guess ? await guessedAddresses(operator) : [])];
-    const link = await ClusterLink.connect(operator, addresses, await revocationsOf(operator));
+    const lists = { revocations: await revocationsOf(operator), members: await membersOf(operator) };
+    const link = await ClusterLink.connect(operator, addresses, lists);
     await saveAddresses(operator, link.addresses);
     return link;
   }
@@ -62,10 +64,10 @@ export class ClusterLink {
   static async connect(
     credentials: Credentials,
     addresses: readonly string[],
-    revocations?: RevocationList,
+    lists: OwnLists = {},
   ): Promise<ClusterLink> {
     const link = new ClusterLink(await createCallingNode(credentials.key), credentials);
-    const search = new Search({ ...credentials, revocations }, (address, target) =>
+    const search = new Search({ ...credentials, ...lists }, (address, target) =>
       link.#send(address, target, SURVEY_CALL, undefined, SURVEY_MS),
     );
     try {
@@ -85,6 +87,11 @@ export class ClusterLink {
   /** The newest list that the operator or a PoP has. */
   get revocations(): RevocationList | undefined {
     return this.#findings.revocations;
+  }
+
+  /** The newest list that the operator or a PoP has. */
+  get members(): MemberList | undefined {
+    return this.#findings.members;
   }
 
   /** Multiaddrs for a later connection, first those that have worked. */

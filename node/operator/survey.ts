@@ -2,6 +2,7 @@ import { coded, PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { type Certificate, inspectCertificate } from '../../protocol/membership/certificate.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
+import { isLater, type MemberList, retires, verifyMembers } from '../../protocol/membership/members.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { type RevocationList, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import type { Survey, SurveyedPop } from '../../protocol/operator/calls.ts';
@@ -31,11 +32,15 @@ export interface FoundPop extends SurveyedPop {
 }
 
 export interface Findings {
-  /** By name, without revoked ones. */
+  /** By name, without revoked and retired ones. */
   readonly pops: readonly FoundPop[];
-  /** The newest list. */
+  /** The newest lists. */
   readonly revocations: RevocationList | undefined;
+  readonly members: MemberList | undefined;
 }
+
+/** The lists that the operator has. */
+export type OwnLists = Partial<Omit<Findings, 'pops'>>;
 
 /** Calls `SURVEY_CALL` of the PoP at `address`, or of `target` through it. `from` is the peer at that address. */
 export type Surveyor = (address: string, target?: PopId) => Promise<{ reply: Survey; from: PopId }>;
@@ -56,13 +61,15 @@ export class Search {
   readonly #tried = new Set<string>();
   readonly #done = Promise.withResolvers<void>();
   #revocations: RevocationList | undefined;
+  #list: MemberList | undefined;
   #pending = 0;
   #patience: NodeJS.Timeout | undefined;
   #isOver = false;
 
-  constructor(trust: Trust & { readonly revocations?: RevocationList | undefined }, survey: Surveyor) {
+  constructor(trust: Trust & OwnLists, survey: Surveyor) {
     this.#trust = trust;
     this.#revocations = trust.revocations;
+    this.#list = trust.members;
     this.#survey = survey;
   }
 
@@ -74,7 +81,11 @@ export class Search {
     clearTimeout(this.#patience);
     const pops = this.#members().map((pop) => this.#found(pop));
     if (pops.some(({ failure }) => !failure))
-      return { pops: pops.sort((a, b) => a.name.localeCompare(b.name)), revocations: this.#revocations };
+      return {
+        pops: pops.sort((a, b) => a.name.localeCompare(b.name)),
+        revocations: this.#revocations,
+        members: this.#list,
+      };
     const reasons = [...this.#errors].map(([address, { message }]) => `${address}: ${message}`);
     const isRefused = [...this.#errors.values()].some(({ code }) => code === 'OPERATOR_REFUSED');
     const what =
@@ -84,16 +95,16 @@ export class Search {
   }
 
   #members() {
-    return [...this.#listed.values()].filter(({ certificate }) => !this.#isRevoked(certificate.pop));
+    return [...this.#listed.values()].filter(({ certificate }) => !this.#isExcluded(certificate.pop));
   }
 
-  #isRevoked(pop: PopId): boolean {
-    return this.#revocations?.revoked.some((one) => one.pop === pop) === true;
+  #isExcluded(pop: PopId): boolean {
+    return this.#revocations?.revoked.some((one) => one.pop === pop) === true || retires(this.#list, pop);
   }
 
   #found(listed: SurveyedPop & { readonly certificate: Certificate }): FoundPop {
     const { pop, name } = listed.certificate;
-    const routes = (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isRevoked(entry));
+    const routes = (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
     const errors = [...listed.addresses, pop].flatMap((key) => this.#errors.get(key) ?? []);
     // An error from the PoP itself says more than one from the way to it.
     const error =
@@ -138,7 +149,7 @@ export class Search {
   }
 
   /** Takes the reply of `pop`. Throws `ADMIT_*` unless the operator has certified that PoP. */
-  #learn(pop: PopId, { pops, revocations }: Survey): void {
+  #learn(pop: PopId, { pops, revocations, members }: Survey): void {
     const { operatorKey, genesis } = this.#trust;
     const listed = pops.map((one) => ({
       ...one,
@@ -147,7 +158,10 @@ export class Search {
     if (listed[0]?.certificate.pop !== pop) throw new PresageError('ADMIT_IDENTITY');
     const list = revocations && verifyRevocations(revocations, operatorKey, genesis);
     if (list && list.version > (this.#revocations?.version ?? 0)) this.#revocations = list;
-    if (this.#isRevoked(pop)) throw new PresageError('ADMIT_REVOKED');
+    const newest = members && verifyMembers(members, operatorKey, genesis);
+    if (newest && (!this.#list || isLater(newest.generation, this.#list.generation))) this.#list = newest;
+    if (retires(this.#list, pop)) throw new PresageError('ADMIT_RETIRED');
+    if (this.#isExcluded(pop)) throw new PresageError('ADMIT_REVOKED');
     for (const one of listed) {
       const other = one.certificate.pop;
       // What a PoP says about itself counts most.

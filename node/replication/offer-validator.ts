@@ -27,6 +27,8 @@ export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'lo
   readonly audience: Audience;
   /** Name of a PoP whose certificate is valid and not revoked. */
   nameOf(pop: PopId): string | undefined;
+  /** Name of a PoP that is retired and not revoked. */
+  retiredName?(pop: PopId): string | undefined;
 }
 
 /** Returns the offer with its provenance, or `undefined` if the caller should continue with the next holder. */
@@ -90,10 +92,18 @@ export class OfferValidator {
     return { pop, name };
   }
 
+  /** What a PoP has signed outlives its retirement. */
+  #signer(site: Site, pop: PopId): NamedPop {
+    const name = this.#deps.retiredName?.(pop);
+    return name !== undefined && this.#deps.audience.allowedRetired(site, name)
+      ? { pop, name }
+      : this.#allowed(site, pop);
+  }
+
   /** Verifies the signature, and limits the freshness to that which the signer has stated. */
   #vouched(key16: Key16, site: Site, { replica: offered, signature }: OfferedReplica): Vouched {
     const { signatures, demand, clock } = this.#deps;
-    const sources = [...signature.reliesOn, signature.signer].map((pop) => this.#allowed(site, pop));
+    const sources = [...signature.reliesOn, signature.signer].map((pop) => this.#signer(site, pop));
     const [now, toleranceMs] = [demand.now(), MAX_DRIFT_MS * demand.speed];
     if (signature.receivedAt > now + toleranceMs)
       throw new PresageError('CLOCK_SKEW', 'the signature is from the future');

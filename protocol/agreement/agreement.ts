@@ -88,13 +88,17 @@ export class Agreement {
         heights.fault(input.code, undefined);
         break;
       case 'peer':
-        if (heights.isMember(input.peer)) this.#requestDecisions(input.peer);
+        // A sole member decides alone. If its disk is outdated, only a PoP outside its roster can show that.
+        if (heights.isMember(input.peer) || this.roster.length === 1) this.#requestDecisions(input.peer);
         break;
       case 'operation':
         if (!heights.operations.add(input.operation, input.purpose)) heights.fault('MAILBOX_FULL', undefined);
         break;
       case 'propose':
         heights.inputReady(now);
+        break;
+      case 'hurry':
+        heights.hurry(now);
         break;
       case 'leaving':
         this.#leave(input.operation, input.isUrgent === true, now);

@@ -114,6 +114,8 @@ export type AgreementInput =
    * process may exit after the sends. With `isUrgent`, the others need its vote, so it proposes at once.
    */
   | { readonly type: 'leaving'; readonly operation: Uint8Array; readonly isUrgent?: boolean }
+  /** Decides the next heights without waiting for the epoch. */
+  | { readonly type: 'hurry' }
   /** The `join` operation of a PoP that is not in the roster; undefined to stop requesting admission. */
   | { readonly type: 'joining'; readonly operation: Uint8Array | undefined }
   /** The last `timer` has expired. */

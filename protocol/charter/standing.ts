@@ -1,6 +1,8 @@
 import * as v from 'valibot';
+import { genesisBytes, genesisSchema } from '../membership/genesis.ts';
+import { type Generation, MEMBERS_BYTES } from '../membership/members.ts';
 import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
+import { messageCodec, opaque } from '../wire/codec.ts';
 import { bytes, sha256, uint } from '../wire/schemas.ts';
 import { CHARTER_BYTES } from './document.ts';
 import type { CharterTerms } from './terms.ts';
@@ -11,11 +13,14 @@ export interface Standing {
   readonly charter: Pick<CharterTerms, 'version' | 'hash'>;
   /** The highest version of the charter that the PoP need not be sent, because it has it or cannot read it. */
   readonly charterSeen: number;
+  /** The list of members in effect. */
+  readonly generation: Generation;
 }
 
 /** Signed documents for a peer that lacks them. The receiver must verify them. */
 export interface Enclosures {
   readonly charter?: Uint8Array | undefined;
+  readonly members?: Uint8Array | undefined;
 }
 
 export interface StandingMessage {
@@ -25,19 +30,28 @@ export interface StandingMessage {
 
 export const isEmpty = (enclosed: Enclosures): boolean => Object.values(enclosed).every((one) => !one);
 
-/** `[version, hash, seen, charter | nil]` */
+/** `[version, hash, seen, [generation, at, id], charter | nil, members | nil]` */
 const codec = messageCodec(
   'standing',
-  v.strictTuple([uint(), sha256, uint(), v.nullable(bytes(CHARTER_BYTES, 1))]),
-  ({ standing: { charter, charterSeen }, enclosed }: StandingMessage) => [
+  v.strictTuple([
+    uint(),
+    sha256,
+    uint(),
+    v.strictTuple([uint(), uint(), genesisSchema]),
+    v.nullable(bytes(CHARTER_BYTES, 1)),
+    v.nullable(bytes(MEMBERS_BYTES, 1)),
+  ]),
+  ({ standing: { charter, charterSeen, generation }, enclosed }: StandingMessage) => [
     charter.version,
     Buffer.from(charter.hash, 'hex'),
     charterSeen,
+    [generation.number, generation.at, genesisBytes(generation.id)],
     enclosed.charter ?? null,
+    enclosed.members ?? null,
   ],
-  ([version, hash, charterSeen, charter]): StandingMessage => ({
-    standing: { charter: { version, hash }, charterSeen },
-    enclosed: { charter: charter ?? undefined },
+  ([version, hash, charterSeen, [number, at, id], charter, members]): StandingMessage => ({
+    standing: { charter: { version, hash }, charterSeen, generation: { number, at, id } },
+    enclosed: { charter: charter ?? undefined, members: members ?? undefined },
   }),
 );
 
@@ -51,4 +65,13 @@ export const STANDING_PROTOCOL = streamProtocol({
   concurrency: 4,
   request: codec,
   reply: codec,
+});
+
+/** Gives the list of members to a PoP that it retires. That is the only call between the two. */
+export const FAREWELL_PROTOCOL = streamProtocol({
+  name: 'farewell',
+  id: '/presage/farewell/1',
+  concurrency: 1,
+  request: opaque(MEMBERS_BYTES),
+  reply: opaque(0),
 });

@@ -6,6 +6,8 @@ import { type DecidedState, knowsRules, type StateMember } from './state.ts';
 
 /** Summary of a decided height for the daemon. The state itself stays in the planner's thread. */
 export interface Decision {
+  /** Each generation counts its heights from 1. */
+  readonly generation: number;
   readonly height: number;
   /** Hash of the header. It depends on all earlier headers. */
   readonly hash: Digest;
@@ -31,9 +33,11 @@ export function decisionOf(
   { header, hash, roster, jumped, again }: Decided,
   state: DecidedState,
   self: PopId,
+  generation: number,
 ): Decision {
   const own = state.members.find(({ pop }) => pop === self);
   return {
+    generation,
     height: header.height,
     hash,
     stateHash: header.stateHash,

@@ -12,6 +12,7 @@ import { sign } from '../ed25519.ts';
 import type { Key16, PopId, RegionId } from '../ids.ts';
 import type { Founder } from '../membership/founders.ts';
 import type { Genesis } from '../membership/genesis.ts';
+import { FIRST_GENERATION } from '../membership/members.ts';
 import { verifyByPop } from '../membership/pop-key.ts';
 import type { Verdict } from '../ports/gossip.ts';
 import { seededRandom } from '../ports/random.ts';
@@ -19,12 +20,15 @@ import { ForecastApplication, type LocalForecast } from './application.ts';
 import type { Committees } from './committees.ts';
 import { type Decision, decisionOf } from './decision.ts';
 import type { Proposal, ProposedRegion } from './proposal.ts';
+import { chainIdOf, type LaterGeneration } from './roster.ts';
 import { committeesOf, type DecidedState, genesisState, knowsRules, nextCommitteesOf } from './state.ts';
 import { encodeState } from './state-codec.ts';
 
 /** Settings and stored state with which a PoP takes part in the agreement. */
 export interface AgreementSetup {
   readonly genesis: Genesis;
+  /** Undefined for the generation of the founders. */
+  readonly generation?: LaterGeneration | undefined;
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
   /** The members before height 1, the same at every PoP. */
@@ -94,6 +98,7 @@ export type AgreementSeams = Partial<Pick<AgreementOptions, 'verify' | 'decode'>
 /** Takes part in the agreement on forecasts for one PoP, and keeps the newest decision. */
 export class Participant {
   readonly #self: PopId;
+  readonly #generation: number;
   readonly #application: ForecastApplication;
   readonly #machine: Agreement;
   #decided: Decided | undefined;
@@ -108,22 +113,23 @@ export class Participant {
     view: (state: DecidedState) => LocalForecast | undefined,
     seams: AgreementSeams = {},
   ) {
-    const { genesis, operatorKey, founders, epochMs, records, seed } = setup;
+    const { genesis, generation, operatorKey, founders, epochMs, records, seed } = setup;
     this.#self = self;
+    this.#generation = (generation ?? FIRST_GENERATION).number;
     const key = createPrivateKey({ key: Buffer.from(setup.privateKey), format: 'der', type: 'pkcs8' });
     const verify = seams.verify ?? verifyByPop;
     this.#application = new ForecastApplication({
       self,
-      trust: { genesis, operatorKey, verify },
+      trust: { genesis, generation, operatorKey, verify },
       view,
     });
     // The charter is decided later, by an operation, so that PoPs with different versions start from the same state.
-    this.#state = genesisState(genesis, founders);
+    this.#state = genesisState(chainIdOf(setup), founders);
     this.#committees = committeesOf(this.#state);
     this.#next = nextCommitteesOf(this.#state);
     this.#machine = new Agreement({
       self,
-      genesis,
+      genesis: chainIdOf(setup),
       founders: founders.map(({ certificate }) => certificate.pop),
       genesisState: encodeState(this.#state),
       application: this.#application,
@@ -141,7 +147,7 @@ export class Participant {
   }
 
   get decision(): Decision | undefined {
-    return this.#decided && decisionOf(this.#decided, this.#state, this.#self);
+    return this.#decided && decisionOf(this.#decided, this.#state, this.#self, this.#generation);
   }
 
   get degraded(): boolean {
@@ -226,6 +232,9 @@ export class Participant {
     this.#state = this.#application.stateOf(effect.decided.state);
     this.#committees = committeesOf(this.#state);
     this.#next = nextCommitteesOf(this.#state);
-    return { type: 'decided', decision: decisionOf(effect.decided, this.#state, this.#self) };
+    return {
+      type: 'decided',
+      decision: decisionOf(effect.decided, this.#state, this.#self, this.#generation),
+    };
   }
 }

@@ -6,6 +6,7 @@ import type { PopId } from '../ids.ts';
 import { byBytes, quotient } from '../math/integers.ts';
 import { inspectCertificate } from '../membership/certificate.ts';
 import type { Genesis } from '../membership/genesis.ts';
+import type { Generation } from '../membership/members.ts';
 import { isDecidable, verifyRevocations } from '../membership/revocation.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, popId, sha256, uint } from '../wire/schemas.ts';
@@ -22,14 +23,25 @@ const JOIN_PROOF_HEIGHTS = 3;
 const PENALTY_HEIGHTS = 1_000;
 const ROSTER_MAX = 512;
 
-/** The keys that operations are verified with. They never change during the life of a cluster. */
+/** A generation of the agreement after that of the founders. */
+export interface LaterGeneration extends Generation {
+  /** PoPs that cannot join. */
+  readonly retired: readonly PopId[];
+}
+
+/** The keys that operations are verified with. They never change during a generation. */
 export interface ClusterTrust {
   readonly genesis: Genesis;
+  readonly generation?: LaterGeneration | undefined;
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
   /** Whether `pop` signed `message`. Never throws. */
   readonly verify: (pop: PopId, message: Uint8Array, signature: Uint8Array) => boolean;
 }
+
+/** Returns what PoPs sign their votes and leave requests for. The operator's documents are signed for the genesis. */
+export const chainIdOf = ({ genesis, generation }: Pick<ClusterTrust, 'genesis' | 'generation'>): Genesis =>
+  generation?.id ?? genesis;
 
 export type RosterOperation =
   /** The certificate of a new PoP, or a new certificate of a member. */
@@ -173,7 +185,7 @@ class OperationEffects {
   #join(certificate: Uint8Array): void {
     const { operatorKey, genesis } = this.#trust;
     const member = memberOf(inspectCertificate(certificate, operatorKey, genesis), certificate, 0);
-    if (member.expiry <= this.#state.clock.at) return;
+    if (member.expiry <= this.#state.clock.at || this.#trust.generation?.retired.includes(member.pop)) return;
     const known = this.joins.get(member.pop) ?? this.members.get(member.pop);
     if (known === undefined || isNewer(member, known)) this.joins.set(member.pop, member);
   }
@@ -181,7 +193,8 @@ class OperationEffects {
   #leave({ pop, from, to, signature: signed }: Extract<RosterOperation, { kind: 'leave' }>): void {
     const { height } = this.#state;
     if (height < from || height > to || !this.members.has(pop)) return;
-    if (this.#trust.verify(pop, leaveStatement(this.#trust.genesis, from, to), signed)) this.leaving.add(pop);
+    if (this.#trust.verify(pop, leaveStatement(chainIdOf(this.#trust), from, to), signed))
+      this.leaving.add(pop);
   }
 
   #penalize(evidence: Extract<RosterOperation, { kind: 'evidence' }>): void {
@@ -257,9 +270,11 @@ function evict(members: readonly StateMember[], limit: number): StateMember[] {
 
 function isValidEvidence(
   { pop, height, proposals }: Extract<RosterOperation, { kind: 'evidence' }>,
-  { genesis, verify }: ClusterTrust,
+  trust: ClusterTrust,
 ): boolean {
   const [[one], [other]] = proposals;
   if (one === other) return false;
-  return proposals.every(([digest, sig]) => verify(pop, proposeStatement(genesis, height, digest), sig));
+  return proposals.every(([digest, sig]) =>
+    trust.verify(pop, proposeStatement(chainIdOf(trust), height, digest), sig),
+  );
 }

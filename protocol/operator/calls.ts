@@ -1,7 +1,9 @@
 import * as v from 'valibot';
 import { CHARTER_BYTES } from '../charter/document.ts';
 import { FEATURE_NAME_MAX, FEATURES_MAX } from '../charter/features.ts';
-import { CERTIFICATE_BYTES } from '../membership/certificate.ts';
+import { CERTIFICATE_BYTES, popName } from '../membership/certificate.ts';
+import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
+import { MEMBERS_BYTES } from '../membership/members.ts';
 import { REVOCATION_BYTES } from '../membership/revocation.ts';
 import { type Codec, messageCodec, opaque } from '../wire/codec.ts';
 import { within } from '../wire/limits.ts';
@@ -42,6 +44,8 @@ export interface Survey {
   /** The PoP that replies comes first. */
   readonly pops: readonly SurveyedPop[];
   readonly revocations: Uint8Array | undefined;
+  /** The newest list of members. */
+  readonly members?: Uint8Array | undefined;
 }
 
 export const SURVEYED_POPS = 1024;
@@ -63,13 +67,18 @@ export const SURVEY_CALL = operatorCall({
     'survey',
     within(
       PAYLOAD_BYTES,
-      v.strictTuple([rows(surveyed, SURVEYED_POPS), v.nullable(bytes(REVOCATION_BYTES))]),
+      v.strictTuple([
+        rows(surveyed, SURVEYED_POPS),
+        v.nullable(bytes(REVOCATION_BYTES)),
+        v.nullable(bytes(MEMBERS_BYTES)),
+      ]),
     ),
-    ({ pops, revocations }: Survey) => [
+    ({ pops, revocations, members }: Survey) => [
       pops.map(({ signed, addresses, release, features }) => [signed, addresses, release, features ?? null]),
       revocations ?? null,
+      members ?? null,
     ],
-    ([pops, revocations]): Survey => ({
+    ([pops, revocations, members]): Survey => ({
       pops: pops.map(([signed, addresses, release, features]) => ({
         signed,
         addresses,
@@ -77,6 +86,7 @@ export const SURVEY_CALL = operatorCall({
         features: features ?? undefined,
       })),
       revocations: revocations ?? undefined,
+      members: members ?? undefined,
     }),
   ),
 });
@@ -87,4 +97,24 @@ export const REVOKE_CALL = operatorCall({
   role: 'operator',
   request: opaque(REVOCATION_BYTES),
   reply: NOTHING,
+});
+
+export interface MembersReport {
+  /** Id of the generation in which the PoP has seen its last decision. */
+  readonly decided: Genesis;
+  /** Names of the PoPs for whose upgrade its newest list waits. */
+  readonly lacking: readonly string[];
+}
+
+/** Delivers a signed list of members. */
+export const MEMBERS_CALL = operatorCall({
+  name: 'members',
+  role: 'operator',
+  request: opaque(MEMBERS_BYTES),
+  reply: messageCodec(
+    'report on the members',
+    v.strictTuple([genesisSchema, rows(popName, SURVEYED_POPS)]),
+    ({ decided, lacking }: MembersReport) => [genesisBytes(decided), lacking],
+    ([decided, lacking]): MembersReport => ({ decided, lacking }),
+  ),
 });

@@ -6,6 +6,7 @@ export interface EventData {
   readonly charter: { readonly version: number; readonly hash: string };
   /** A height was decided. `planHash` is null if this PoP made no plan from it. */
   readonly decision: {
+    readonly generation: number;
     readonly height: number;
     readonly hash: string;
     readonly stateHash: string;

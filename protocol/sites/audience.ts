@@ -48,6 +48,11 @@ export class Audience extends OwnAudience {
     return known !== undefined && name !== undefined && siteAllows(known, name);
   }
 
+  /** Whether a site allows the name of a retired PoP, so that what it has signed still counts. */
+  allowedRetired(site: Site, name: string): boolean {
+    return siteAllows(site, name);
+  }
+
   /** Returns the peers that may be given new work for a site: connected, allowed, not drained, and speaking `protocol`. */
   peers(site: Site | SiteId, protocol?: StreamProtocol): PopId[] {
     const { peers, streams, isAvoided } = this.#deps;

@@ -1,6 +1,7 @@
 import { parseArgs } from 'node:util';
 import { runAgreement } from './agreement/run.ts';
 import { readFaults, runClusters } from './cluster/run.ts';
+import { runOperations } from './operations/run.ts';
 import { runRules } from './rules/run.ts';
 
 const HELP = `npm run sim -- [options]
@@ -13,7 +14,7 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --max-pops N   Skip seeds that draw a larger cluster; one of 100 PoPs takes minutes
   --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
   --world NAME   Scope: cluster for whole PoPs (default), agreement for that protocol under attack,
-                 or rules for the harm that a cluster could do to a site
+                 rules for the harm that a cluster could do to a site, or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
   --workers N    Number of processes (default: one per core)
   --verbose      Print a line of JSON per seed, and the logs of failed seeds
@@ -56,6 +57,7 @@ const options = {
   verbose: values.verbose,
 };
 if (values.world === 'agreement') process.exitCode = runAgreement(options) > 0 ? 1 : 0;
+else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
 else if (values.world === 'rules') {
   const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>
     fail(error.message),
@@ -75,4 +77,4 @@ else if (values.world === 'rules') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster, agreement or rules');
+} else fail('--world must be cluster, agreement, rules or operations');

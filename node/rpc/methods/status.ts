@@ -38,7 +38,10 @@ import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
 
 const agreement = v.object({
-  height: count('Last height that the cluster decided; 0 before the first'),
+  generation: count(
+    'Generation of the last decision. The founders are the first, and each list of members begins another',
+  ),
+  height: count('Last height that the cluster decided in that generation; 0 before the first'),
   header: nullable(text('Hash of the header of that height, which covers all decisions so far')),
   stateHash: nullable(text('Hash of the decided state')),
   planHash: nullable(text('Hash of the active plan; null if the plan does not follow from a decision')),
@@ -352,6 +355,7 @@ function agreementOf(
   const { decision, members, voting, degraded, diverged, rules, resources, stateBytes } = state;
   const own = members.find(({ pop }) => pop === identity.self);
   return {
+    generation: decision?.generation ?? 0,
     height: decision?.height ?? 0,
     header: decision?.hash ?? null,
     stateHash: decision?.stateHash ?? null,

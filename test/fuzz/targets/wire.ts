@@ -21,6 +21,7 @@ import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { admission } from '../../../protocol/membership/admission.ts';
 import { CENSUS_PROTOCOL, censusDigest } from '../../../protocol/membership/census.ts';
 import { verifyCertificate } from '../../../protocol/membership/certificate.ts';
+import { FIRST_GENERATION } from '../../../protocol/membership/members.ts';
 import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC, type NoticesReply } from '../../../protocol/notices/messages.ts';
 import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
@@ -364,7 +365,7 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [
       STANDING_PROTOCOL.request.encode({
-        standing: { charter: { version: 2, hash: digest }, charterSeen: 3 },
+        standing: { charter: { version: 2, hash: digest }, charterSeen: 3, generation: FIRST_GENERATION },
         enclosed: { charter: Uint8Array.of(1, 2) },
       }),
     ],

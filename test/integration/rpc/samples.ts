@@ -91,6 +91,7 @@ const status: Result<'status'> = {
     },
   ],
   agreement: {
+    generation: 1,
     height: 41,
     header: HASH,
     stateHash: HASH,

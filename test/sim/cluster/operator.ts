@@ -17,9 +17,9 @@ import { issueRevocations, verifyRevocations } from '../../../protocol/membershi
 import { keyOf } from '../../property/decision/cluster.ts';
 import type { Credentials } from '../world/pop.ts';
 
-const operator = keyOf('operator of the simulated cluster');
-const operatorKey = rawPublicKey(operator);
-const CLUSTER: Cluster = { operatorKey, name: 'simulated', generation: 1 };
+export const OPERATOR_KEY = keyOf('operator of the simulated cluster');
+const operatorKey = rawPublicKey(OPERATOR_KEY);
+export const CLUSTER: Cluster = { operatorKey, name: 'simulated', generation: 1 };
 export const GENESIS = genesisOf(CLUSTER);
 export const REGIONS = ['east', 'north', 'south', 'west'] as RegionId[];
 const YEAR_MS = 365 * 86_400_000;
@@ -52,7 +52,7 @@ export function popOf(index: number): Certified {
     notBefore: BEGIN_MS - YEAR_MS,
     expiry: BEGIN_MS + YEAR_MS,
   };
-  const made = { key, certificate, signed: issueCertificate(certificate, operator) };
+  const made = { key, certificate, signed: issueCertificate(certificate, OPERATOR_KEY) };
   certified.set(index, made);
   return made;
 }
@@ -105,7 +105,7 @@ export function key16In({ sites }: Charter, key: string): Key16 {
 
 /** The charter as the operator signed it. */
 export const signedCharter = (charter: Charter) =>
-  openCharter(encodeCharter(charter, GENESIS, operator), operatorKey, GENESIS);
+  openCharter(encodeCharter(charter, GENESIS, OPERATOR_KEY), operatorKey, GENESIS);
 
 /** Creates the credentials of `pops` PoPs. The first `founders` of them found the cluster; the rest join later. */
 export function credentialsOf(pops: number, founders: number, charter: Charter): Credentials[] {
@@ -119,7 +119,7 @@ export function credentialsOf(pops: number, founders: number, charter: Charter):
       : issueFounders(
           list.map(({ signed }) => signed),
           GENESIS,
-          operator,
+          OPERATOR_KEY,
         );
   return Array.from({ length: pops }, (_, index): Credentials => {
     const { key, certificate, signed } = popOf(index);
@@ -143,7 +143,7 @@ export const revocationsOf = (pops: readonly PopId[], version = 1, since = 0): U
       version,
       revoked: pops.map((pop) => ({ pop, at: BEGIN_MS, reason: 'simulated', since })),
     },
-    operator,
+    OPERATOR_KEY,
   );
 
 interface Revocations {

@@ -191,11 +191,11 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for clearing fronts and for new charters', () => {
+  it('uses each protocol and topic, except those for clearing fronts and for the operator', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
-    expect(unused.sort()).toEqual(['charter', 'clearance']);
+    expect(unused.sort()).toEqual(['charter', 'clearance', 'farewell', 'generation', 'generationSync']);
   });
 
   it.each([

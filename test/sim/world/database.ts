@@ -21,7 +21,7 @@ interface Commit {
 
 /** Dependencies of the database during one run of a PoP. */
 export interface DatabaseWorld {
-  readonly clock: Pick<Clock, 'after'>;
+  readonly clock: Pick<Clock, 'after' | 'monotonic'>;
   readonly random: Random;
   readonly conditions: () => DiskConditions;
   /** Whether the disk refuses writes now. */
@@ -60,6 +60,9 @@ export class VirtualDatabase {
   #flushing = false;
   #life = 0;
 
+  /** Virtual time of the last fsync. */
+  syncedAt = 0;
+
   /** Mutation: fsync returns without making anything durable. */
   liesAboutSync = false;
 
@@ -96,6 +99,13 @@ export class VirtualDatabase {
     this.#unsynced = [];
     this.#queue = [];
     this.#flushing = false;
+  }
+
+  /** Takes the durable rows of another database, like a snapshot of its disk. */
+  copy(from: VirtualDatabase): void {
+    this.#durable = copyOf(from.#durable);
+    this.#view = copyOf(from.#durable);
+    this.syncedAt = from.syncedAt;
   }
 
   /** Undoes the last batches of notices, as LevelDB does silently if the end of its log is damaged. */
@@ -143,6 +153,7 @@ export class VirtualDatabase {
         if (sync && !this.liesAboutSync) {
           for (const writes of this.#unsynced) apply(this.#durable, writes);
           this.#unsynced = [];
+          this.syncedAt = world.clock.monotonic();
           world.synced?.();
           if (life !== this.#life) return;
         }

@@ -67,6 +67,12 @@ export class VirtualDisk {
     for (const file of this.#files.values()) tearPages(file, random);
   }
 
+  /** Takes the files of another disk, like a snapshot. */
+  copy(from: VirtualDisk): void {
+    for (const [name, { pages, length }] of from.#files)
+      this.#files.set(name, { pages: new Map(pages), length, unsynced: new Map() });
+  }
+
   /** Zeroes a page of a file, as if its writes had never reached the disk. */
   losePage(random: Random): void {
     const all = [...this.#files.values()].flatMap(({ pages }) =>

@@ -310,6 +310,7 @@ export class ClusterNetwork {
       reach: async () => undefined,
       known,
       addresses: () => [],
+      retire: () => undefined,
       revoke: (list) => this.#revoke(node, list),
       close: async () => {
         if (this.#lives(node)) this.leave(node.pop, false);

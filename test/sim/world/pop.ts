@@ -1,15 +1,20 @@
 import type { KeyObject } from 'node:crypto';
+import type { Membership } from '../../../node/cluster/files.ts';
 import type { Identity } from '../../../node/cluster/identity.ts';
 import type { Config } from '../../../node/config/config.ts';
 import { type OnClose, type Pop, startPop } from '../../../node/daemon/pop.ts';
 import { type ShutdownPhase, shutdown } from '../../../node/daemon/shutdown.ts';
+import type { Network } from '../../../node/network/network.ts';
 import { demandClock } from '../../../node/platform/clock.ts';
+import type { KnownPeers } from '../../../node/storage/known-peers.ts';
 import type { SignedCharter } from '../../../protocol/charter/document.ts';
 import { NO_CHARTER } from '../../../protocol/charter/terms.ts';
 import type { PresageError } from '../../../protocol/errors.ts';
+import type { PopId } from '../../../protocol/ids.ts';
 import type { Certificate } from '../../../protocol/membership/certificate.ts';
 import type { Founder } from '../../../protocol/membership/founders.ts';
 import type { Cluster, Genesis } from '../../../protocol/membership/genesis.ts';
+import type { MemberList } from '../../../protocol/membership/members.ts';
 import type { PopEvent } from '../../../protocol/ports/events.ts';
 import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import type { World } from '../../../protocol/ports/world.ts';
@@ -20,7 +25,7 @@ import { lifeClock, ProcessLife, type VirtualClock } from './clock.ts';
 import { type DiskConditions, VirtualDatabase } from './database.ts';
 import { VirtualDisk } from './disk.ts';
 import { RecentLog, SimulatedMetrics } from './metrics.ts';
-import type { ClusterNetwork, Tampering } from './network.ts';
+import type { Tampering } from './network.ts';
 import { judged, type VirtualOrigin } from './origin.ts';
 import { type PlannerTamperings, type SharedWork, simulatedPlanner } from './planner.ts';
 import { virtualTransfers } from './transfers.ts';
@@ -36,6 +41,21 @@ export interface Credentials {
   readonly founders: readonly Founder[] | undefined;
   /** The signed list of founders, for peers. Undefined if there are more than `FOUNDERS_MAX`. */
   readonly signedFounders: Uint8Array | undefined;
+  /** The list of members in the files. */
+  readonly members?: MemberList | undefined;
+}
+
+/** What a starting PoP gives to its network. */
+export interface Joining {
+  readonly membership: Membership;
+  readonly known: KnownPeers;
+  readonly tampering: Tampering | undefined;
+  onRevocations(list: Uint8Array): void;
+}
+
+export interface SimulatedNetwork {
+  join(index: number, certificate: Certificate, life: ProcessLife, joining: Joining): Network;
+  leave(pop: PopId, silently: boolean): void;
 }
 
 export interface SimulatedPopOptions {
@@ -43,7 +63,7 @@ export interface SimulatedPopOptions {
   readonly credentials: Credentials;
   readonly config: Config;
   readonly clock: VirtualClock;
-  readonly network: ClusterNetwork;
+  readonly network: SimulatedNetwork;
   readonly origin: Pick<VirtualOrigin, 'client'>;
   /** By default, each PoP has its own. */
   readonly authority?: VirtualAuthority;
@@ -201,6 +221,8 @@ export class SimulatedPop {
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {
+            known,
+            membership: this.identity.membership!,
             tampering: lies?.network,
             onRevocations: (list) => {
               known.putRevocations(list);
@@ -208,6 +230,7 @@ export class SimulatedPop {
             },
           });
           for (const list of [this.revocations, known.revocations]) if (list) made.revoke(list);
+          if (operator.members.list) made.retire(operator.members.list);
           return { ...made, transfers: virtualTransfers(made.streams, blobs!, { clock, random }) };
         },
         certificateAuthority: (deps) => authority.client(this.certificate.name, clock, deps),
@@ -222,6 +245,13 @@ export class SimulatedPop {
     this.#pop = pop;
     pop.certificates.start();
     onClose('certificates', () => pop.certificates.stop());
+  }
+
+  /** Takes a snapshot of the disks of another PoP, except for large bodies. Call it before the first start. */
+  copyDisks(from: SimulatedPop): void {
+    this.database.copy(from.database);
+    this.disk.copy(from.disk);
+    this.witness.copy(from.witness);
   }
 
   /** Simulates a power failure. */
@@ -267,6 +297,7 @@ function identityOf({
   charter,
   founders,
   signedFounders,
+  members,
 }: Credentials): Identity {
   const { certificate, signed } = own;
   const { operatorKey } = cluster;
@@ -286,6 +317,7 @@ function identityOf({
       own: certificate,
       charter,
       ...(founders && signedFounders && { founders: { list: founders, signed: signedFounders } }),
+      ...(members && { members }),
       warnings: [],
     },
     cluster: founders && { genesis, operatorKey, founders, terms: NO_CHARTER },

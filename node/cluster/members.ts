@@ -1,0 +1,225 @@
+import { GENERATION_PROTOCOL } from '../../protocol/agreement/channel.ts';
+import { NO_CHARTER } from '../../protocol/charter/terms.ts';
+import { codeOf } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import type { Genesis } from '../../protocol/membership/genesis.ts';
+import {
+  FIRST_GENERATION,
+  type Generation,
+  isLater,
+  type MemberList,
+  retires,
+  verifyMembers,
+} from '../../protocol/membership/members.ts';
+import type { Profile } from '../../protocol/membership/profile.ts';
+import type { Database, Table } from '../../protocol/ports/database.ts';
+import type { Log } from '../../protocol/ports/log.ts';
+import { OPERATOR_DOCUMENTS } from './charter.ts';
+import type { DocumentExchange } from './document-exchange.ts';
+import { type MembersPaths, readMembers } from './files.ts';
+import type { Founders } from './founders.ts';
+import type { ClusterGenesis } from './identity.ts';
+import type { Gated } from './upgrade-gate.ts';
+
+const RECORD = 'members';
+const WAITING_RECORD = 'waiting members';
+/** Interval between attempts to store a list, real ms. */
+const RETRY_MS = 5_000;
+
+export interface MembersOptions {
+  /** Undefined for a standalone PoP. */
+  readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
+  readonly paths: MembersPaths;
+  /** The newest list in the files at the start. */
+  readonly own: MemberList | undefined;
+  readonly founders: Pick<Founders, 'cluster' | 'watch'>;
+}
+
+/**
+ * Tracks the newest list of members, which names the retired PoPs and the generation of the agreement. A list from a peer
+ * takes effect at once. One from the operator first waits for `UpgradeGate`.
+ */
+export class Members implements Gated {
+  readonly #options: MembersOptions;
+  readonly #table: Table<Uint8Array>;
+  readonly #log: Log;
+  readonly #listeners: (() => void)[] = [];
+  #list: MemberList | undefined;
+  #retired: ReadonlyMap<PopId, string> = new Map();
+  /**
+   * The newest list on disk. The agreement follows only that: it drops the votes of earlier generations, so a crash must
+   * not take this PoP back to one.
+   */
+  #stored: MemberList | undefined;
+  #candidate: MemberList | undefined;
+  #onCandidate: () => void = () => undefined;
+  #documents: DocumentExchange | undefined;
+  #writes = Promise.resolve();
+
+  private constructor(options: MembersOptions, table: Table<Uint8Array>, log: Log) {
+    this.#options = options;
+    this.#table = table;
+    this.#log = log;
+    options.founders.watch(() => this.#notify());
+  }
+
+  static async open(
+    options: MembersOptions,
+    { database, log }: { database: Database; log: Log },
+  ): Promise<Members> {
+    const members = new Members(options, database.table(OPERATOR_DOCUMENTS), log);
+    members.#stored = await members.#restore(RECORD);
+    if (members.#stored) members.#put(members.#stored);
+    for (const list of [await members.#restore(WAITING_RECORD), options.own])
+      if (list && members.#isNew(list)) members.#candidate = list;
+    return members;
+  }
+
+  /** The list in effect; undefined in the generation of the founders. */
+  get list(): MemberList | undefined {
+    return this.#list;
+  }
+
+  /** The list that waits for `release`. */
+  get candidate(): MemberList | undefined {
+    return this.#candidate;
+  }
+
+  get generation(): Generation {
+    return this.#list?.generation ?? FIRST_GENERATION;
+  }
+
+  /** Returns the name of a retired PoP, or undefined for any other. */
+  retiredName(pop: PopId): string | undefined {
+    return this.#retired.get(pop);
+  }
+
+  isRetired(pop: PopId): boolean {
+    return this.#retired.has(pop);
+  }
+
+  /** Returns what the agreement starts from, or `undefined` until that is known. */
+  cluster(): ClusterGenesis | undefined {
+    const { trust, founders } = this.#options;
+    const list = this.#stored;
+    if (!trust || !list) return founders.cluster();
+    const { genesis, operatorKey } = trust;
+    const generation = { ...list.generation, retired: list.retired.map(({ pop }) => pop) };
+    return { genesis, operatorKey, founders: list.members, terms: NO_CHARTER, generation };
+  }
+
+  /** Calls `changed` when a list takes effect, and when `cluster` changes. */
+  watch(changed: () => void): void {
+    this.#listeners.push(changed);
+  }
+
+  connect(documents: DocumentExchange): void {
+    this.#documents = documents;
+  }
+
+  /** Applies a list that is in effect on a peer, if it is newer. Throws `MEMBERS_INVALID`. */
+  receive(signed: Uint8Array): void {
+    const list = this.#verify(signed);
+    if (list && isLater(list.generation, this.generation)) this.#activate(list);
+  }
+
+  /** Takes a list from the operator, if it is newer. Resolves when it is on disk. Throws `MEMBERS_INVALID` or `STORE_*`. */
+  async consider(signed: Uint8Array): Promise<void> {
+    const list = this.#verify(signed);
+    if (!list || !this.#isNew(list)) return;
+    this.#candidate = list;
+    this.#onCandidate();
+    await this.#write(WAITING_RECORD, list);
+  }
+
+  /** Reads the files again on SIGHUP. An older list has no effect. */
+  async reread(): Promise<void> {
+    const { trust, paths } = this.#options;
+    try {
+      const list = trust && (await readMembers(paths, trust));
+      if (list) await this.consider(list.signed);
+    } catch (error) {
+      this.#log.error('the list of members cannot be read or stored', { code: codeOf(error), error });
+    }
+  }
+
+  get isWaiting(): boolean {
+    return this.#candidate !== undefined;
+  }
+
+  concerns(pop: PopId): boolean {
+    return !retires(this.#candidate, pop);
+  }
+
+  suits({ protocols }: Profile): boolean {
+    return protocols.includes(GENERATION_PROTOCOL.id);
+  }
+
+  onCandidate(review: () => void): void {
+    this.#onCandidate = review;
+  }
+
+  release(): void {
+    if (this.#candidate) this.#activate(this.#candidate);
+  }
+
+  #isNew({ generation }: MemberList): boolean {
+    return isLater(generation, this.#candidate?.generation ?? this.generation);
+  }
+
+  #verify(signed: Uint8Array): MemberList | undefined {
+    const { trust } = this.#options;
+    return trust && verifyMembers(signed, trust.operatorKey, trust.genesis);
+  }
+
+  async #restore(record: string): Promise<MemberList | undefined> {
+    try {
+      const signed = this.#options.trust && (await this.#table.get(record));
+      return signed && this.#verify(signed);
+    } catch (error) {
+      this.#log.warn('stored list of members is damaged or belongs to another cluster', {
+        code: codeOf(error),
+      });
+      return undefined;
+    }
+  }
+
+  #put(list: MemberList): void {
+    this.#list = list;
+    this.#retired = new Map(list.retired.map(({ pop, name }) => [pop, name]));
+  }
+
+  #activate(list: MemberList): void {
+    if (this.#candidate && !isLater(this.#candidate.generation, list.generation)) this.#candidate = undefined;
+    const retired = list.retired.filter(({ pop }) => !this.isRetired(pop)).map(({ name }) => name);
+    this.#put(list);
+    const members = list.members.map(({ certificate }) => certificate.name);
+    this.#log.info('list of members activated', { generation: list.generation.number, members, retired });
+    this.#notify();
+    void this.#store(list);
+  }
+
+  async #store(list: MemberList): Promise<void> {
+    if (list !== this.#list) return;
+    try {
+      await this.#write(RECORD, list);
+    } catch (error) {
+      this.#log.warn('list of members could not be stored', { code: codeOf(error) });
+      this.#documents?.after(RETRY_MS, () => void this.#store(list));
+      return;
+    }
+    this.#stored = list;
+    this.#notify();
+  }
+
+  /** Writes in order, so that an earlier list cannot overtake a later one. */
+  #write(key: string, { signed: value }: MemberList): Promise<void> {
+    const written = this.#writes.then(() => this.#table.batch([{ type: 'put', key, value }], { sync: true }));
+    this.#writes = written.catch(() => undefined);
+    return written;
+  }
+
+  #notify(): void {
+    for (const changed of this.#listeners) changed();
+  }
+}
