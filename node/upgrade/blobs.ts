@@ -149,7 +149,10 @@ export class OldBlobs {
 
   async #commit({ old, hash, path }: Converted): Promise<void> {
     const name = { ...old, hash };
-    if (path !== this.#files.path(name)) await this.#files.commit(path, name);
+    if (path !== this.#files.path(name)) {
+      await this.#files.commit(path, name);
+      await this.#files.sync(name);
+    }
     this.#names.set(hash, name);
     if (hash !== old.hash) await this.remove(old.hash);
   }

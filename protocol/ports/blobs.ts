@@ -48,7 +48,7 @@ export interface Blobs {
   /** Stores a blob from one buffer. Throws `STORE_FULL`. */
   put(bytes: Uint8Array, options?: StoreOptions): Promise<BlobHash>;
   /** Starts to write a blob whose hash is not yet known. */
-  create(options?: StoreOptions): Promise<BlobWriter>;
+  create(options?: StoreOptions, follower?: Follower): BlobWriter;
   /** Starts or resumes a blob whose chunks a transfer writes in any order. Written chunks survive a restart. */
   resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler>;
   /** Encrypts a stored blob on disk. Does nothing if it is already encrypted. */
@@ -68,10 +68,22 @@ export interface StoreOptions {
 }
 
 export interface BlobWriter {
-  write(bytes: Uint8Array): Promise<void>;
-  /** Makes the blob durable and visible. */
-  finish(): Promise<{ hash: BlobHash; size: number; chunks: readonly BlobHash[] }>;
+  /** Whether the follower is called. It cannot read an encrypted file. */
+  readonly isFollowed: boolean;
+  /**
+   * Takes bytes, which must not change until they are written. Returns a promise if the caller must wait for the disk, or
+   * if this or an earlier write has failed with `STORE_*` or `CONTENT_TOO_LARGE`.
+   */
+  write(bytes: Uint8Array): Promise<void> | undefined;
+  /** Makes the blob visible. It then survives a crash of the process. After one of the machine, it may fail its hashes. */
+  finish(): Promise<Manifest>;
   abort(): Promise<void>;
+}
+
+/** Reads a blob while it is being written. */
+export interface Follower {
+  /** Receives all bytes so far after each write. It must hold the file to use them later. */
+  written(extent: Extent): void;
 }
 
 /** The size of a blob and the SHA-256 of each of its chunks. */
@@ -102,7 +114,7 @@ export interface BlobAssembler {
   request(index: number): ChunkRequest;
   /** Reports that a chunk has been verified and written. */
   written(index: number): void;
-  /** Makes the blob durable and visible. Throws `CONTENT_MISSING` while chunks are missing. */
+  /** Makes the blob visible, as a writer does. Throws `CONTENT_MISSING` while chunks are missing. */
   finish(): Promise<void>;
   /** Stops assembling. Written chunks are kept for a later `resume`, as long as there is space. */
   abort(): Promise<void>;

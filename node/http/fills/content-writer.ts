@@ -2,6 +2,7 @@ import {
   type Blobs,
   type BlobWriter,
   chunkHashOf,
+  type Follower,
   type StoreOptions,
 } from '../../../protocol/ports/blobs.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
@@ -11,24 +12,38 @@ import type { FetchedResponse } from '../../../protocol/replica.ts';
 export class ContentWriter {
   readonly #blobs: Pick<Blobs, 'create'>;
   readonly #options: StoreOptions;
+  readonly #follower: Follower | undefined;
+  readonly #isLarge: boolean;
   #pieces: Uint8Array[] = [];
   #length = 0;
   #blob: BlobWriter | undefined;
 
-  constructor(blobs: Pick<Blobs, 'create'>, options: StoreOptions) {
+  /** `size` is that of the body, if it is known. */
+  constructor(blobs: Pick<Blobs, 'create'>, options: StoreOptions, size = 0, follower?: Follower) {
     this.#blobs = blobs;
     this.#options = options;
+    this.#follower = follower;
+    this.#isLarge = size > MAX_BODY_BYTES;
   }
 
-  /** Throws `STORE_*` or `CONTENT_TOO_LARGE`. */
-  async write(bytes: Uint8Array): Promise<void> {
+  /** Whether the bytes go to a file that the follower can read. */
+  get isFollowed(): boolean {
+    return this.#blob?.isFollowed === true;
+  }
+
+  /** See `BlobWriter.write`. */
+  write(bytes: Uint8Array): Promise<void> | undefined {
     this.#length += bytes.length;
     if (this.#blob) return this.#blob.write(bytes);
     this.#pieces.push(bytes);
-    if (this.#length <= MAX_BODY_BYTES) return;
-    this.#blob = await this.#blobs.create(this.#options);
-    for (const piece of this.#pieces) await this.#blob.write(piece);
-    this.#pieces = [];
+    if (this.#length <= MAX_BODY_BYTES && !this.#isLarge) return undefined;
+    try {
+      this.#blob = this.#blobs.create(this.#options, this.#follower);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+    const pieces = this.#pieces.splice(0);
+    return this.#blob.write(pieces.length === 1 ? bytes : Buffer.concat(pieces));
   }
 
   async finish(): Promise<Pick<FetchedResponse, 'content' | 'size' | 'body'>> {
@@ -41,7 +56,8 @@ export class ContentWriter {
     return { content: chunkHashOf(body), size: body.length, body };
   }
 
-  async abort(): Promise<void> {
-    await this.#blob?.abort();
+  /** Never rejects. */
+  async abort(): Promise<undefined> {
+    await this.#blob?.abort().catch(() => undefined);
   }
 }

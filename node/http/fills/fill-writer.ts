@@ -1,5 +1,6 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { isParticular, type Replica } from '../../../protocol/replica.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -16,6 +17,8 @@ import { StreamingBody } from './streaming-body.ts';
 
 /** Size up to which a body is fetched at full speed, bytes. Larger ones follow their fastest client, as slices do. */
 const EAGER_BYTES_MAX = 8 * 1024 * 1024;
+/** Time for which a body waits for the disk before it is only passed on, real ms. */
+const DISK_MS = 10_000;
 
 /** Writes the origin responses of fills to the store. */
 export class FillWriter {
@@ -51,7 +54,7 @@ export class FillWriter {
     const notes = notesFor(request, described.headers);
     const metadata =
       notes.length > 0 ? { ...described, headers: [...described.headers, ...notes] } : described;
-    const body = new StreamingBody(this.#context.deps.blobs);
+    const body = new StreamingBody(this.#context.deps);
     fill.headReceived = true;
     this.#backlog.reserve(length, fill.done);
     fill.waiters.streaming(body, length);
@@ -80,20 +83,31 @@ export class FillWriter {
     const startedAt = clock.monotonic();
     const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
-    let writer: ContentWriter | undefined = new ContentWriter(blobs, { encrypted: resolved.site.private });
-    const stopStoring = async (error?: unknown): Promise<void> => {
+    // The readers of a live stream must not wait for the disk.
+    const follower = end === 'certain' ? body : undefined;
+    const options = { encrypted: resolved.site.private };
+    let writer: ContentWriter | undefined = new ContentWriter(blobs, options, response.length, follower);
+    let aborted: Promise<undefined> | undefined;
+    const stopStoring = (error?: unknown): void => {
       if (error) this.notStored(resolved, error);
-      await writer?.abort().catch(() => undefined);
+      aborted ??= writer?.abort();
       writer = undefined;
       this.#withdraw(fill);
       body.stored(undefined);
     };
+    const waitFor = (disk: Promise<void>) =>
+      new Promise<void>((resolve, reject) => {
+        const cancel = clock.after(DISK_MS, () =>
+          reject(new PresageError('STORE_IO', 'the disk does not respond')),
+        );
+        void disk.then(resolve, reject).finally(cancel);
+      });
     const passOn = async (): Promise<void> => {
       this.#cacheability.explain(resolved.key16, 'event-stream');
       this.#cacheability.notReusable({ resolved, lines }, response.status);
       fill.invalidated = true;
       this.#withdraw(fill);
-      if (!body.hasStragglers) await stopStoring();
+      if (!body.hasStragglers) stopStoring();
     };
     const chunks = end === 'certain' ? response.body : detectingEndless(response.body, clock, passOn);
     try {
@@ -107,29 +121,31 @@ export class FillWriter {
         const pause = fill.waiters.received(chunk.length);
         if (pause) await pause;
         if (check && !check.add(chunk)) this.#distrust(fill, resolved, body);
-        body.push(chunk);
+        const disk = writer?.write(chunk);
+        body.push(chunk, writer?.isFollowed);
         // With a known length, clients are served before the last write has returned.
         if (body.length === response.length) this.#backlog.add(body.length, fill.done);
-        if (writer) await writer.write(chunk).catch(stopStoring);
+        if (disk) await waitFor(disk).catch(stopStoring);
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
       }
       if (check && !check.end()) this.#distrust(fill, resolved, body);
     } catch (error) {
-      await writer?.abort().catch(() => undefined);
+      aborted ??= writer?.abort();
+      this.#withdraw(fill);
       body.fail(coded(error, 'ORIGIN_UNREACHABLE'));
-      return undefined;
+      return aborted;
     }
     body.end(response.trailers());
     fill.waiters.retain();
     if (!response.length) this.#backlog.add(body.length, fill.done);
-    if (!writer) return undefined;
+    if (!writer) return aborted;
     if (!isPaced && !shield)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
-    if (beforeStore && body.inMemory) await beforeStore({ headers, read: () => body.read() });
-    if (fill.invalidated && body.inMemory) {
-      await stopStoring(new PresageError('CONTENT_FENCED'));
-      return undefined;
+    if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
+    if (fill.invalidated && body.fitsMemory) {
+      stopStoring(new PresageError('CONTENT_FENCED'));
+      return aborted;
     }
     fill.ending = true;
     try {
@@ -163,8 +179,8 @@ export class FillWriter {
       if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
       return fill.invalidated ? undefined : stored;
     } catch (error) {
-      await stopStoring(error);
-      return undefined;
+      stopStoring(error);
+      return aborted;
     }
   }
 
@@ -177,7 +193,7 @@ export class FillWriter {
     if (!fill.invalidated) this.notStored(resolved, error);
     fill.invalidated = true;
     this.#withdraw(fill);
-    if (!body.inMemory) throw error;
+    if (!body.fitsMemory) throw error;
   }
 
   async #limitVariants(key16: Key16): Promise<void> {

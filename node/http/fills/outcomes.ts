@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, type ErrorCode } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { commonVariant } from '../../../protocol/replica.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
@@ -236,7 +237,7 @@ export class Outcomes {
         // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
         const isRead = (sent.isComplete && sent.status === status) || sent.bytes === length;
         const isScanned = isRead && (leader || !formatOf(exchange.resolved.path, headers));
-        return isScanned ? { headers, read: () => body.read() } : undefined;
+        return isScanned ? { headers, read: () => bytesOf(body.read()) } : undefined;
       },
     };
   }

@@ -1,20 +1,35 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
-import type { Blobs } from '../../../protocol/ports/blobs.ts';
+import type { Blobs, Follower } from '../../../protocol/ports/blobs.ts';
+import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
+import { recycle } from '../messages/piece-pool.ts';
 import type { Fields } from '../semantics/fields.ts';
 
-/** Size of the most recent part of a streaming body that stays in memory, bytes. */
+/** Maximum size of the part of a streaming body that is in memory, bytes. */
 export const WINDOW_BYTES = 1024 * 1024;
+/** Time for which readers wait for a write before they take its bytes from memory, real ms. */
+const WRITE_MS = 50;
 
 /**
- * A response body that any number of clients can read while it is being stored.
+ * A response body that any number of clients can read while it is being stored. They follow its file, and a piece stays
+ * in memory only until it is written.
  *
- * Slow clients do not delay others: a reader that falls behind the memory window waits until the blob is stored and
- * continues from there. If storing fails, the slowest reader applies backpressure to the origin.
+ * A small or encrypted body has no such file, and keeps a window in memory. A reader that falls behind it waits until the
+ * blob is stored, and continues from there. If storing fails, the slowest reader applies backpressure to the origin.
  */
-export class StreamingBody {
-  readonly #blobs: Pick<Blobs, 'read'>;
+export class StreamingBody implements Follower {
+  readonly #blobs: Pick<Blobs, 'pieces'>;
+  readonly #clock: Clock;
   #pieces: Buffer[] = [];
+  /** The bytes in the file. It is held until the store has finished, and no reader is left. */
+  #spooled: Extent | undefined;
+  #isFollowed = false;
+  #isSettled = false;
+  #isWriteLate = false;
+  #cancelLate: (() => void) | undefined;
+  /** The end of the last piece that a reader has taken from memory. Its connection may still use it. */
+  #lentUntil = 0;
   /** Offset of the first piece that is still in memory, and of the end. */
   #from = 0;
   #end = 0;
@@ -32,8 +47,9 @@ export class StreamingBody {
   readonly #readers = new Set<{ at: number }>();
   readonly #stored = Promise.withResolvers<BlobHash | undefined>();
 
-  constructor(blobs: Pick<Blobs, 'read'>) {
+  constructor({ blobs, clock }: { readonly blobs: Pick<Blobs, 'pieces'>; readonly clock: Clock }) {
     this.#blobs = blobs;
+    this.#clock = clock;
   }
 
   /** Number of bytes received so far. */
@@ -45,9 +61,9 @@ export class StreamingBody {
     return this.#from === 0 || this.#storing;
   }
 
-  /** Whether every byte so far is in memory. */
-  get inMemory(): boolean {
-    return this.#from === 0;
+  /** Whether every byte so far can be kept in memory, so that no reader depends on the store. */
+  get fitsMemory(): boolean {
+    return this.#from === 0 || (this.#spooled !== undefined && this.#end <= WINDOW_BYTES);
   }
 
   /** Whether a reader has fallen behind the memory window, and depends on the stored blob. */
@@ -58,14 +74,45 @@ export class StreamingBody {
   /** Returns the body if it has arrived in one piece of this length. */
   whole(length: number | undefined): Buffer | undefined {
     const [first] = this.#pieces;
-    return first?.length === length && this.#from === 0 && !this.#failure ? first : undefined;
+    if (first?.length !== length || this.#from > 0 || this.#failure) return undefined;
+    this.#lentUntil = this.#end;
+    return first;
   }
 
-  push(bytes: Buffer): void {
+  /** Takes over a piece. `isFollowed` tells whether `written` will report it. */
+  push(bytes: Buffer, isFollowed = false): void {
     this.#pieces.push(bytes);
     this.#end += bytes.length;
-    if (this.#storing) this.#trim(this.#end - WINDOW_BYTES);
+    this.#isFollowed = isFollowed;
+    if (this.#storing && !isFollowed) this.#trim(this.#end - WINDOW_BYTES);
+    if (this.#awaitsWrite) this.#expectWrite();
+    else this.#wake();
+  }
+
+  written(extent: Extent): void {
+    if (!this.#spooled) extent.file.hold();
+    this.#spooled = extent;
+    let at = this.#from;
+    for (const piece of this.#trim(extent.length)) {
+      if (at >= this.#lentUntil) recycle(piece);
+      at += piece.length;
+    }
+    this.#cancelLate?.();
+    this.#cancelLate = undefined;
+    if (this.#pieces.length === 0) this.#isWriteLate = false;
+    else if (this.#awaitsWrite) this.#expectWrite();
     this.#wake();
+  }
+
+  get #awaitsWrite(): boolean {
+    return this.#isFollowed && this.#storing && !this.#isWriteLate;
+  }
+
+  #expectWrite(): void {
+    this.#cancelLate ??= this.#clock.after(WRITE_MS, () => {
+      this.#isWriteLate = true;
+      this.#wake();
+    });
   }
 
   /**
@@ -111,40 +158,63 @@ export class StreamingBody {
     this.#failure = error;
     this.#state = 'failed';
     this.stored(undefined);
-    this.#wake();
   }
 
   /** Reports the hash of the stored blob. `undefined` means that storing failed and readers depend on the window. */
   stored(hash: BlobHash | undefined): void {
     if (hash === undefined) this.#storing = false;
     this.#stored.resolve(hash);
+    this.#cancelLate?.();
+    this.#wake();
+    const spooled = hash === undefined && !this.#failure && this.fitsMemory ? this.#spooled : undefined;
+    const settle = () => {
+      this.#isSettled = true;
+      this.#releaseFile();
+    };
+    if (spooled) this.#restore(spooled).then(settle, settle);
+    else settle();
+  }
+
+  /** Brings a short body back from a file that will not be kept. The reader of a slice may begin much later. */
+  async #restore(spooled: Extent): Promise<void> {
+    const from = this.#from;
+    const parts: Uint8Array[] = [];
+    for await (const part of spooled.subarray(0, from).bytes()) parts.push(part);
+    if (from === 0 || this.#from !== from) return;
+    this.#pieces.unshift(Buffer.concat(parts));
+    this.#from = 0;
+  }
+
+  #releaseFile(): void {
+    if (!this.#isSettled || this.#readers.size > 0) return;
+    this.#spooled?.file.release();
+    this.#spooled = undefined;
   }
 
   /**
    * Yields the bytes from `start` to `end` (exclusive) as they arrive. Throws the origin's error or `CONTENT_MISSING`.
    */
-  async *read(start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
+  async *read(start = 0, end = Number.POSITIVE_INFINITY): AsyncGenerator<Piece> {
     const reader = { at: start };
     this.#attached = true;
     this.#readers.add(reader);
     this.#drained();
     try {
       while (reader.at < end) {
-        if (reader.at < this.#from) {
+        if (reader.at < this.#from && reader.at >= (this.#spooled?.length ?? 0)) {
           this.hurry();
           const hash = await this.#stored.promise;
           if (hash === undefined)
             throw this.#failure ?? new PresageError('CONTENT_MISSING', 'the start of the body was not kept');
-          yield* this.#blobs.read(hash, reader.at, end);
+          yield* this.#blobs.pieces(hash, reader.at, end);
           return;
         }
-        const piece = this.#pieceAt(reader.at);
+        const piece = this.#pieceAt(reader.at, Math.min(end, reader.at + WINDOW_BYTES));
         if (piece) {
-          const part = reader.at + piece.length > end ? piece.subarray(0, end - reader.at) : piece;
-          reader.at += part.length;
-          yield part;
+          reader.at += piece.length;
+          yield piece;
           this.#drained();
-        } else if (this.#state === 'open') {
+        } else if (this.#state === 'open' || reader.at < this.#end) {
           await new Promise<void>((resolve) => this.#waiting.push(resolve));
         } else {
           if (this.#failure) throw this.#failure;
@@ -153,27 +223,34 @@ export class StreamingBody {
       }
     } finally {
       this.#readers.delete(reader);
+      this.#releaseFile();
       this.#drained();
     }
   }
 
-  #pieceAt(offset: number): Buffer | undefined {
+  #pieceAt(start: number, end: number): Piece | undefined {
+    if (this.#spooled && start < this.#spooled.length) return this.#spooled.subarray(start, end);
+    if (this.#awaitsWrite) return undefined;
     let at = this.#from;
     for (const piece of this.#pieces) {
-      if (offset < at + piece.length) return offset === at ? piece : piece.subarray(offset - at);
+      if (start < at + piece.length) {
+        this.#lentUntil = Math.max(this.#lentUntil, at + piece.length);
+        return piece.subarray(start - at, end - at);
+      }
       at += piece.length;
     }
     return undefined;
   }
 
-  #trim(to: number): void {
+  /** Removes and returns the pieces before an offset. */
+  #trim(to: number): Buffer[] {
     let dropped = 0;
     for (const { length } of this.#pieces) {
       if (this.#from + length > to) break;
       this.#from += length;
       dropped++;
     }
-    if (dropped > 0) this.#pieces = this.#pieces.slice(dropped);
+    return this.#pieces.splice(0, dropped);
   }
 
   #wake(): void {

@@ -1,7 +1,9 @@
 import { Socket } from 'node:net';
+import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 
 /** Read buffer for all connections of a thread. Sharing is safe because each read is processed synchronously. */
-const SHARED_BUFFER = Buffer.alloc(64 * 1024);
+const LONG_BUFFER = Buffer.alloc(PIECE_BYTES);
+const SHARED_BUFFER = LONG_BUFFER.subarray(0, 64 * 1024);
 
 /** The private members behind the option `onread`, which Node offers only for outgoing connections. */
 const SYMBOLS = Object.getOwnPropertySymbols(new Socket());
@@ -26,11 +28,16 @@ export function readIntoSharedBuffer(
     socket.on('data', listener);
     return () => socket.off('data', listener);
   }
-  Reflect.set(socket, BUFFER, SHARED_BUFFER);
-  Reflect.set(socket, CALLBACK, (length: number) => void received(SHARED_BUFFER, length));
+  Reflect.set(socket, BUFFER, LONG_BUFFER);
+  Reflect.set(socket, CALLBACK, (length: number) => void received(LONG_BUFFER, length));
   socket._handle.useUserBuffer(SHARED_BUFFER);
   return () =>
     Reflect.set(socket, CALLBACK, (length: number) =>
-      socket.push(Buffer.from(SHARED_BUFFER.subarray(0, length))),
+      socket.push(Buffer.from(LONG_BUFFER.subarray(0, length))),
     );
+}
+
+/** Sets the length of the reads of `readIntoSharedBuffer`. Long ones save time, but a slow reader keeps them in memory. */
+export function useLongReads(socket: SocketInternals, areLong: boolean): void {
+  if (BUFFER && CALLBACK) socket._handle?.useUserBuffer?.(areLong ? LONG_BUFFER : SHARED_BUFFER);
 }

@@ -152,6 +152,7 @@ export class ServerConnections {
       signIn: request.signIn,
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
+      isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim),
     };
     return Eventual.of(() => (request.isGrpc ? pool.grpc : pool.pool).request(call)).then(

@@ -4,10 +4,13 @@ import { isBlobHash } from '../../../protocol/ids.ts';
 import {
   type BlobAssembler,
   blobHashOf,
+  CHUNK_BYTES,
   type ChunkRequest,
   chunkHashOf,
   type Manifest,
 } from '../../../protocol/ports/blobs.ts';
+import { Extent } from '../../../protocol/ports/extents.ts';
+import { OpenFile } from '../../platform/open-file.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { diskError, readExactly, writeExactly } from './files.ts';
 import {
@@ -20,7 +23,7 @@ import {
   storedLength,
   tablePosition,
 } from './format.ts';
-import type { WriterHost } from './writer.ts';
+import type { WriterHost } from './spool.ts';
 
 /** Number of assemblers that this process has created. */
 let assemblers = 0;
@@ -42,6 +45,8 @@ export class ChunkAssembler implements BlobAssembler {
   readonly #host: AssemblerHost;
   readonly #manifest: Manifest;
   readonly #file: FileHandle;
+  /** The same file, which stays open until its last reader has released it. */
+  readonly #followed: OpenFile;
   readonly #cipher: ChunkCipher | undefined;
   readonly #missing: Set<number>;
   readonly #reserved: number;
@@ -59,6 +64,14 @@ export class ChunkAssembler implements BlobAssembler {
     this.#host = host;
     this.#manifest = manifest;
     this.#file = file;
+    this.#followed = new OpenFile(file.fd, {
+      load: async (position, length) => {
+        const start = (position - HEADER_BYTES) % CHUNK_BYTES;
+        const chunk = await this.#verified(Math.floor((position - HEADER_BYTES) / CHUNK_BYTES));
+        return chunk.subarray(start, start + length);
+      },
+      close: () => void file.close().catch(() => undefined),
+    });
     this.#cipher = cipher;
     this.#missing = new Set(manifest.chunks.keys());
     this.#reserved = reserved;
@@ -78,7 +91,7 @@ export class ChunkAssembler implements BlobAssembler {
       if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
       counted = reserved;
       const file = await open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600);
-      const present = (await file.stat()).size;
+      const present = alreadyCounted > 0 || encrypted ? (await file.stat()).size : 0;
       const cipher = host.cipherOf && (await cipherOf(file, present, host.cipherOf));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);
       for (const index of manifest.chunks.keys()) {
@@ -111,18 +124,15 @@ export class ChunkAssembler implements BlobAssembler {
 
   /**
    * Reads a chunk, waiting for it if necessary. Returns an empty buffer for the index after the last chunk, and
-   * undefined once the assembler has finished or was aborted. Throws `CONTENT_MISMATCH`.
+   * undefined once the assembler has finished or was aborted. The caller must release the file of an extent. Throws
+   * `CONTENT_MISMATCH`.
    */
-  async chunk(index: number): Promise<Buffer | undefined> {
+  async chunk(index: number, allowsExtent: boolean): Promise<Buffer | Extent | undefined> {
     if (index === this.#manifest.chunks.length) return Buffer.alloc(0);
     while (this.#missing.has(index) && !this.#closed)
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      if (!this.#closed) {
-        const chunk = await this.#read(index);
-        if (chunkHashOf(chunk) === this.#manifest.chunks[index]) return chunk;
-        throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of a partial blob is damaged`);
-      }
+      if (!this.#closed) return (allowsExtent && this.#heldExtent(index)) || (await this.#verified(index));
     } catch (error) {
       if (!this.#closed) throw diskError(error, 'reading a partial blob');
     }
@@ -143,7 +153,7 @@ export class ChunkAssembler implements BlobAssembler {
     if (this.#closed) return;
     this.#closed = true;
     this.#wake();
-    await this.#file.close().catch(() => undefined);
+    this.#followed.release();
     await this.#host.closed();
   }
 
@@ -151,6 +161,21 @@ export class ChunkAssembler implements BlobAssembler {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const resolve of waiting) resolve();
+  }
+
+  /** The transfer has verified a chunk, so it is not hashed again while it stays in the page cache. */
+  #heldExtent(index: number): Extent | undefined {
+    const length = storedLength({ size: this.#manifest.size, encrypted: false }, index);
+    const extent = new Extent(this.#followed, chunkPosition(index, false), length);
+    if (this.#cipher || !this.#followed.isReady(extent.position, length)) return undefined;
+    this.#followed.hold();
+    return extent;
+  }
+
+  async #verified(index: number): Promise<Buffer> {
+    const chunk = await this.#read(index);
+    if (chunkHashOf(chunk) === this.#manifest.chunks[index]) return chunk;
+    throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of a partial blob is damaged`);
   }
 
   /** Reads and decrypts a chunk without verifying its hash. */
@@ -184,16 +209,14 @@ export class ChunkAssembler implements BlobAssembler {
       await writeExactly(this.#file, tablePosition(shape), table);
       await writeExactly(this.#file, 0, header);
       await this.#file.truncate(fileBytes(shape));
-      await this.#file.sync();
-      await this.#file.close();
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
-      await this.#host.commit(frame, this.#host.path, this.#reserved, undefined);
+      await this.#host.commit(frame, this.#host.path, this.#reserved);
     } catch (error) {
-      await this.#file.close().catch(() => undefined);
       await rm(this.#host.path, { force: true }).catch(() => undefined);
       this.#host.space.release(this.#reserved);
       throw diskError(error, 'finishing a blob');
     } finally {
+      this.#followed.release();
       await this.#host.closed();
     }
   }

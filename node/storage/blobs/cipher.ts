@@ -7,6 +7,12 @@ export const TAG_BYTES = 16;
 export const SALT_BYTES = 16;
 const NONCE_BYTES = 12;
 
+/** Encrypts one chunk piece by piece. Both methods return its next bytes. */
+export interface Sealing {
+  add(plain: Uint8Array): Buffer;
+  end(): Buffer[];
+}
+
 /**
  * Encrypts the chunks of one file with AES-256-GCM (NIST SP 800-38D). HKDF-SHA-256 (RFC 5869) derives the file's key
  * from the store's key and a random salt. The nonce is the chunk index. That is safe because no two files share a key,
@@ -23,8 +29,13 @@ export class ChunkCipher {
 
   /** The encrypted chunk, `TAG_BYTES` longer than the plain one. */
   encrypt(index: number, plain: Uint8Array): Buffer {
+    const sealing = this.begin(index);
+    return Buffer.concat([sealing.add(plain), ...sealing.end()]);
+  }
+
+  begin(index: number): Sealing {
     const cipher = createCipheriv('aes-256-gcm', this.#key, nonce(index), { authTagLength: TAG_BYTES });
-    return Buffer.concat([cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
+    return { add: (plain) => cipher.update(plain), end: () => [cipher.final(), cipher.getAuthTag()] };
   }
 
   /** Throws `CONTENT_MISMATCH` if the chunk is damaged or was encrypted with another key or index. */

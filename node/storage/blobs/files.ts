@@ -1,6 +1,6 @@
 import { constants, type Dirent } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/ids.ts';
 import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
@@ -26,7 +26,6 @@ export function diskError(error: unknown, what: string): PresageError {
  */
 export class BlobFiles {
   readonly #root: string;
-  readonly #syncing = new Map<string, { running: Promise<void>; next: Promise<void> | undefined }>();
 
   constructor(root: string) {
     this.#root = root;
@@ -35,7 +34,6 @@ export class BlobFiles {
   static async open(root: string): Promise<BlobFiles> {
     const files = new BlobFiles(root);
     for (const area of ['temp', 'partial', 'quarantine']) await mkdir(join(root, area), { recursive: true });
-    await files.syncDirectory(root);
     return files;
   }
 
@@ -99,12 +97,22 @@ export class BlobFiles {
     return frameOf(header, table, { hash, size, encrypted });
   }
 
-  /** Durably renames a synced file to its final path. */
+  /** Renames a complete file to its final path. A file that a power failure tears fails its hashes when it is read. */
   async commit(from: string, name: BlobName): Promise<void> {
-    const shard = join(this.#root, name.hash.slice(0, 2));
-    if (await mkdir(shard, { recursive: true })) await this.syncDirectory(this.#root);
-    await rename(from, this.path(name));
-    await this.syncDirectory(shard);
+    const path = this.path(name);
+    await rename(from, path).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== 'ENOENT') throw error;
+      await mkdir(dirname(path), { recursive: true });
+      await rename(from, path);
+    });
+  }
+
+  /** Makes the name of a committed file durable. */
+  async sync(name: BlobName): Promise<void> {
+    for (const path of [this.#root, dirname(this.path(name))]) {
+      const directory = await open(path, constants.O_RDONLY);
+      await directory.sync().finally(() => directory.close());
+    }
   }
 
   async remove(name: BlobName): Promise<void> {
@@ -128,37 +136,6 @@ export class BlobFiles {
     const names = await readdir(area).catch(() => []);
     for (const name of names.slice(0, Math.max(0, names.length - QUARANTINE_MAX)))
       await rm(join(area, name), { force: true });
-  }
-
-  /**
-   * Makes the names of a directory durable. Calls that arrive while a sync runs share the next one, so that many
-   * small blobs cost few syncs.
-   */
-  syncDirectory(path: string): Promise<void> {
-    const state = this.#syncing.get(path);
-    if (state) {
-      state.next ??= state.running.then(() => this.#sync(path));
-      return state.next;
-    }
-    return this.#sync(path);
-  }
-
-  #sync(path: string): Promise<void> {
-    const running = (async () => {
-      const directory = await open(path, constants.O_RDONLY);
-      try {
-        await directory.sync();
-      } finally {
-        await directory.close();
-      }
-    })();
-    const state = { running, next: undefined };
-    this.#syncing.set(path, state);
-    const done = () => {
-      if (this.#syncing.get(path) === state) this.#syncing.delete(path);
-    };
-    running.then(done, done);
-    return running;
   }
 
   async #entries(area: string): Promise<Dirent[]> {

@@ -1,6 +1,7 @@
 import { stat } from 'node:fs/promises';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import type { BlobAssembler, Manifest } from '../../../protocol/ports/blobs.ts';
+import type { Extent } from '../../../protocol/ports/extents.ts';
 import { type AssemblerHost, ChunkAssembler } from './assembler.ts';
 import type { BlobFiles } from './files.ts';
 import { fileBytes } from './format.ts';
@@ -43,10 +44,10 @@ export class BlobPartials {
     return this.#share(running);
   }
 
-  /** Reads a chunk, waiting for it if necessary. Returns undefined if the blob is not being assembled. */
-  async chunk(hash: BlobHash, index: number): Promise<Buffer | undefined> {
+  /** See `ChunkAssembler.chunk`. Returns undefined if the blob is not being assembled. */
+  async chunk(hash: BlobHash, index: number, allowsExtent: boolean): Promise<Buffer | Extent | undefined> {
     const assembler = await this.#running.get(hash)?.opening.catch(() => undefined);
-    return assembler?.chunk(index);
+    return assembler?.chunk(index, allowsExtent);
   }
 
   #begin(manifest: Manifest, host: Omit<AssemblerHost, 'path' | 'closed'>): Promise<ChunkAssembler> {

@@ -4,7 +4,7 @@ import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
 import type { OpenFile } from '../../platform/open-file.ts';
-import { isCached } from '../../platform/page-cache.ts';
+import { isCached, readIfCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
 import { type BlobFiles, diskError, frameOf } from './files.ts';
 import {
@@ -57,14 +57,17 @@ export class BlobReader {
     });
   }
 
-  /** Takes over a file that has just got its name. `whole` is its body, if the writer still has it. Never rejects. */
-  async written(name: BlobName, frame: Frame, whole?: Buffer): Promise<void> {
+  /** Takes over a file that has just got its name. Never rejects. */
+  async written(name: BlobName, frame: Frame): Promise<void> {
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
-    const hasExtents = file && frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
-    if (file) this.#release(name, file);
-    const belongsInMemory = !hasExtents || name.size <= PIECE_BYTES;
-    if (whole && belongsInMemory && this.#host.isListed(name)) this.#host.memory.add(name.hash, whole);
+    if (!file) return;
+    const hasExtents = frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
+    if (hasExtents && name.size <= PIECE_BYTES && this.#host.isListed(name)) {
+      const bytes = Buffer.allocUnsafeSlow(name.size);
+      if (readIfCached(file.fd, bytes, HEADER_BYTES)) this.#host.memory.add(name.hash, bytes);
+    }
+    this.#release(name, file);
   }
 
   /** See `Blobs.extent`. */

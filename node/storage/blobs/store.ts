@@ -7,6 +7,7 @@ import {
   type Blobs,
   type BlobWriter,
   CHUNK_BYTES,
+  type Follower,
   type Manifest,
   type StoreOptions,
   type Tier,
@@ -24,7 +25,7 @@ import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobReader, piecesOf } from './reader.ts';
 import { BlobSpace, type FreeSpace } from './space.ts';
-import { StreamWriter } from './writer.ts';
+import { Spool } from './spool.ts';
 
 /** Age at which an unused partial blob is deleted at startup. */
 const PARTIAL_AGE_MS = 24 * 60 * 60 * 1000;
@@ -157,10 +158,17 @@ class FileBlobs implements Blobs {
     let at = start;
     while (at < end && !this.#index.has(hash)) {
       const index = Math.floor(at / CHUNK_BYTES);
-      const chunk = await this.#partials.chunk(hash, index);
+      const base = index * CHUNK_BYTES;
+      const chunk = await this.#partials.chunk(hash, index, allowsExtents);
       if (!chunk) break;
-      yield* piecesOf(chunk, index * CHUNK_BYTES, at, end);
-      at = index * CHUNK_BYTES + chunk.length;
+      if (chunk instanceof Uint8Array) yield* piecesOf(chunk, base, at, end);
+      else
+        try {
+          if (at < base + chunk.length) yield chunk.subarray(at - base, end - base);
+        } finally {
+          chunk.file.release();
+        }
+      at = base + chunk.length;
       if (chunk.length < CHUNK_BYTES) return;
     }
     if (at < end) yield* this.#reader.read(this.#entry(hash), at, end, allowsExtents);
@@ -171,7 +179,7 @@ class FileBlobs implements Blobs {
   }
 
   async put(bytes: Uint8Array, options?: StoreOptions): Promise<BlobHash> {
-    const writer = await this.create(options);
+    const writer = this.create(options);
     try {
       await writer.write(bytes);
       return (await writer.finish()).hash;
@@ -181,12 +189,12 @@ class FileBlobs implements Blobs {
     }
   }
 
-  async create(options?: StoreOptions): Promise<BlobWriter> {
+  create(options?: StoreOptions, follower?: Follower): BlobWriter {
     this.#assertOpen();
     const { uint32 } = this.#deps.random;
     const path = this.#files.temp(`${uint32().toString(36)}-${uint32().toString(36)}`);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
-    return new StreamWriter({ ...this.#host(), path, cipher });
+    return new Spool({ ...this.#host(), path, cipher }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
@@ -207,7 +215,7 @@ class FileBlobs implements Blobs {
 
   async encrypt(hash: BlobHash): Promise<void> {
     if (this.#entry(hash).encrypted) return;
-    const writer = await this.create({ encrypted: true });
+    const writer = this.create({ encrypted: true });
     try {
       for await (const piece of this.read(hash)) await writer.write(piece);
       await writer.finish();
@@ -251,17 +259,15 @@ class FileBlobs implements Blobs {
     return {
       space: this.#space,
       maxObjectBytes: this.#options.maxObjectBytes,
-      commit: (frame: Frame, from: string, reserved: number, whole: Buffer | undefined) =>
+      commit: (frame: Frame, from: string, reserved: number) =>
         this.#serialized(frame.hash, () => {
           this.#committing.add(frame.hash);
-          return this.#commit(frame, from, reserved, whole).finally(() =>
-            this.#committing.delete(frame.hash),
-          );
+          return this.#commit(frame, from, reserved).finally(() => this.#committing.delete(frame.hash));
         }),
     };
   }
 
-  async #commit(frame: Frame, from: string, reserved: number, whole: Buffer | undefined): Promise<void> {
+  async #commit(frame: Frame, from: string, reserved: number): Promise<void> {
     const { hash, size } = frame;
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
@@ -273,7 +279,7 @@ class FileBlobs implements Blobs {
     await this.#files.commit(from, name);
     this.#index.set(hash, name);
     if (before) this.#reader.forget(before);
-    await this.#reader.written(name, frame, whole);
+    await this.#reader.written(name, frame);
     if (before) {
       await this.#files.remove(before);
       this.#space.release(fileBytes(before));

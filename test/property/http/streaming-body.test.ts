@@ -2,8 +2,10 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fills/streaming-body.ts';
+import { systemClock } from '../../../node/platform/clock.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { seededRandom } from '../../../protocol/ports/random.ts';
 
 const turns = async (count: number) => {
@@ -37,14 +39,15 @@ describe('StreamingBody', () => {
           const random = seededRandom(seed);
           const content = contentOf(size);
           const hash = createHash('sha256').update(content).digest('hex') as BlobHash;
-          const body = new StreamingBody({
-            async *read(_hash, start = 0, end = size) {
+          const blobs = {
+            async *pieces(_hash: BlobHash, start = 0, end = size) {
               for (let at = start; at < Math.min(end, size); at += 65_536) {
                 await turns(1);
                 yield content.subarray(at, Math.min(at + 65_536, end, size));
               }
             },
-          });
+          };
+          const body = new StreamingBody({ blobs, clock: systemClock });
           let storing = fate === 'stored' || fate === 'store fails midway' || fate === 'origin fails midway';
           if (!storing) body.stored(undefined);
           const read = async (plan: (typeof readers)[number]) => {
@@ -53,7 +56,7 @@ describe('StreamingBody', () => {
             const end = plan.end === null ? size : Math.max(start, Math.floor(plan.end * size));
             const parts: Uint8Array[] = [];
             try {
-              for await (const part of body.read(start, end)) {
+              for await (const part of bytesOf(body.read(start, end))) {
                 parts.push(part);
                 if (plan.leavesAfter !== null && parts.length > plan.leavesAfter) return 'left';
                 await turns(plan.pace);

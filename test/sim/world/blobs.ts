@@ -206,10 +206,11 @@ export class OpenBlobs implements Blobs {
     return (await this.#store(own)).hash;
   }
 
-  async create(): Promise<BlobWriter> {
+  create(): BlobWriter {
     const pieces: Uint8Array[] = [];
     let length = 0;
     return {
+      isFollowed: false,
       write: async (bytes) => {
         length += bytes.length;
         if (length > this.#world.maxObjectBytes) throw new PresageError('CONTENT_TOO_LARGE');

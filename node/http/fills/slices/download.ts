@@ -90,7 +90,7 @@ export class Download {
 
   /** Returns a range, followed by `suffix`. Without an owner, all later ranges fail if it is cancelled or destroyed. */
   cut(range: ByteRange, reader: Reader, suffix?: Buffer): Readable {
-    const body = Readable.from(this.#read(this.#last.read, range, reader, suffix), { objectMode: false });
+    const body = Readable.from(this.#read(this.#last.read, range, reader, suffix));
     const read = Promise.withResolvers<void>();
     const last = { end: range.end, read: read.promise };
     this.#last = last;

@@ -203,7 +203,7 @@ export class SliceReader {
     if (!own?.contains(part) || own.contains(slice)) return this.#open(index);
     await own.turnOf(part);
     if (!own.reaches(part)) return this.#open(index);
-    const content = new StreamingBody(this.#context.deps.blobs);
+    const content = new StreamingBody(this.#context.deps);
     void pump(own.cut(part, requester), content, requester);
     const resolved = this.#resolve(index);
     let stored: OpenSlice['stored'] = Promise.resolve(undefined);
@@ -268,7 +268,7 @@ export class SliceReader {
     if (!isLeader && (outcome.kind === 'uncacheable' || outcome.error.code === 'ORIGIN_CHANGED'))
       throw new PresageError('CONTENT_MISSING', 'the response for a slice cannot be shared');
     if (outcome.kind === 'failed') throw outcome.error;
-    const body = new StreamingBody(this.#context.deps.blobs);
+    const body = new StreamingBody(this.#context.deps);
     body.push(await buffer(outcome.response.body));
     body.end();
     await this.#request.requester.received?.(body.length);

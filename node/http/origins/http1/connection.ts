@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
-import { readIntoSharedBuffer } from '../../messages/shared-buffer.ts';
+import { readIntoSharedBuffer, useLongReads } from '../../messages/shared-buffer.ts';
 import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
 import { mayRepeat, type PendingCall } from './pending-call.ts';
 import { type Serialized, writeBody } from './request-writer.ts';
@@ -51,14 +51,14 @@ export class OriginConnection implements ResponseSink {
   /** Runs out if the head is late. Between requests, it runs out without effect. */
   #timer: { readonly ms: number; readonly timeout: NodeJS.Timeout } | undefined;
   #awaitsHead = false;
+  #readsLong = false;
 
   constructor(socket: Socket, owner: ConnectionOwner, signIn: SignIn | undefined) {
     this.signIn = signIn;
     this.#socket = socket;
     this.#owner = owner;
-    // The next read of any connection overwrites the inbox.
     const stopReading = readIntoSharedBuffer(socket, (inbox, length) =>
-      this.#received(Buffer.from(inbox.subarray(0, length))),
+      this.#received(inbox.subarray(0, length)),
     );
     const lost = (error: Error) => this.#lost(error);
     const ended = () => this.#ended();
@@ -82,8 +82,10 @@ export class OriginConnection implements ResponseSink {
   }
 
   send(call: PendingCall, { head, length, persists }: Serialized): void {
-    const { method, body, upgrade, headersTimeout } = call.request;
+    const { method, body, upgrade, headersTimeout, isForStore = false } = call.request;
     const socket = this.#socket;
+    if (isForStore !== this.#readsLong) useLongReads(socket, isForStore);
+    this.#readsLong = isForStore;
     this.#call = call;
     this.#parser = new ResponseParser(method === 'HEAD', this, upgrade);
     this.#requests += 1;
@@ -127,7 +129,7 @@ export class OriginConnection implements ResponseSink {
   }
 
   data(piece: Buffer): void {
-    if (this.#call?.data(piece) === false) this.#socket.pause();
+    this.#call?.data(piece);
   }
 
   end(trailers: readonly string[]): void {
@@ -140,6 +142,10 @@ export class OriginConnection implements ResponseSink {
     if (this.#stopUpload) call?.request.body?.destroy();
     this.#persists &&= !this.#stopUpload;
     call?.end(trailers);
+  }
+
+  pause(): void {
+    this.#socket.pause();
   }
 
   /** Continues after a reader that was behind has caught up. */
@@ -161,6 +167,7 @@ export class OriginConnection implements ResponseSink {
     call?.fail(error ?? terminated(), isReuseFailure);
   }
 
+  /** The next read of any connection overwrites `bytes`. */
   #received(bytes: Buffer): void {
     const call = this.#call;
     let used = 0;
@@ -172,7 +179,7 @@ export class OriginConnection implements ResponseSink {
     }
     // Bytes beyond the response would be taken for the next one, which another client gets.
     if (used < bytes.length) this.#persists = false;
-    if (call?.tunnel) this.#handOver(bytes.subarray(used));
+    if (call?.tunnel) this.#handOver(Buffer.from(bytes.subarray(used)));
     else if (!this.#call) this.#release();
     call?.parsed();
   }

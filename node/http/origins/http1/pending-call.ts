@@ -3,16 +3,20 @@ import { PresageError } from '../../../../protocol/errors.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
+import { pooledCopy } from '../../messages/piece-pool.ts';
 import { forEachLine } from '../../semantics/fields.ts';
 import type { ResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */
 const UNWANTED = new PresageError('CANCELLED', 'nobody reads the response');
-const NO_BYTES = Buffer.alloc(0);
+/** Bytes that wait for their reader before the connection pauses. Tiny pieces take more memory than their length. */
+const UNREAD_BYTES = { most: 64 * 1024, leastOfPiece: 512 };
 
 export interface PooledCall extends OriginCall {
   /** Maximum wait for the head, real ms. */
   readonly headersTimeout: number;
+  /** Whether the body will probably be written to the store, which recycles its pieces. */
+  readonly isForStore?: boolean;
   /** Receives interim responses. */
   readonly onInfo: ((status: number, headers: string[]) => void) | undefined;
 }
@@ -30,16 +34,17 @@ export interface CallResult {
 export class PendingCall {
   readonly request: PooledCall;
   /** Set while a connection serves the call. */
-  connection: { resume(): void; destroy(error: unknown): void } | undefined;
+  connection: { pause(): void; resume(): void; destroy(error: unknown): void } | undefined;
   /** Set together with a head that switches protocols. */
   tunnel: Tunnel | undefined;
   readonly #result: CallResult;
   readonly #trailers: RawResponse['trailers'] = Object.create(null);
   #head: ResponseHead | undefined;
   #isAnswered = false;
-  /** The pieces that have arrived with the head. Later ones go to the stream. */
+  /** The parts of the body in the current read, which the next one overwrites. */
   readonly #pieces: Buffer[] = [];
   #stream: Readable | undefined;
+  #unreadBytes = 0;
   #isComplete = false;
   #failure: Error | undefined;
 
@@ -61,6 +66,7 @@ export class PendingCall {
 
   /** Reports that all bytes of a read are parsed. After the head, the caller gets its response during this call. */
   parsed(): void {
+    this.#flush();
     if (!this.#head || this.#isAnswered) return;
     const { status: statusCode, fields: headers } = this.#head;
     this.#isAnswered = true;
@@ -68,11 +74,8 @@ export class PendingCall {
     this.#result.resolve({ statusCode, headers, body, trailers: this.#trailers, tunnel: this.tunnel });
   }
 
-  /** Returns false if the reader is behind. */
-  data(piece: Buffer): boolean {
-    if (this.#stream) return this.#stream.push(piece);
+  data(piece: Buffer): void {
     this.#pieces.push(piece);
-    return true;
   }
 
   end(trailers: readonly string[]): void {
@@ -81,6 +84,7 @@ export class PendingCall {
     forEachLine(trailers, (name, value) => {
       this.#trailers[name] = [this.#trailers[name] ?? [], value].flat();
     });
+    this.#flush();
     this.#stream?.push(null);
   }
 
@@ -95,13 +99,18 @@ export class PendingCall {
   }
 
   #body(): RawResponse['body'] {
-    const pieces = this.#pieces;
     if (this.#isComplete) {
       this.#unlink();
-      return new WholeBody(pieces.length > 1 ? Buffer.concat(pieces) : (pieces[0] ?? NO_BYTES));
+      return new WholeBody(Buffer.concat(this.#pieces.splice(0)));
     }
     const stream = new Readable({
-      read: () => this.connection?.resume(),
+      // A stream of bytes would join its pieces in a new buffer.
+      objectMode: true,
+      highWaterMark: 1,
+      read: () => {
+        this.#unreadBytes = 0;
+        this.connection?.resume();
+      },
       destroy: (error, done) => {
         this.#unlink();
         this.connection?.destroy(error ?? UNWANTED);
@@ -109,8 +118,17 @@ export class PendingCall {
       },
     }).on('error', ignore);
     this.#stream = stream;
-    for (const piece of pieces.splice(0)) stream.push(piece);
+    this.#flush();
     return this.#failure ? stream.destroy(this.#failure) : stream;
+  }
+
+  /** Passes the body in the current read on as one piece. */
+  #flush(): void {
+    if (!this.#stream || this.#pieces.length === 0) return;
+    const parts = this.#pieces.splice(0);
+    const piece = this.request.isForStore ? pooledCopy(parts) : Buffer.concat(parts);
+    this.#unreadBytes += Math.max(piece.length, UNREAD_BYTES.leastOfPiece);
+    if (!this.#stream.push(piece) && this.#unreadBytes >= UNREAD_BYTES.most) this.connection?.pause();
   }
 
   readonly #abort = (): void => {

@@ -1,0 +1,234 @@
+import { createHash } from 'node:crypto';
+import { close, open, read, writev } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { promisify } from 'node:util';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { BlobHash } from '../../../protocol/ids.ts';
+import {
+  type BlobWriter,
+  blobHashOf,
+  CHUNK_BYTES,
+  chunkHashOf,
+  type Follower,
+  type Manifest,
+} from '../../../protocol/ports/blobs.ts';
+import { Extent } from '../../../protocol/ports/extents.ts';
+import { OpenFile } from '../../platform/open-file.ts';
+import type { ChunkCipher, Sealing } from './cipher.ts';
+import { diskError } from './files.ts';
+import { encodeFrame, type Frame, fileBytes, HEADER_BYTES } from './format.ts';
+import type { BlobSpace } from './space.ts';
+
+/** Bytes that may wait for the disk before the caller has to. A slice never does. */
+const WAITING_BYTES_MAX = CHUNK_BYTES;
+
+const [openFile, readFile, writeFile] = [promisify(open), promisify(read), promisify(writev)];
+
+/** The parts of the store that a writer uses. */
+export interface WriterHost {
+  readonly space: BlobSpace;
+  readonly maxObjectBytes: number;
+  readonly path: string;
+  /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
+  commit(frame: Frame, path: string, reserved: number): Promise<void>;
+  /** Undefined if the blob is not encrypted. */
+  readonly cipher: ChunkCipher | undefined;
+}
+
+/**
+ * Writes and hashes a blob in `temp/` as it arrives, and keeps none of its bytes. Only the thread pool touches the disk.
+ * Pieces that arrive during one write share the next.
+ */
+export class Spool implements BlobWriter {
+  readonly #host: WriterHost;
+  readonly #follower: Follower | undefined;
+  readonly #chunks: BlobHash[] = [];
+  #hash = createHash('sha256');
+  #sealing: Sealing | undefined;
+  /** None of these pieces crosses the end of a chunk. */
+  #waiting: Uint8Array[] = [];
+  /** Bytes of the body that were taken, and that are written and hashed. */
+  #size = 0;
+  #written = 0;
+  /** The end of the file. */
+  #position = HEADER_BYTES;
+  #reserved = 0;
+  #file: OpenFile | undefined;
+  /** Resolves when no piece waits, or after a failure. */
+  #writing: Promise<void> | undefined;
+  #room: PromiseWithResolvers<void> | undefined;
+  #failure: PresageError | undefined;
+  #isClosed = false;
+
+  constructor(host: WriterHost, follower: Follower | undefined) {
+    this.#host = host;
+    this.#follower = host.cipher ? undefined : follower;
+  }
+
+  get isFollowed(): boolean {
+    return this.#follower !== undefined;
+  }
+
+  write(bytes: Uint8Array): Promise<void> | undefined {
+    const { maxObjectBytes: limit } = this.#host;
+    if (this.#isClosed) return Promise.reject(new PresageError('INTERNAL', 'write to a finished blob'));
+    if (this.#size + bytes.length > limit)
+      this.#failure ??= new PresageError('CONTENT_TOO_LARGE', undefined, { limit });
+    if (this.#failure) return Promise.reject(this.#failure);
+    for (let at = 0; at < bytes.length; ) {
+      const part = bytes.subarray(at, at + CHUNK_BYTES - (this.#size % CHUNK_BYTES));
+      this.#waiting.push(part);
+      this.#size += part.length;
+      at += part.length;
+    }
+    this.#writing ??= this.#writeWaiting();
+    if (this.#size - this.#written <= WAITING_BYTES_MAX) return undefined;
+    this.#room ??= Promise.withResolvers();
+    return this.#room.promise;
+  }
+
+  async finish(): Promise<Manifest> {
+    if (this.#isClosed) throw new PresageError('INTERNAL', 'a blob was finished twice');
+    this.#isClosed = true;
+    try {
+      await this.#writing;
+      if (this.#failure) throw this.#failure;
+      const { cipher, path } = this.#host;
+      const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#hashSoFar()] : this.#chunks;
+      const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
+      const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
+      const rest = [...(this.#sealing?.end() ?? []), table];
+      const { fd } = this.#file ?? (await this.#open());
+      await this.#reserve(this.#size);
+      // The file must stay open until both calls have returned.
+      const results = await Promise.allSettled([
+        this.#put(fd, rest, this.#position),
+        this.#put(fd, [header], 0),
+      ]);
+      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved);
+      this.#file?.release();
+      return manifest;
+    } catch (error) {
+      await this.#discard();
+      throw diskError(error, 'storing a blob');
+    }
+  }
+
+  async abort(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#failure ??= new PresageError('CANCELLED', 'the blob was aborted');
+    await this.#writing;
+    await this.#discard();
+  }
+
+  async #writeWaiting(): Promise<void> {
+    try {
+      const file = await (this.#file ?? this.#open());
+      while (this.#waiting.length > 0 && !this.#failure) {
+        const pieces = this.#waiting;
+        this.#waiting = [];
+        const stored = this.#host.cipher ? this.#sealed(pieces, this.#host.cipher) : pieces;
+        const length = lengthOf(stored);
+        await this.#reserve(this.#written + lengthOf(pieces));
+        await this.#put(file.fd, stored, this.#position);
+        this.#position += length;
+        for (const piece of pieces) this.#count(piece);
+        if (!this.#failure) this.#follower?.written(new Extent(file, HEADER_BYTES, this.#written));
+        if (this.#size - this.#written > WAITING_BYTES_MAX) continue;
+        this.#room?.resolve();
+        this.#room = undefined;
+      }
+    } catch (error) {
+      this.#failure ??= diskError(error, 'writing a blob');
+    }
+    this.#room?.reject(this.#failure);
+    this.#room = undefined;
+    this.#waiting = [];
+    this.#writing = undefined;
+  }
+
+  #count(piece: Uint8Array): void {
+    this.#hash.update(piece);
+    this.#written += piece.length;
+    if (this.#written % CHUNK_BYTES > 0) return;
+    this.#chunks.push(this.#hash.digest('hex') as BlobHash);
+    this.#hash = createHash('sha256');
+  }
+
+  #hashSoFar(): BlobHash {
+    return this.#hash.copy().digest('hex') as BlobHash;
+  }
+
+  #sealed(pieces: readonly Uint8Array[], cipher: ChunkCipher): Uint8Array[] {
+    const sealed: Uint8Array[] = [];
+    let at = this.#written;
+    for (const piece of pieces) {
+      this.#sealing ??= cipher.begin(Math.floor(at / CHUNK_BYTES));
+      sealed.push(this.#sealing.add(piece));
+      at += piece.length;
+      if (at % CHUNK_BYTES > 0) continue;
+      sealed.push(...this.#sealing.end());
+      this.#sealing = undefined;
+    }
+    return sealed;
+  }
+
+  /** Reserves the space for a file with a body of this size. */
+  async #reserve(size: number): Promise<void> {
+    const bytes = fileBytes({ size, encrypted: this.#host.cipher !== undefined }) - this.#reserved;
+    if (bytes > 0) await this.#host.space.reserve(bytes);
+    this.#reserved += bytes;
+  }
+
+  /** Writes all bytes. If the disk is full, frees space and tries once more. */
+  async #put(fd: number, pieces: readonly Uint8Array[], position: number): Promise<void> {
+    const length = lengthOf(pieces);
+    let hasFreed = false;
+    // On a nearly full disk, a write can be partial, and only the next one reports the error.
+    for (let done = 0; done < length; )
+      try {
+        const rest = done === 0 ? pieces : [Buffer.concat(pieces).subarray(done)];
+        done += (await writeFile(fd, rest, position + done)).bytesWritten;
+      } catch (error) {
+        if (hasFreed || diskError(error, '').code !== 'STORE_FULL') throw error;
+        hasFreed = true;
+        await this.#host.space.freeSpace(Math.max(length, CHUNK_BYTES));
+      }
+  }
+
+  async #open(): Promise<OpenFile> {
+    const fd = await openFile(this.#host.path, 'wx+', 0o600);
+    this.#file = new OpenFile(fd, {
+      load: (position, length) => this.#load(fd, position - HEADER_BYTES, length),
+      close: () => close(fd, () => undefined),
+    });
+    return this.#file;
+  }
+
+  /** Reads bytes that have left the page cache, and compares their chunk with what was written. */
+  async #load(fd: number, start: number, length: number): Promise<Uint8Array> {
+    const index = Math.floor(start / CHUNK_BYTES);
+    const base = index * CHUNK_BYTES;
+    const expected = this.#chunks[index] ?? this.#hashSoFar();
+    const chunk = Buffer.allocUnsafeSlow(Math.min(CHUNK_BYTES, this.#written - base));
+    const { bytesRead } = await readFile(fd, chunk, 0, chunk.length, HEADER_BYTES + base).catch((error) => {
+      throw diskError(error, 'reading a blob');
+    });
+    if (bytesRead === chunk.length && chunkHashOf(chunk) === expected)
+      return chunk.subarray(start - base, start - base + length);
+    this.#failure ??= new PresageError('STORE_IO', 'a blob was damaged while it was being written');
+    throw new PresageError('CONTENT_MISMATCH', `chunk ${index} of an arriving blob is damaged`);
+  }
+
+  async #discard(): Promise<void> {
+    this.#host.space.release(this.#reserved);
+    this.#reserved = 0;
+    await rm(this.#host.path, { force: true }).catch(() => undefined);
+    this.#file?.release();
+  }
+}
+
+const lengthOf = (pieces: readonly Uint8Array[]): number =>
+  pieces.reduce((sum, { length }) => sum + length, 0);
