@@ -8,7 +8,7 @@ const SAMPLE_BYTES = 4_096;
 /** Maximum ratio of compressed to original size. A smaller saving does not justify the time to decompress. */
 const SHRUNK_SHARE = 7 / 8;
 /** A body counts as already compressed if its middle `PROBE_BYTES` have more than `PROBE_DIFFERENT` values. */
-const PROBE_BYTES = 512;
+export const PROBE_BYTES = 512;
 const PROBE_DIFFERENT = 200;
 /** Level 1 compresses about 500 MB/s. */
 const LEVEL = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
@@ -31,7 +31,7 @@ export function decompress(bytes: Uint8Array, maxBytes: number): Buffer {
 }
 
 /** Whether a body looks already compressed. This test is 50 times faster than trying to compress it. */
-function isDense(body: Uint8Array): boolean {
+export function isDense(body: Uint8Array): boolean {
   const seen = new Uint8Array(256);
   const start = (body.length - PROBE_BYTES) >> 1;
   let different = 0;

@@ -1,7 +1,10 @@
 import type { TLSSocket } from 'node:tls';
 import { coded, type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import type { Extent } from '../../protocol/ports/extents.ts';
+import { pump } from '../http/http1/pump.ts';
 import { type Head, readHead } from '../http/http1/request-head.ts';
 import { HEADER_BYTES_MAX } from '../http/messages/messages.ts';
+import { Transit } from '../http/messages/transit.ts';
 
 /** Maximum time that a peer may take to read one write, ms. */
 const READ_MS = 30_000;
@@ -54,6 +57,21 @@ export class ServedConnection {
         clearTimeout(late);
         resolve();
       });
+    });
+
+  /** Like `write`. Closes the connection if the peer is too slow or the file fails, because the head is already sent. */
+  readonly writeExtent = (extent: Extent): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const late = setTimeout(() => transit.end(new PresageError('PEER_TIMEOUT')), READ_MS);
+      const transit = new Transit(extent, {
+        ended: ({ left }, failure) => {
+          clearTimeout(late);
+          if (left > 0) this.socket.destroy();
+          if (failure) reject(failure);
+          else resolve();
+        },
+      });
+      pump(this.socket, '', transit);
     });
 
   /** Handles the buffered requests in order. */

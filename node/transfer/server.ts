@@ -3,10 +3,11 @@ import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
 import { type BlobHash, isBlobHash, type PopId } from '../../protocol/ids.ts';
+import type { Extent } from '../../protocol/ports/extents.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
 import type { Head } from '../http/http1/request-head.ts';
 import { prefixOf } from '../platform/address.ts';
-import { compress } from '../platform/compression.ts';
+import { compress, isDense, PROBE_BYTES } from '../platform/compression.ts';
 import { keepWarm } from '../platform/tcp-options.ts';
 import { type BlobPlace, ChunkFile } from '../storage/blobs/chunk-file.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
@@ -194,7 +195,11 @@ export class TransferServer {
     this.#deps.buffers.release(buffer);
   }
 
-  async #sendFile(head: Head, { socket, write }: ServedConnection, file: ChunkFile): Promise<void> {
+  async #sendFile(
+    head: Head,
+    { socket, write, writeExtent }: ServedConnection,
+    file: ChunkFile,
+  ): Promise<void> {
     const range = fieldOf(head, 'range');
     const { start, end } = rangeOf(range, file.size);
     if (!file.has(start, end))
@@ -207,22 +212,39 @@ export class TransferServer {
     const acceptsZstd = fieldOf(head, 'accept-chunk-encoding') === 'zstd';
     if (start === end) writeHead(0);
     for (let at = start; at < end && !socket.destroyed; ) {
-      const buffer = this.#deps.buffers.take();
-      const part = await file.read(buffer, at, end);
-      const compressed = acceptsZstd && part.length === end - start ? compress(part) : undefined;
-      if (compressed) writeHead(compressed.length, 'Chunk-Encoding: zstd\r\n');
-      else if (at === start) writeHead(end - start);
-      at += part.length;
+      const extent = file.extent(at, end);
       this.#sentAt.set(socket, Number.POSITIVE_INFINITY);
-      await write(compressed ?? part);
-      this.#sentAt.set(socket, performance.now());
-      this.#deps.buffers.release(buffer);
+      try {
+        if (extent && !(acceptsZstd && extent.length === end - start && mayShrink(extent))) {
+          if (at === start) writeHead(end - start);
+          at += extent.length;
+          await writeExtent(extent);
+          continue;
+        }
+        const buffer = this.#deps.buffers.take();
+        const part = await file.read(buffer, at, end);
+        const compressed = acceptsZstd && part.length === end - start ? compress(part) : undefined;
+        if (compressed) writeHead(compressed.length, 'Chunk-Encoding: zstd\r\n');
+        else if (at === start) writeHead(end - start);
+        at += part.length;
+        await write(compressed ?? part);
+        this.#deps.buffers.release(buffer);
+      } finally {
+        this.#sentAt.set(socket, performance.now());
+      }
     }
   }
 
   #refused(code: ErrorCode): void {
     this.#deps.metrics.count('transfers_refused_total', { code });
   }
+}
+
+/** Looks at the middle of an extent, as `compress` would. */
+function mayShrink({ file, position, length }: Extent): boolean {
+  const probe = Buffer.allocUnsafe(Math.min(length, PROBE_BYTES));
+  file.read([probe], position + ((length - probe.length) >> 1));
+  return !isDense(probe);
 }
 
 const nameOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`;

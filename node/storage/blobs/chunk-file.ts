@@ -2,9 +2,12 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/ports/blobs.ts';
+import { Extent } from '../../../protocol/ports/extents.ts';
+import { OpenFile } from '../../platform/open-file.ts';
+import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { BlobFiles, diskError, readExactly, readInto, writeExactly } from './files.ts';
-import { type BlobName, chunkPosition, SALT_AT, storedLength } from './format.ts';
+import { type BlobName, chunkPosition, HEADER_BYTES, SALT_AT, storedLength } from './format.ts';
 
 /** The directory of the blobs, and the key that encrypts those of private sites. */
 export interface BlobPlace {
@@ -19,6 +22,8 @@ export interface BlobPlace {
 export class ChunkFile {
   readonly size: number;
   readonly #file: FileHandle;
+  /** The same file, which stays open until its last extent is sent. */
+  readonly #sent: OpenFile;
   readonly #cipher: ChunkCipher | undefined;
   /** Chunks that have been written; undefined for a complete blob. */
   readonly #written: Set<number> | undefined;
@@ -26,6 +31,10 @@ export class ChunkFile {
   private constructor(size: number, file: FileHandle, cipher: ChunkCipher | undefined, isWhole: boolean) {
     this.size = size;
     this.#file = file;
+    this.#sent = new OpenFile(file.fd, {
+      load: (position, length) => readExactly(file, position, length),
+      close: () => void file.close().catch(() => undefined),
+    });
     this.#cipher = cipher;
     this.#written = isWhole ? undefined : new Set();
   }
@@ -75,6 +84,13 @@ export class ChunkFile {
     return true;
   }
 
+  /** Returns the bytes that `read` would, if they are plain and in the page cache. */
+  extent(start: number, end: number): Extent | undefined {
+    const length = Math.min(end - start, CHUNK_BYTES - (start % CHUNK_BYTES));
+    const isReady = !this.#cipher && isCached(this.#file.fd, HEADER_BYTES + start, length);
+    return isReady ? new Extent(this.#sent, HEADER_BYTES + start, length) : undefined;
+  }
+
   /** Reads from `start` to `end` (exclusive), but not beyond the chunk. Uses `buffer` unless the blob is encrypted. */
   async read(buffer: Buffer, start: number, end: number): Promise<Buffer> {
     const index = Math.floor(start / CHUNK_BYTES);
@@ -105,6 +121,6 @@ export class ChunkFile {
   }
 
   async close(): Promise<void> {
-    await this.#file.close();
+    this.#sent.release();
   }
 }
