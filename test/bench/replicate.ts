@@ -8,7 +8,7 @@ import { median, say } from './processes.ts';
 import type { Orders } from './replicate-peer.ts';
 
 /**
- * Measures the transfer of one blob between two processes on loopback, including verification and fsync. The reference
+ * Measures the transfer of one blob between two processes on loopback, including verification. The reference
  * is a plain TLS socket whose receiver computes SHA-256 and writes to disk. Rounds alternate, so that other load
  * affects both alike. 1 MB is 10⁶ bytes.
  */

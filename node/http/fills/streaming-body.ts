@@ -166,7 +166,8 @@ export class StreamingBody implements Follower {
     this.#stored.resolve(hash);
     this.#cancelLate?.();
     this.#wake();
-    const spooled = hash === undefined && !this.#failure && this.fitsMemory ? this.#spooled : undefined;
+    const isLost = hash === undefined && !this.#isSettled && !this.#failure;
+    const spooled = isLost && this.fitsMemory ? this.#spooled : undefined;
     const settle = () => {
       this.#isSettled = true;
       this.#releaseFile();
