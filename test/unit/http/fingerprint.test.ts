@@ -1,0 +1,27 @@
+import { randomBytes } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { Fingerprint } from '../../../node/http/fills/slices/fingerprint.ts';
+import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
+import { Extent, type ExtentFile } from '../../../protocol/ports/extents.ts';
+
+const BODY = randomBytes(1_000);
+const FILE = {
+  isReady: () => false,
+  load: async (position, length) => BODY.subarray(position, position + length),
+} as Partial<ExtentFile> as ExtentFile;
+
+it.each([undefined, 0, 100, 399, 400, 650, 999])(
+  'compares bytes and extents with a body whose byte %s differs',
+  async (changed) => {
+    const hashed = (start: number, end: number) =>
+      new Extent(FILE, start, end - start, chunkHashOf(BODY.subarray(start, end)));
+    const sent = new Fingerprint();
+    sent.add(BODY.subarray(0, 100));
+    for (const extent of [hashed(100, 400), hashed(400, 600), new Extent(FILE, 600, 100), hashed(700, 1_000)])
+      await sent.addExtent(extent);
+    const other = BODY.map((byte, at) => (at === changed ? ~byte : byte));
+    const comparison = sent.comparison();
+    for (let at = 0; at < other.length; at += 170) comparison.add(other.subarray(at, at + 170));
+    expect(comparison.isEqual()).toBe(changed === undefined);
+  },
+);
