@@ -205,6 +205,8 @@ export class ReplicaStore implements ReplicaIndex {
     if (this.#entries.countOf(key16) <= held.length) return held;
     let load = this.#loads.get(key16);
     if (!load) {
+      const cached = this.#entries.getNow(key16);
+      if (cached) return this.#restoreAll(key16, cached, isForOneUse);
       load = this.#load(key16, isForOneUse).finally(() => this.#loads.delete(key16));
       this.#loads.set(key16, load);
     }
@@ -218,6 +220,10 @@ export class ReplicaStore implements ReplicaIndex {
     } catch (error) {
       this.#world.metrics.count('errors_total', { code: codeOf(error, 'STORE_IO') });
     }
+    return this.#restoreAll(key16, entries, isForOneUse);
+  }
+
+  #restoreAll(key16: Key16, entries: readonly Entry[], isForOneUse: boolean): readonly HeldReplica[] {
     const restored = entries.flatMap((entry) => this.#restore(entry, isForOneUse) ?? []);
     return [...new Set([...restored, ...this.catalogue.get(key16)])];
   }

@@ -70,8 +70,12 @@ class File implements DiskFile {
     this.#file = file;
   }
 
+  readNow(bytes: Uint8Array, position: number): boolean {
+    return readIfCached(this.#file.fd, bytes, position);
+  }
+
   read(bytes: Uint8Array, position: number): Promise<number> {
-    if (readIfCached(this.#file.fd, bytes, position)) return Promise.resolve(bytes.length);
+    if (this.readNow(bytes, position)) return Promise.resolve(bytes.length);
     return inDirectory(this.#path, async () => {
       const { bytesRead } = await this.#file.read(bytes, 0, bytes.length, position);
       return bytesRead;

@@ -11,6 +11,8 @@ export interface Disk {
 export interface DiskFile {
   /** Fills `bytes` from `position` on. Returns the number of bytes read, which is lower only at the end of the file. */
   read(bytes: Uint8Array, position: number): Promise<number>;
+  /** Fills `bytes` if that needs no waiting, and returns whether it has. */
+  readNow?(bytes: Uint8Array, position: number): boolean;
   /** A failed write may leave some of its bytes. */
   write(bytes: Uint8Array, position: number): Promise<void>;
   /** Resolves after fsync. */

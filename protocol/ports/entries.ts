@@ -90,6 +90,8 @@ export interface Entries {
   random(): EntrySummary | undefined;
   /** All variants of a resource. Damaged entries are missing. Throws `STORE_IO`. */
   get(key16: Key16): Promise<readonly Entry[]>;
+  /** Like `get`, or `undefined` if that would have to wait. */
+  getNow(key16: Key16): readonly Entry[] | undefined;
   /** Tells another thread where to read an entry. It may move at any time, but no other takes its place. */
   locate(key: EntryKey): EntryLocation | undefined;
   /** Whether no later change has replaced or deleted an entry that `get` or `scan` returned. */

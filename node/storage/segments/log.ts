@@ -97,6 +97,13 @@ export class SegmentLog {
     return segment && { segment: segment.number, unit: position % POSITION_UNITS, units };
   }
 
+  /** Like `read`, if the bytes are in the page cache. */
+  readNow(position: number, units: number): Buffer | undefined {
+    return this.#segments
+      .get(Math.floor(position / POSITION_UNITS))
+      ?.readNow(position % POSITION_UNITS, units);
+  }
+
   /** Reads `units` at a position. Returns fewer bytes if the segment was deleted or truncated. */
   async read(position: number, units: number): Promise<Buffer> {
     const segment = this.#segments.get(Math.floor(position / POSITION_UNITS));

@@ -102,6 +102,13 @@ export class Segment {
     this.#rows = undefined;
   }
 
+  /** Like `read`, if the bytes are in the page cache. */
+  readNow(unit: number, units: number): Buffer | undefined {
+    if (!this.#file?.readNow || this.#unwritten.get(unit)) return undefined;
+    const bytes = Buffer.allocUnsafeSlow(units * UNIT);
+    return this.#file.readNow(bytes, unit * UNIT) ? bytes : undefined;
+  }
+
   async read(unit: number, units: number): Promise<Buffer> {
     const unwritten = this.#unwritten.get(unit);
     if (unwritten) return unwritten;

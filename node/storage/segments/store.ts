@@ -138,6 +138,18 @@ export class SegmentStore implements Entries {
     }
   }
 
+  getNow(key16: Key16): readonly Entry[] | undefined {
+    if (this.#isLoading) return undefined;
+    const entries: Entry[] = [];
+    for (const place of this.#table.withTag(tagOf(key16))) {
+      const bytes = this.#log.readNow(place.position, place.units);
+      if (!bytes) return undefined;
+      const entry = this.#decode(bytes, place);
+      if (entry?.key.startsWith(key16)) entries.push(entry);
+    }
+    return entries;
+  }
+
   locate(key: EntryKey): EntryLocation | undefined {
     const { tag, mark } = hashOf(key);
     const place = this.#table.withTag(tag).find((other) => other.mark === mark);

@@ -44,6 +44,19 @@ describe('ReplicaStore', () => {
     );
   });
 
+  it.runIf(process.platform === 'linux')(
+    'loads a response from the page cache without a promise',
+    async () => {
+      await restarted(
+        (pop) => pop.fetchedSmall(page, 'text'),
+        async ({ replicas }) => {
+          await replicas.listed;
+          expect(replicas.load(page.key16)).toMatchObject([{ key: page.key }]);
+        },
+      );
+    },
+  );
+
   it('keeps small responses on disk when it evicts them from memory', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
