@@ -98,12 +98,14 @@ export class Edge {
     const reports = new Reports(context, this.#ahead);
     this.responses = reports.responses;
     this.sample = reports.sample;
+    const exchanges = new Exchanges(context, clients);
     const admission = new Admission(
       { ...options, via },
       {
         clock,
         clients,
         resolver,
+        rates: exchanges.quotas.rates,
         whyNotReady: () => this.whyNotReady(),
         challengeResponse: (host, token) => this.challengeResponse(host, token),
         purger: () => this.purger,
@@ -114,7 +116,7 @@ export class Edge {
     const parts: Parts = {
       admission,
       memory: new MemoryHits(context, lookup, encoded, reports.served),
-      exchanges: new Exchanges(context, clients),
+      exchanges,
       authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, fills),
       cache,
@@ -137,7 +139,7 @@ export class Edge {
       resolver,
       lookup,
       clients,
-      quotas: parts.exchanges.quotas,
+      quotas: exchanges.quotas,
       encoded,
       handle: this.handle,
       observe: reports.served,

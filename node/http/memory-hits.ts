@@ -54,6 +54,7 @@ export class MemoryHits {
     const coding = codingOf(requested, stored);
     const body = short ? undefined : this.#bodyOf(replica, coding);
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
+    if (requested.request.rate?.take()) return undefined;
     let response: PreparedResponse;
     try {
       response = this.#prepared.of(requested.resolved, stored, now, body, coding);

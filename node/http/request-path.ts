@@ -5,7 +5,7 @@ import type { Cache, Found } from './cache/cache.ts';
 import type { Loan } from './cache/lender.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';
-import { fixedReply } from './delivery/fixed-response.ts';
+import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { DoubtedResponses } from './fills/doubted-responses.ts';
 import type { Misses } from './fills/misses.ts';
@@ -90,6 +90,8 @@ function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
 function choose(parts: Parts, exchange: Exchange): Soon<Reply> {
   const { proxy, authorizer, cache, doubted } = parts;
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
+  const limited = exchange.request.rate && replyAboveRate(exchange.request.rate);
+  if (limited) return limited;
   if (exchange.bypass) return proxy.forward(exchange);
   return after(exchange.request.needsConsent ? authorizer.refusalOf(exchange) : undefined, (refusal) => {
     if (refusal) return refusal;

@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import { parseDuration } from '../durations.ts';
 import { HOP_BY_HOP } from '../wire/http-metadata.ts';
 import { followedHost, originAuth, originHost, origins, originTls } from './origin-settings.ts';
+import { rate } from './rate.ts';
 
 /** A setting of rules. Its name is the key in the TOML file. */
 export interface Setting<T = unknown> {
@@ -192,6 +193,7 @@ export const SETTINGS = {
   authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
   harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
   staleIfError: setting(duration),
+  rate: setting(rate, { isPerRequest: true }),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -87,7 +87,7 @@ export function conflictOf(
   if (condition && shaping) {
     return [
       shaping,
-      `a rule with the condition \`${condition}\` may set only \`bypass\` and \`respond\`, because a stored response must follow from host and path; move the setting to a rule of its own`,
+      `a rule with the condition \`${condition}\` may set only \`bypass\`, \`respond\` and \`rate\`, because a stored response must follow from host and path; move the setting to a rule of its own`,
     ];
   }
   const redirects = REDIRECTS.includes(rule.respond || 0);

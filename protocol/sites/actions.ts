@@ -1,3 +1,4 @@
+import type { RuleRate } from '../charter/rate.ts';
 import { isNamed, type RuledRequest } from './conditions.ts';
 import { isCanonicalKey } from './key.ts';
 import { type KeyedSite, keyingOf } from './keying.ts';
@@ -24,6 +25,19 @@ export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefi
   return undefined;
 }
 
+/** A rule that limits the rate of a request. */
+export interface Limiter {
+  readonly rule: CompiledRule;
+  readonly rate: RuleRate;
+}
+
+/** Returns the limit for a request, if it has one. It applies unless a rule responds. */
+export function limiterOf({ limiters }: Ruling, request: RuledRequest): Limiter | undefined {
+  const rule = firstHolding(limiters, request);
+  const rate = rule?.settings.rate;
+  return rule && rate ? { rule, rate } : undefined;
+}
+
 function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): CompiledRule | undefined {
   for (const rule of shortlistOf(rules, request))
     if (rule.tests.every((test) => test.holds(request))) return rule;
@@ -43,9 +57,9 @@ function sendsCredentials({ settings }: Ruling, { raw }: RuledRequest): boolean 
   return false;
 }
 
-/** Whether any request for the URL can get an action. */
-export const mayAct = ({ responders, bypassers }: Ruling): boolean =>
-  responders.length > 0 || bypassers.length > 0;
+/** Whether any request for the URL can get an action, or be refused for its rate. */
+export const mayAct = ({ responders, bypassers, limiters }: Ruling): boolean =>
+  responders.length > 0 || bypassers.length > 0 || limiters.length > 0;
 
 /** Whether every GET of a canonical target gets an action, so that no client could use a stored response. */
 export function alwaysActs({ responders, bypassers }: Ruling, target: string): boolean {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../charter/charter.ts';
 import { PresageError } from '../errors.ts';
-import { actionOf } from './actions.ts';
+import { actionOf, limiterOf } from './actions.ts';
 import type { RuledRequest } from './conditions.ts';
 import { routesOf } from './origins.ts';
 import { type Ruling, rulesOf, rulingOf, withoutQuery } from './ruling.ts';
@@ -36,7 +36,9 @@ export function checkReadings(site: Site, host: string, target: string, request:
   if (!literal || isAnswered(literal)) return;
   const differs = ({ settings }: Ruling) =>
     GUARDS.some((name) => !isDeepStrictEqual(settings[name], literal.settings[name]));
-  if (others.some((ruling) => isAnswered(ruling) || differs(ruling)))
+  const isLimited = (ruling: Ruling) =>
+    ![undefined, limiterOf(literal, request)?.rule].includes(limiterOf(ruling, request)?.rule);
+  if (others.some((ruling) => isAnswered(ruling) || differs(ruling) || isLimited(ruling)))
     refuse('The origin could read this path as one with other rules');
 }
 
@@ -50,7 +52,8 @@ function guardsPaths(site: Site): boolean {
     (site.private ||
       routesOf(site).some(({ origin, originAuth }) => originAuth || origin.some(hasBasePath)) ||
       rulesOf(site).some(
-        (rule) => 'rewrite' in rule || (rule.path && ['respond', ...GUARDS].some((name) => name in rule)),
+        (rule) =>
+          'rewrite' in rule || (rule.path && ['respond', 'rate', ...GUARDS].some((name) => name in rule)),
       ));
   guarding.set(site, guards);
   return guards;

@@ -47,14 +47,15 @@ export interface Source {
 
 /** What the rules of a site decide for a host and path. */
 export interface Ruling {
-  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`. */
+  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limiterOf` `rate`. */
   readonly settings: Settings;
   readonly sources: readonly Source[];
   /** Names of the rules that decide something for every request. */
   readonly names: readonly string[];
-  /** The rules that may decide `respond` and `bypass` for a request, in order. Mostly empty. */
+  /** The rules that may decide `respond`, `bypass` and `rate` for a request, in order. Mostly empty. */
   readonly responders: readonly CompiledRule[];
   readonly bypassers: readonly CompiledRule[];
+  readonly limiters: readonly CompiledRule[];
   /**
    * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
    * response suits everyone, so cookies and credentials must not shape a shared one.
@@ -73,6 +74,7 @@ export const NO_RULING: Ruling = {
   names: [],
   responders: [],
   bypassers: [],
+  limiters: [],
   overruledBy: undefined,
   rewritten: undefined,
   recipe: '',
@@ -227,6 +229,7 @@ function combine(matching: readonly CompiledRule[]): Ruling {
     names: matching.filter(isDecisive).map(({ name }) => name),
     responders,
     bypassers,
+    limiters: candidates(matching, 'rate'),
     overruledBy,
     rewritten: undefined,
     recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
@@ -234,7 +237,10 @@ function combine(matching: readonly CompiledRule[]): Ruling {
 }
 
 /** Returns the rules with a setting up to the first one that always holds, without those that could change nothing. */
-function candidates(matching: readonly CompiledRule[], setting: 'respond' | 'bypass'): CompiledRule[] {
+function candidates(
+  matching: readonly CompiledRule[],
+  setting: 'respond' | 'bypass' | 'rate',
+): CompiledRule[] {
   const rules = matching.filter(({ settings }) => settings[setting] !== undefined);
   const certain = rules.findIndex(({ tests }) => tests.length === 0);
   const reachable = certain < 0 ? rules : rules.slice(0, certain + 1);

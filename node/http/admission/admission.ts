@@ -1,6 +1,6 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
+import { actionOf, limiterOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
@@ -17,6 +17,7 @@ import { requireHttps } from './https-redirect.ts';
 import { answerProbe, HEALTH_PATH } from './probes.ts';
 import { EdgeRequest, type Resolved } from './request.ts';
 import type { Resolver } from './resolver.ts';
+import type { RuleRates } from './rule-rates.ts';
 import { signInOf } from './sign-ins.ts';
 
 /** Methods that clients must not use, because they echo requests, open tunnels or purge. */
@@ -54,6 +55,7 @@ export interface AdmissionDeps {
   readonly clock: Clock;
   readonly clients: Clients;
   readonly resolver: Resolver;
+  readonly rates: RuleRates;
   /** Tells probes why this PoP should get no new clients. */
   whyNotReady(): string | undefined;
   readonly challengeResponse?: ChallengeResponse;
@@ -133,7 +135,7 @@ export class Admission {
     if (resolved.site.private) admitPrivate(admitted, this.#audience, this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
-    return resolved.ruling === NO_RULING ? admitted : withRules(admitted);
+    return resolved.ruling === NO_RULING ? admitted : withRules(admitted, this.#deps.rates);
   }
 
   #whyBypassed(head: Arrived, { site, isAmbiguous }: Resolved): Bypass | undefined {
@@ -155,10 +157,13 @@ const ruledRequest = ({ request, resolved, client }: Admitted): RuledRequest => 
 });
 
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
-function withRules(admitted: Admitted): Admitted {
+function withRules(admitted: Admitted, rates: RuleRates): Admitted {
   const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
   const { ruling } = resolved;
-  const action = actionOf(ruling, ruledRequest(admitted));
+  const ruled = ruledRequest(admitted);
+  const action = actionOf(ruling, ruled);
+  const limiter = limiterOf(ruling, ruled);
+  if (limiter) request.rate = rates.ticketFor(resolved.site.id, limiter, client);
   let bypass = usual ?? (action && 'rule');
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
   if (ruling.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';

@@ -9,6 +9,7 @@ import type { Memory } from '../../platform/memory.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import type { Client } from './client.ts';
+import { RuleRates, type SharedRates } from './rule-rates.ts';
 import { Turns } from './turns.ts';
 
 /** Maximum number of networks whose rates are remembered. */
@@ -71,6 +72,7 @@ export type Bucket = Pick<TokenBucket, 'available' | 'used' | 'take' | 'spend' |
 /** The state of the quotas that all threads have in common. */
 export interface SharedQuotas {
   readonly requests: SharedCounts;
+  readonly rates?: SharedRates;
   bucketOf(name: string, rate: Rate, now: number): Bucket;
 }
 
@@ -90,6 +92,8 @@ export type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
  * rejecting them, because a rejected client can immediately send the next one.
  */
 export class Quotas {
+  /** The limits that rules set. They apply to hits too. */
+  readonly rates: RuleRates;
   readonly #deps: QuotaDeps;
   readonly #limits: Readonly<Record<keyof QuotaOptions, Limit>>;
   readonly #inFlight = new Map<string, number>();
@@ -108,6 +112,7 @@ export class Quotas {
         used: () => highest(this.#buckets.values(), (buckets) => buckets[name].used(clock.monotonic())),
       });
     this.#deps = deps;
+    this.rates = new RuleRates(clock);
     this.#turns = deps.yieldTurn && new Turns(clock, deps.yieldTurn);
     this.#startsPerSecond = Math.max(STARTS.perSecond, STARTS.perMiss * options.misses);
     this.#limits = {
@@ -123,6 +128,7 @@ export class Quotas {
   /** Counts together with other threads from now on. Call it before the first request. */
   share(shared: SharedQuotas): void {
     this.#shared = shared;
+    if (shared.rates) this.rates.share(shared.rates);
   }
 
   /** Starts a request. Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */

@@ -24,6 +24,7 @@ import { SIGNING_FIELDS, signsNarrowing } from '../semantics/signatures.ts';
 import type { Conditions } from '../semantics/validators.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { canonicalEncodings, preferredCoding, SCHEME_FIELD } from '../semantics/vary.ts';
+import type { RateTicket } from './rule-rates.ts';
 import { cookieNames, parametersOf, withKeyedCookies, withoutReplaced } from './shaping.ts';
 
 /** Maximum number of header lines per request. */
@@ -89,6 +90,8 @@ export class EdgeRequest {
   needsConsent = false;
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
+  /** Set if a rule limits the rate of the request. */
+  rate: RateTicket | undefined;
   readonly #harmless: Harmless;
   readonly #address: string;
   /** The header lines before `key.cookies` was applied. */

@@ -1,20 +1,36 @@
 import { STATUS_CODES } from 'node:http';
 import { type Action, locationOf, queryOf } from '../../../protocol/sites/actions.ts';
 import type { Resolved } from '../admission/request.ts';
+import type { RateTicket } from '../admission/rule-rates.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
+import type { Fields } from '../semantics/fields.ts';
+
+type Responding = Extract<Action, { kind: 'respond' }>;
 
 /** Returns the reply of a rule with `respond`. */
-export function fixedReply(
-  { path, verbatim }: Resolved,
-  action: Extract<Action, { kind: 'respond' }>,
-): Reply {
+export function fixedReply({ path, verbatim }: Resolved, action: Responding): Reply {
   const { rule, status } = action;
   const location = locationOf(rule, path, queryOf(verbatim));
   const fields: [string, string][] = location === undefined ? [] : [['location', location]];
   // Caches would otherwise repeat a 301 or 404 for requests that the conditions do not hold for.
   if (rule.tests.length > 0) fields.push(['cache-control', 'no-store']);
   if (status < 400) return ownReply({ status, fields }, { kind: 'none', action });
-  fields.push(['content-type', 'text/plain; charset=utf-8']);
+  return errorReply(action, fields);
+}
+
+/** Counts a request against the `rate` of a rule. Returns a reply only if that is exceeded. */
+export function replyAboveRate(ticket: RateTicket): Reply | undefined {
+  const waitMs = ticket.take();
+  if (waitMs === 0) return undefined;
+  return errorReply({ kind: 'respond', rule: ticket.limiter.rule, status: 429 }, [
+    ['retry-after', String(Math.ceil(waitMs / 1000))],
+    ['cache-control', 'no-store'],
+  ]);
+}
+
+function errorReply(action: Responding, own: Fields): Reply {
+  const { status } = action;
+  const fields: Fields = [...own, ['content-type', 'text/plain; charset=utf-8']];
   const text = `${status} ${STATUS_CODES[status] ?? 'Error'}\n`;
   return ownReply({ status, fields, text }, { kind: 'none', action });
 }

@@ -2,6 +2,7 @@ import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Verdict } from '../admission/admission.ts';
 import type { Channel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
@@ -73,6 +74,9 @@ export class Relay {
 
   forward(message: HttpRequest, response: HttpResponse): void {
     if (response.destroyed || message.socket.destroyed) return;
+    const verdict = message.received as Verdict | undefined;
+    // The main thread admits the request again, and counts it then.
+    if (verdict?.kind === 'admitted') verdict.request.rate?.release();
     if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
     else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });

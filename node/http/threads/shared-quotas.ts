@@ -1,6 +1,8 @@
+import { randomInt } from 'node:crypto';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
 import type { Rate } from '../../../protocol/token-bucket.ts';
 import type { Bucket, SharedQuotas } from '../admission/quotas.ts';
+import { type RateTable, rateTable } from '../admission/rule-rates.ts';
 import { type ConnectionTable, connectionTable, countsOf } from './connection-counts.ts';
 
 /** Networks share buckets by their hash. */
@@ -14,19 +16,26 @@ export interface QuotaTables {
   readonly fetches: ConnectionTable;
   /** For each bucket, the time at which it will be full, ms of the system's monotonic clock. */
   readonly fullAt: Float64Array;
+  readonly rates: RateTable;
 }
 
 export const quotaTables = (threads: number): QuotaTables => ({
   requests: connectionTable(threads + 1),
   fetches: connectionTable(threads + 1),
   fullAt: new Float64Array(new SharedArrayBuffer(BUCKETS * Float64Array.BYTES_PER_ELEMENT)),
+  rates: rateTable(randomInt(2 ** 32)),
 });
 
 /** Returns the tables as one thread uses them. `now` is the time of its own monotonic clock, ms. */
-export function sharedQuotas({ requests, fullAt }: QuotaTables, thread: number, now: number): SharedQuotas {
+export function sharedQuotas(
+  { requests, fullAt, rates }: QuotaTables,
+  thread: number,
+  now: number,
+): SharedQuotas {
   const offsetMs = Number(process.hrtime.bigint()) / 1e6 - now;
   return {
     requests: countsOf(requests, thread),
+    rates: { table: rates, offsetMs },
     bucketOf: (name, rate) => {
       const at = hash32(name, requests.seed) % BUCKETS;
       return new SharedBucket(fullAt, at, rate, offsetMs);

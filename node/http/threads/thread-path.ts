@@ -51,8 +51,8 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted);
   // Near a quota, requests must wait or be refused in one order, which the main thread keeps.
-  if (serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections))
-    exchanges.run(admitted, channel, serve, forward);
+  const hasRoom = serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections);
+  if (hasRoom && !admitted.request.rate?.take()) exchanges.run(admitted, channel, serve, forward);
   else forward();
 }
 

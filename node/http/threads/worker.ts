@@ -118,7 +118,7 @@ export class HttpWorker {
       // Probes are relayed.
       admission: new Admission(
         { ...options, via },
-        { clock, clients, resolver, whyNotReady: () => undefined },
+        { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
       memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add),
       exchanges,

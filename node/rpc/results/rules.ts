@@ -1,11 +1,19 @@
 import * as v from 'valibot';
 import type { Site } from '../../../protocol/charter/charter.ts';
+import { printDuration } from '../../../protocol/durations.ts';
 import { addressBytes } from '../../../protocol/networks.ts';
-import { type Action, actionOf, locationOf, queryOf } from '../../../protocol/sites/actions.ts';
+import {
+  type Action,
+  actionOf,
+  type Limiter,
+  limiterOf,
+  locationOf,
+  queryOf,
+} from '../../../protocol/sites/actions.ts';
 import { type RuledRequest, reasonOf } from '../../../protocol/sites/conditions.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import { type Ruling, rulingOf, type Source } from '../../../protocol/sites/ruling.ts';
+import { type CompiledRule, type Ruling, rulingOf, type Source } from '../../../protocol/sites/ruling.ts';
 import { inlineToml } from '../../cluster/toml-issues.ts';
 import { text } from './fields.ts';
 
@@ -75,10 +83,12 @@ export function explainRules(
     if (action?.kind === 'respond') return setting === 'responseHeaders';
     return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
   });
-  const facts = { ...actionFacts(action, path, request) };
+  const limiter = action?.kind === 'respond' ? undefined : limiterOf(ruling, request);
+  const facts = { ...actionFacts(action, path, request), ...(limiter && rateFacts(limiter, request)) };
   for (const source of sources) Object.assign(facts, settingFacts(source));
   if (ruling.rewritten !== undefined && facts.rewrite) facts['path at the origin'] = ruling.rewritten;
-  return { verdict: verdictOf(ruling, action, isRead, signed), action, facts };
+  const above = limiter ? '; answered with 429 above its rate' : '';
+  return { verdict: verdictOf(ruling, action, isRead, signed) + above, action, facts };
 }
 
 function verdictOf(
@@ -102,14 +112,30 @@ function actionFacts(
 ): Record<string, string> {
   if (!action) return {};
   const { rule } = action;
-  const reasons =
+  const by =
     action.kind === 'bypass' && action.isForCredentials
-      ? ['overrules the origin, and the request has Authorization']
-      : rule.tests.map((test) => reasonOf(test, request));
-  const by = `(${rule.name}${reasons.length > 0 ? `: ${reasons.join(', ')}` : ''})`;
+      ? `(${rule.name}: overrules the origin, and the request has Authorization)`
+      : whyApplied(rule, request);
   if (action.kind === 'bypass') return { bypass: `true ${by}` };
   const location = locationOf(rule, path, request.query);
   return { respond: `${action.status} ${by}`, ...(location && { location: `${location} (${rule.name})` }) };
+}
+
+const COUNTED = {
+  client: 'of each client',
+  network: 'of each client network',
+  rule: 'of all clients together',
+} as const;
+
+function rateFacts({ rule, rate }: Limiter, request: RuledRequest): Record<string, string> {
+  const { requests, periodMs, burst, by } = rate;
+  const limit = `${requests} in ${printDuration(periodMs)} ${COUNTED[by]} at each PoP, up to ${burst} at once`;
+  return { rate: `${limit} ${whyApplied(rule, request)}` };
+}
+
+function whyApplied({ name, tests }: CompiledRule, request: RuledRequest): string {
+  const reasons = tests.map((test) => reasonOf(test, request));
+  return `(${name}${reasons.length > 0 ? `: ${reasons.join(', ')}` : ''})`;
 }
 
 function settingFacts({ setting, entries, rule }: Source): Record<string, string> {
