@@ -4,18 +4,23 @@ import type { Notice } from './notice.ts';
 /** The PoPs that have acknowledged a notice when its issuer stops waiting. */
 export interface Acknowledged {
   readonly issuer: PopId;
+  /** Number of the last notice of the request. */
   readonly seq: number;
-  /** Peers that have the notice on disk, with the real ms from the request to their acknowledgment. */
+  /** Peers that have all its notices on disk, with the real ms from the request to their acknowledgment. */
   readonly acknowledged: ReadonlyMap<PopId, number>;
   /** Known PoPs that have not acknowledged, sorted. */
   readonly missing: readonly PopId[];
-  /** Missing PoPs that replied without accepting the notice. */
+  /** Missing PoPs that replied without accepting a notice. */
   readonly refused: ReadonlySet<PopId>;
 }
 
 interface Waiter {
   readonly token: number;
+  /** The first notice of the request, which identifies it. */
   readonly notice: Notice;
+  readonly batch: readonly Notice[];
+  /** The ids that each peer has not acknowledged, once it has replied. */
+  readonly open: Map<PopId, readonly string[]>;
   readonly since: number;
   readonly until: number;
   readonly acknowledged: Map<PopId, number>;
@@ -41,9 +46,11 @@ export class Acknowledgments {
     return this.#waiters.filter(({ notice }) => notice.kind === kind).length;
   }
 
-  /** Waits until all peers have replied for a notice that was requested at `since`, but not longer than `until`. */
-  add(token: number, notice: Notice, since: number, until: number): void {
-    this.#waiters.push({ token, notice, since, until, acknowledged: new Map(), refused: new Set() });
+  /** Waits until all peers have replied for notices that were requested at `since`, but not longer than `until`. */
+  add(token: number, batch: readonly Notice[], since: number, until: number): void {
+    const [notice] = batch;
+    const replies = { open: new Map(), acknowledged: new Map(), refused: new Set<PopId>() };
+    if (notice) this.#waiters.push({ token, notice, batch, since, until, ...replies });
   }
 
   has(id: string): boolean {
@@ -60,19 +67,25 @@ export class Acknowledgments {
   acknowledge(peer: PopId, ids: readonly string[], now: number): void {
     if (ids.length === 0 || this.#waiters.length === 0) return;
     const known = new Set(ids);
-    for (const { notice, acknowledged, since } of this.#waiters)
-      if (known.has(notice.id) && !acknowledged.has(peer)) acknowledged.set(peer, Math.max(0, now - since));
+    for (const { batch, open, acknowledged, since } of this.#waiters) {
+      if (acknowledged.has(peer)) continue;
+      const left = (open.get(peer) ?? batch.map(({ id }) => id)).filter((id) => !known.has(id));
+      open.set(peer, left);
+      if (left.length === 0) acknowledged.set(peer, Math.max(0, now - since));
+    }
   }
 
   /** Records that a peer has answered a push without accepting these notices. */
   refuse(peer: PopId, ids: readonly string[]): void {
-    for (const { notice, refused } of this.#waiters) if (ids.includes(notice.id)) refused.add(peer);
+    const known = new Set(ids);
+    for (const { batch, refused } of this.#waiters)
+      if (batch.some(({ id }) => known.has(id))) refused.add(peer);
   }
 
-  /** Yields each pair of notice and connected peer for which a reply is outstanding. */
-  *outstanding(connected: readonly PopId[]): Iterable<{ peer: PopId; notice: Notice }> {
+  /** Yields each pair of request and connected peer for which a reply is outstanding. */
+  *outstanding(connected: readonly PopId[]): Iterable<{ peer: PopId; notices: readonly Notice[] }> {
     for (const waiter of this.#waiters)
-      for (const peer of connected) if (isOpen(waiter, peer)) yield { peer, notice: waiter.notice };
+      for (const peer of connected) if (isOpen(waiter, peer)) yield { peer, notices: waiter.batch };
   }
 
   /**
@@ -88,12 +101,12 @@ export class Acknowledgments {
       now < waiter.until && reachable.some((peer) => isOpen(waiter, peer) || isInDoubt(waiter.notice.id));
     const ended = this.#waiters.filter((waiter) => !isWaiting(waiter));
     if (ended.length > 0) this.#waiters = this.#waiters.filter(isWaiting);
-    return ended.map(({ token, notice: { issuer, seq, id }, acknowledged, refused }) => {
+    return ended.map(({ token, batch, notice: { issuer, seq, id }, acknowledged, refused }) => {
       if (isInDoubt(id)) acknowledged.clear();
       const others = new Set([...reachable, ...this.#roster()]);
       others.delete(issuer);
       const missing = [...others].filter((peer) => !acknowledged.has(peer)).sort();
-      return { token, result: { issuer, seq, acknowledged, missing, refused } };
+      return { token, result: { issuer, seq: batch.at(-1)?.seq ?? seq, acknowledged, missing, refused } };
     });
   }
 }

@@ -10,7 +10,7 @@ import type { IssuerDigest } from './ledger.ts';
 import { MAX_NOTICE_BYTES, SIGNATURE_BYTES, type UnverifiedNotice } from './notice.ts';
 
 /** Maximum notices per gossip message. */
-const MAX_GOSSIPED_NOTICES = 12;
+export const MAX_GOSSIPED_NOTICES = 12;
 /** Maximum size of a frame of the stream protocol, bytes. */
 const FRAME_BYTES = 1 << 20;
 /** Maximum notices per frame. They fit into `FRAME_BYTES` even if all have the maximum size. */

@@ -5,7 +5,7 @@ import { Acknowledgments } from './acknowledgments.ts';
 import { EarlyPurges } from './early-purges.ts';
 import { Fanout, UnconfirmedNotices } from './fanout.ts';
 import type { Ledger } from './ledger.ts';
-import { expectReply, type NoticesCall, type NoticesReply } from './messages.ts';
+import { expectReply, MAX_GOSSIPED_NOTICES, type NoticesCall, type NoticesReply } from './messages.ts';
 import { type Notice, type UnverifiedNotice, unverifiedOf } from './notice.ts';
 import { NoticePeers, type PendingCall } from './peers.ts';
 import { answerCompare, answerFetch, Reconciliation } from './reconciliation.ts';
@@ -180,7 +180,7 @@ export class Notices {
       () => {
         this.#issued(notices, request.wait);
         const waitMs = request.wait ? (request.waitMs ?? WAIT_MS) : 0;
-        this.#acknowledgments.add(token, first, since, this.#now + waitMs);
+        this.#acknowledgments.add(token, notices, since, this.#now + waitMs);
       },
       (code) => {
         this.#writes.forget(notices);
@@ -205,7 +205,10 @@ export class Notices {
 
   #publish(messages: readonly (readonly Notice[])[]): void {
     for (const notices of messages)
-      this.#effects.push({ type: 'publish', notices: notices.map(unverifiedOf) });
+      for (let at = 0; at < notices.length; at += MAX_GOSSIPED_NOTICES) {
+        const part = notices.slice(at, at + MAX_GOSSIPED_NOTICES);
+        this.#effects.push({ type: 'publish', notices: part.map(unverifiedOf) });
+      }
   }
 
   #push(peers: Iterable<PopId>, notices: readonly Notice[]): void {
@@ -355,8 +358,8 @@ export class Notices {
     const pending = new Set<string>();
     for (const call of this.#calls.values())
       if (call.type === 'push') for (const id of call.ids) pending.add(`${call.peer} ${id}`);
-    for (const { peer, notice } of [...this.#acknowledgments.outstanding(this.#peers.ids())])
-      if (!pending.has(`${peer} ${notice.id}`)) this.#push([peer], [notice]);
+    for (const { peer, notices } of [...this.#acknowledgments.outstanding(this.#peers.ids())])
+      if (!notices.some(({ id }) => pending.has(`${peer} ${id}`))) this.#push([peer], notices);
   }
 
   #reconcileNext(): void {

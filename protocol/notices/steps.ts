@@ -9,7 +9,7 @@ import type { Notice, UnverifiedNotice, Verify } from './notice.ts';
 export interface NoticeRequest {
   /** Name of the `NoticeKind`. */
   readonly kind: string;
-  /** One notice for each body, written and sent together. Acknowledgments are counted for the first one. */
+  /** One notice for each body, written and sent together. A peer must acknowledge all of them. */
   readonly bodies: readonly unknown[];
   /** Whether to wait until every connected peer has acknowledged. */
   readonly wait: boolean;

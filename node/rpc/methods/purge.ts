@@ -2,6 +2,7 @@ import * as v from 'valibot';
 import type { PurgeLog } from '../../../actors/storage/purge-log.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import type { Purge } from '../../../protocol/invalidation/purge.ts';
 import { fetcherTag, type PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { canonicalPrefix } from '../../../protocol/sites/key.ts';
@@ -97,9 +98,7 @@ export const purge = method({
         : await scopeIn(siteOf(daemon, params.site), params, daemon);
     if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
     const met = key16 === undefined ? [] : [...(await store.replicas.load(key16))];
-    const requests = sites.flatMap((site) =>
-      scopes.map((one) => ({ kind: store.purges.name, bodies: store.purges.purgesFor(site, one, soft) })),
-    );
+    const requests = requestsFor(store.purges, { sites, scopes }, soft);
     const at = Math.floor(daemon.clock.now());
     const { seqs, delivery: applied } = await deliver(daemon, requests, params);
     const removed = soft ? 0 : countRemoved(met);
@@ -134,6 +133,27 @@ export const purge = method({
     return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${cleared}${deliveryTable(result)}`;
   },
 });
+
+/** Number of purges that are signed, written and sent together. Other work runs between two such batches. */
+const BATCH = 64;
+
+/** Yields a purge for each site and scope, in batches. Only PoPs with a site's secret can match its purges. */
+function* requestsFor(
+  purges: Store['purges'],
+  { sites, scopes }: Pick<Scope, 'sites' | 'scopes'>,
+  soft: boolean,
+) {
+  let bodies: Purge[] = [];
+  for (const site of sites)
+    for (const scope of scopes) {
+      if (bodies.length >= BATCH) {
+        yield { kind: purges.name, bodies };
+        bodies = [];
+      }
+      bodies.push(...purges.purgesFor(site, scope, soft));
+    }
+  yield { kind: purges.name, bodies };
+}
 
 /** Replicas that a purge has reported as removed, so that concurrent purges do not count them again. */
 const reported = new WeakSet<Replica>();

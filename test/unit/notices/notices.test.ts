@@ -75,6 +75,23 @@ describe('Issuing a notice', () => {
     });
   });
 
+  it('sends a batch in one call, gossips it in parts, and waits until all of it is acknowledged', () => {
+    const bench = new Bench({ roster: () => [A, B, C] });
+    bench.join(B);
+    const bodies = Array.from({ length: 30 }, (_, at) => bench.purges.purgesFor(SITE, url(`a/${at}`), false));
+    const issued = bench.step({ type: 'issue', token: 1, request: { ...request, bodies: bodies.flat() } });
+    const [{ token = 0, puts = [] } = {}] = of(issued, 'persist');
+    const sent = bench.step({ type: 'persisted', token });
+    expect(of(sent, 'publish').map(({ notices }) => notices.length)).toEqual([12, 12, 6]);
+    const reply: NoticesReply = { type: 'push', acknowledged: puts.slice(0, -1).map(({ id }) => id) };
+    const done = of(sent, 'call').flatMap((call) =>
+      bench.step({ type: 'answered', token: call.token, reply }),
+    );
+    expect(of(done, 'settled')).toMatchObject([
+      { result: { acknowledged: new Map(), refused: new Set([B]) } },
+    ]);
+  });
+
   describe('with all members connected', () => {
     const issued = () => {
       const bench = new Bench({ roster: () => [A, B, C] });
