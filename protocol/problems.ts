@@ -87,6 +87,16 @@ const KINDS = {
   },
   PEER_SKIPPED: { meaning: 'A peer is slow or fails.', subject: 'PoP' },
   PURGE_BUDGET_EXCEEDED: { meaning: 'A PoP issues too many purges.', subject: 'PoP' },
+  TOKEN_EXPIRES: {
+    meaning: 'A purge token expires within 14 days.',
+    effect: 'Its purges will be refused, so clients of its site may get old content.',
+    isUnlisted: true,
+  },
+  TOKEN_UNTRUSTED: {
+    meaning: 'A purge token comes from a PoP that has been revoked.',
+    effect: 'Its purges are refused, so clients of its site may get old content.',
+    isUnlisted: true,
+  },
   CONFIGURATION_REFUSED: { meaning: 'The last reload of the sites has failed.', hasOneColon: true },
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
   SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },

@@ -86,6 +86,8 @@ function addCommand<M extends MethodName>(
       call,
       (found) => print?.(found, verbose) ?? jsonText(found),
     );
+    const remark = json ? undefined : spec.remark?.(result);
+    if (remark) io.stderr.write(`${remark}\n`);
     exit(spec.exit?.(result, call) ?? 0);
   });
 }

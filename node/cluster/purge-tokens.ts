@@ -1,81 +1,122 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { readFile, rename, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import * as v from 'valibot';
+import type { TokenStore } from '../../actors/storage/token-exchange.ts';
 import { PresageError } from '../../protocol/errors.ts';
-import { siteId, text, uint } from '../../protocol/wire/schemas.ts';
+import type { PopId } from '../../protocol/ids.ts';
+import {
+  type IsCredible,
+  type PurgeToken,
+  TOKENS_MAX,
+  TokenSet,
+} from '../../protocol/invalidation/tokens.ts';
+import { clusterTokensFile, ownTokensFile, readTokens, writeTokens } from './token-files.ts';
 
-const TOKENS_MAX = 1_024;
 /** Lets secret scanners recognize a token. */
 const PREFIX = 'presage_';
 
-/** Version of a token in the file. Tokens without one have version 1. */
-const FORMAT = 1;
+/** The other PoPs, as the tokens need them. */
+export interface TokenCluster {
+  readonly isCredible: IsCredible;
+  /** Returns the PoPs that have stored the tokens. Never rejects. */
+  spread(tokens: readonly PurgeToken[]): Promise<readonly PopId[]>;
+}
 
-const token = v.object({
-  name: text(64, 1),
-  site: siteId,
-  sha256: text(64, 64),
-  createdAt: uint(),
-  expiresAt: v.nullable(uint()),
-});
+const isOwn = ({ via, revokedAt }: PurgeToken): boolean => via.length === 0 && revokedAt === null;
 
-const versions = v.array(v.object({ format: v.optional(uint(), 1) }));
-
-/** The permission to purge one site. Times are Unix ms. */
-export type PurgeToken = v.InferOutput<typeof token>;
-
-/** The tokens that `purge.listen` accepts. Their file contains only hashes, and can be copied to other PoPs. */
-export class PurgeTokens {
+/** The tokens for remote purges, from all PoPs. Their files contain only hashes. */
+export class PurgeTokens implements TokenStore {
   readonly file: string;
-  #tokens: readonly PurgeToken[] = [];
+  cluster: TokenCluster = { isCredible: () => true, spread: async () => [] };
+  readonly #clusterFile: string;
+  #current = this.#setOf([]);
+  /** The tokens in `cluster-tokens.json`; undefined until it has been read. */
+  #saved: TokenSet | undefined;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(dataDir: string) {
-    this.file = join(dataDir, 'purge-tokens.json');
+    this.file = ownTokensFile(dataDir);
+    this.#clusterFile = clusterTokensFile(dataDir);
   }
 
-  /** Reads the file and returns its tokens. Throws `CONFIG_INVALID`; the previous tokens then stay valid. */
-  load(): Promise<readonly PurgeToken[]> {
-    return this.#inTurn(() => this.#read());
+  get current(): TokenSet {
+    return this.#current;
+  }
+
+  /** Reads the files. Throws `CONFIG_INVALID`; the previous tokens then stay valid. */
+  load(): Promise<TokenSet> {
+    return this.#inTurn(async () => {
+      await this.#read();
+      return this.#current;
+    });
+  }
+
+  /** Like `load`, and stores and spreads what an operator has changed in the file. Also throws `STORE_IO`. */
+  async reload(): Promise<void> {
+    const before = this.#current;
+    await this.add([]);
+    const changed = this.#current.all.filter((token) => token !== before.get(token.sha256));
+    if (changed.length > 0) void this.cluster.spread(changed);
   }
 
   /** Returns the token with this secret. Throws `PURGE_TOKEN`. */
   authenticate(secret: string, now: number): PurgeToken {
     // The time that a comparison of hashes takes reveals nothing about a secret.
-    const hash = hashOf(secret);
-    const found = this.#tokens.find(({ sha256 }) => sha256 === hash);
-    if (!found) throw new PresageError('PURGE_TOKEN');
+    const found = this.#current.get(hashOf(secret));
+    if (!found || found.revokedAt !== null) throw new PresageError('PURGE_TOKEN');
     if (found.expiresAt !== null && found.expiresAt <= now)
       throw new PresageError('PURGE_TOKEN', `the token ${found.name} has expired`);
+    if (this.#current.suspectOf(found))
+      throw new PresageError('PURGE_TOKEN', `the token ${found.name} comes from a revoked PoP`);
     return found;
   }
 
-  /** Returns the secret of a new token. Throws `RPC_PARAMS` or `STORE_IO`. */
-  create(fields: Omit<PurgeToken, 'sha256'>): Promise<string> {
-    return this.#inTurn(async () => {
-      const tokens = await this.#read();
-      if (tokens.some(({ name }) => name === fields.name))
+  /** Returns the secret of a new token, and the PoPs that know it. Throws `RPC_PARAMS` or `STORE_IO`. */
+  async create(
+    fields: Pick<PurgeToken, 'name' | 'site' | 'createdAt' | 'expiresAt'>,
+  ): Promise<{ secret: string; reached: readonly PopId[] }> {
+    const secret = PREFIX + randomBytes(32).toString('base64url');
+    const created = await this.#change(({ unrevoked }) => {
+      // Scripts for releases without shared tokens use the same name on each PoP.
+      if (unrevoked.some((token) => token.name === fields.name && isOwn(token)))
         throw new PresageError(
           'RPC_PARAMS',
           `the token ${fields.name} exists: revoke it, or choose another name`,
         );
-      if (tokens.length >= TOKENS_MAX)
+      if (unrevoked.length >= TOKENS_MAX)
         throw new PresageError('RPC_PARAMS', `${TOKENS_MAX} tokens exist: revoke some`);
-      const secret = PREFIX + randomBytes(32).toString('base64url');
-      await this.#write([...tokens, { ...fields, sha256: hashOf(secret) }]);
-      return secret;
+      return [{ ...fields, sha256: hashOf(secret), revokedAt: null, via: [] }];
     });
+    return { secret, reached: await this.cluster.spread(created) };
   }
 
-  /** Throws `RPC_PARAMS` or `STORE_IO`. */
-  revoke(name: string): Promise<void> {
+  /** Revokes the tokens of one site with this name. Returns the PoPs that know it. Throws `RPC_PARAMS` or `STORE_IO`. */
+  async revoke(name: string, site: string | undefined, now: number): Promise<readonly PopId[]> {
+    const revoked = await this.#change((tokens) =>
+      named(tokens, name, site).map((token) =>
+        token.revokedAt === null ? { ...token, revokedAt: Math.floor(now), via: [] } : token,
+      ),
+    );
+    return this.cluster.spread(revoked);
+  }
+
+  async add(tokens: readonly PurgeToken[]): Promise<void> {
+    await this.#change(() => tokens);
+  }
+
+  /** A change is in effect even if it cannot be written, so that a full disk does not keep a revoked token valid. */
+  #change(changesOf: (tokens: TokenSet) => readonly PurgeToken[]): Promise<readonly PurgeToken[]> {
     return this.#inTurn(async () => {
-      const tokens = await this.#read();
-      const kept = tokens.filter((one) => one.name !== name);
-      if (kept.length === tokens.length)
-        throw new PresageError('RPC_PARAMS', `no token is called ${name}: see \`presage token list\``);
-      await this.#write(kept);
+      const own = await this.#read();
+      const changes = changesOf(this.#current);
+      this.#current = this.#current.with(changes.filter((token) => !isOwn(token)));
+      const next = this.#current.with(changes);
+      const kept = next.all.filter(isOwn);
+      // This file comes first, because a token that is missing from it counts as revoked.
+      if (kept.length !== own.length || own.some(({ sha256 }) => next.get(sha256)?.revokedAt !== null))
+        await writeTokens(this.file, kept);
+      this.#current = next;
+      if (next !== this.#saved) await writeTokens(this.#clusterFile, next.all);
+      this.#saved = next;
+      return changes;
     });
   }
 
@@ -86,32 +127,44 @@ export class PurgeTokens {
     return result;
   }
 
+  /** Returns the tokens in `purge-tokens.json`. Those that an operator or an older release has removed are revoked. */
   async #read(): Promise<readonly PurgeToken[]> {
-    try {
-      const stored: unknown = JSON.parse(await readFile(this.file, 'utf8'));
-      const newer = v.parse(versions, stored).find(({ format }) => format > FORMAT);
-      if (newer)
-        throw new Error(`a newer release of Presage wrote it, in format ${newer.format}: upgrade this PoP`);
-      this.#tokens = v.parse(v.array(token), stored);
-    } catch (error) {
-      const { code, message } = error as NodeJS.ErrnoException;
-      if (code !== 'ENOENT') throw new PresageError('CONFIG_INVALID', `${this.file}: ${message}`, {}, error);
-      this.#tokens = [];
+    if (!this.#saved) {
+      // The peers replace a damaged file.
+      this.#saved = this.#setOf(await readTokens(this.#clusterFile).catch(() => []));
+      this.#current = this.#saved;
     }
-    return this.#tokens;
+    const own = await readTokens(this.file);
+    const listed = new Set(own.map(({ sha256 }) => sha256));
+    const removed = this.#current.all.filter((token) => isOwn(token) && !listed.has(token.sha256));
+    this.#current = this.#current.with([
+      ...own,
+      ...removed.map((token) => ({ ...token, revokedAt: Date.now() })),
+    ]);
+    return own;
   }
 
-  async #write(tokens: readonly PurgeToken[]): Promise<void> {
-    const draft = `${this.file}.new`;
-    const stored = tokens.map((one) => ({ format: FORMAT, ...one }));
-    try {
-      await writeFile(draft, `${JSON.stringify(stored, null, 2)}\n`, { mode: 0o600, flush: true });
-      await rename(draft, this.file);
-    } catch (error) {
-      throw new PresageError('STORE_IO', `cannot write ${this.file}`, {}, error);
-    }
-    this.#tokens = tokens;
+  #setOf(tokens: readonly PurgeToken[]): TokenSet {
+    return new TokenSet(tokens, (pop, at) => this.cluster.isCredible(pop, at));
   }
+}
+
+/** Returns the tokens that `presage token revoke` means. Throws `RPC_PARAMS`. */
+function named(tokens: TokenSet, name: string, site: string | undefined): PurgeToken[] {
+  const all = tokens.all.filter((token) => token.name === name && (site ?? token.site) === token.site);
+  const valid = all.filter(({ revokedAt }) => revokedAt === null);
+  // Scripts for releases without shared tokens revoke a token on each PoP.
+  const elsewhere = all.filter(({ revokedAt, via }) => revokedAt !== null && via.length > 0);
+  if (valid.length === 0 && elsewhere.length > 0) return elsewhere;
+  const sites = [...new Set(valid.map((token) => token.site))];
+  const meant = sites.length === 1 ? sites[0] : valid.find(isOwn)?.site;
+  if (meant !== undefined) return valid.filter((token) => token.site === meant);
+  throw new PresageError(
+    'RPC_PARAMS',
+    sites.length === 0
+      ? `no token is called ${name}: see \`presage token list\``
+      : `the sites ${sites.join(', ')} have a token called ${name}: choose one with --site`,
+  );
 }
 
 export const isPurgeToken = (secret: string): boolean => secret.startsWith(PREFIX);

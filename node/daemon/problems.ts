@@ -6,8 +6,10 @@ import type { AgreementStatus } from '../../protocol/decision/participant.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import { PROBLEM_CODES, type Problem, problem } from '../../protocol/problems.ts';
+import { tokenProblems } from '../cluster/ending-tokens.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { presetProblems } from '../cluster/outdated-presets.ts';
+import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
 import { type Measurements, measuredProblems } from '../monitor/measurements.ts';
 import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts';
@@ -44,6 +46,7 @@ export interface Examined
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
   readonly origins: Pick<Origins, 'problems'>;
+  readonly tokens: Pick<PurgeTokens, 'current'>;
   reloadProblems(): readonly Problem[];
 }
 
@@ -64,6 +67,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),
     ...(forecaster ? agreementProblems(pop, forecaster) : []),
+    ...tokenProblems(pop.tokens.current, pop.clock.now(), pop.nameOf),
     ...pop.reloadProblems(),
     ...pop.origins.problems(pop.sites.all, pop.identity.name),
     ...pop.certificates.problems(),

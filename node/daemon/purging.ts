@@ -1,7 +1,6 @@
 import { PurgeLog } from '../../actors/storage/purge-log.ts';
 import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
 import type { World } from '../../protocol/ports/world.ts';
-import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
 import { PurgeApi } from '../remote/api.ts';
 import { listenForPurges } from '../remote/listener.ts';
@@ -10,6 +9,7 @@ import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
 import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
 import { readTls } from '../tls/certificates.ts';
 import type { OnClose, Pop } from './pop.ts';
+import { type SharingNeeds, shareTokens } from './tokens.ts';
 
 /** Interval at which acknowledgments are written to the purge log, real ms. */
 const SAVE_MS = 2_000;
@@ -58,10 +58,7 @@ export const readPurgeTls = (config: Config) =>
  * tokens and certificates.
  */
 export async function openPurgeApi(
-  daemon: PurgeNeeds &
-    PurgesNeeds &
-    World &
-    Pick<Pop, 'edge'> & { readonly config: Config; readonly tokens: PurgeTokens },
+  daemon: PurgeNeeds & PurgesNeeds & World & SharingNeeds & Pick<Pop, 'edge'> & { readonly config: Config },
   onClose: OnClose,
 ): Promise<string | undefined> {
   const { config, tokens, sites, clock, log, metrics } = daemon;
@@ -83,10 +80,11 @@ export async function openPurgeApi(
     if (listen) throw error;
     log.error('purge tokens could not be read', { error });
   });
+  await shareTokens(daemon, onClose);
   const listener = listen && (await listenForPurges(listen, await readPurgeTls(config), { handle, metrics }));
   const renew = () => listener && readPurgeTls(config).then((tls) => tls && listener.renew(tls));
   const reload = () =>
-    Promise.all([tokens.load(), renew()]).catch((error: unknown) =>
+    Promise.all([tokens.reload(), renew()]).catch((error: unknown) =>
       log.error('tokens or certificates for purges could not be reloaded; keeping the previous ones', {
         error,
       }),

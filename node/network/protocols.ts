@@ -11,6 +11,7 @@ import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../protocol/demand/watch.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../protocol/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
+import { TOKENS_PROTOCOL } from '../../protocol/invalidation/tokens.ts';
 import { CENSUS_PROTOCOL } from '../../protocol/membership/census.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
@@ -55,6 +56,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
   STANDING_PROTOCOL,
+  TOKENS_PROTOCOL,
   WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */

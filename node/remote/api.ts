@@ -65,6 +65,8 @@ export interface PurgeApiDeps {
 interface Reply {
   readonly status: number;
   readonly body: object;
+  /** The end of the sender's token, Unix ms. */
+  readonly expiresAt?: number | null | undefined;
 }
 
 interface Sender {
@@ -72,6 +74,7 @@ interface Sender {
   readonly name: string;
   /** The only site that it may purge; undefined for a sender in `purge.networks`. */
   readonly site?: SiteId;
+  readonly expiresAt?: number | null;
 }
 
 /** Handles purges over HTTP. Each needs a token, which is limited to its site, or a sender in `purge.networks`. */
@@ -114,11 +117,14 @@ export class PurgeApi {
   };
 
   async #responseTo(request: RemoteRequest, reply: Promise<Reply>): Promise<OwnResponse> {
-    const { status, body } = await reply.catch((error: unknown) => this.#refusal(coded(error), request));
+    const { status, body, expiresAt } = await reply.catch((error: unknown) =>
+      this.#refusal(coded(error), request),
+    );
     const fields: Fields = [
       ['content-type', 'application/json'],
       ['cache-control', 'no-store'],
       ...(EXTRA_HEADERS[status] ?? []),
+      ...(expiresAt ? [['presage-token-expires', new Date(expiresAt).toUTCString()] as const] : []),
     ];
     return { status, fields, text: `${JSON.stringify(body)}\n` };
   }
@@ -139,17 +145,17 @@ export class PurgeApi {
       const site = 'url' in selector || 'prefix' in selector ? sender.site : only;
       return [{ ...selector, soft, site }];
     });
-    return replyTo(request, await this.#purge(calls, sender));
+    return { ...replyTo(request, await this.#purge(calls, sender)), expiresAt: sender.expiresAt };
   }
 
   async #fastly(request: RemoteRequest, message: IncomingMessage): Promise<Reply> {
     // No listed network suffices here, because any web page can make a browser send GET and POST.
     const sender = this.#ownerOf(secretOf(request.headers));
-    const { site } = sender;
+    const { site, expiresAt } = sender;
     const order = readFastlyPurge(request, await readBody(message, BODY_BYTES_MAX), site);
-    if (!order) return { status: 200, body: await this.#query(request, sender) };
+    if (!order) return { status: 200, body: await this.#query(request, sender), expiresAt };
     const calls = order.selectors.map((selector) => ({ ...selector, soft: order.soft, site }));
-    return replyTo(request, await this.#purge(calls, sender), order.bulk);
+    return { ...replyTo(request, await this.#purge(calls, sender), order.bulk), expiresAt };
   }
 
   /** Throws `PURGE_TOKEN`. */
@@ -162,8 +168,8 @@ export class PurgeApi {
   }
 
   #ownerOf(secret: string): Required<Sender> {
-    const { name, site } = this.#deps.tokens.authenticate(secret, this.#deps.clock.now());
-    return { name: `token ${name}`, site };
+    const { name, site, expiresAt } = this.#deps.tokens.authenticate(secret, this.#deps.clock.now());
+    return { name: `token ${name}`, site, expiresAt };
   }
 
   async #purge(calls: readonly Call<'purge'>[], sender: Sender): Promise<Result<'purge'>[]> {
@@ -207,10 +213,12 @@ export class PurgeApi {
   }
 
   /** Throws `PURGE_RATE`. */
-  #charge({ name }: Sender, purges: number): void {
+  #charge({ name, site }: Sender, purges: number): void {
     const now = this.#deps.clock.monotonic();
-    const bucket = this.#buckets.get(name) ?? new TokenBucket(RATE, now);
-    this.#buckets.set(name, bucket);
+    // Tokens of different sites can have the same name.
+    const owner = `${name} ${site ?? ''}`;
+    const bucket = this.#buckets.get(owner) ?? new TokenBucket(RATE, now);
+    this.#buckets.set(owner, bucket);
     if (bucket.take(now, purges)) return;
     this.#limit.reject();
     throw new PresageError('PURGE_RATE');

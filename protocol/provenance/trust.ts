@@ -31,6 +31,11 @@ export class Trust {
     return this.#revokedSince.has(pop);
   }
 
+  /** Whether what was accepted from a PoP at a time, Unix ms, is still trusted. */
+  wasCredible(pop: PopId, acceptedAt: number): boolean {
+    return acceptedAt < (this.#revokedSince.get(pop) ?? Number.POSITIVE_INFINITY);
+  }
+
   /** Whether the current rules would fetch a resource as its replica or ticket states. */
   hasCurrentRecipe({ site: id, key, recipe = '' }: Pick<Replica, 'site' | 'key' | 'recipe'>): boolean {
     const site = this.#siteOf(id);
@@ -47,7 +52,7 @@ export class Trust {
     const { sources, witnesses, acceptedAt } = provenance;
     // The time of acceptance counts, because a compromised PoP can backdate its signatures.
     const isCredible = ({ pop, name }: NamedPop) =>
-      siteAllows(site, name) && acceptedAt < (this.#revokedSince.get(pop) ?? Number.POSITIVE_INFINITY);
+      siteAllows(site, name) && this.wasCredible(pop, acceptedAt);
     const credible = [sources, witnesses].filter((pops) => pops.length > 0 && pops.every(isCredible));
     return credible.length >= (site.verify === 'two' ? 2 : 1);
   }

@@ -21,6 +21,8 @@ export interface MethodCommand<Call, Result> {
   readonly verbose?: string;
   /** Line for standard error before a call that takes long. */
   readonly progress?: (params: Call) => string | undefined;
+  /** Text for standard error after the call, if standard output must have only the result. May be empty. */
+  readonly remark?: (result: Result) => string;
   /** Exit code; 0 by default. */
   readonly exit?: (result: Result, params: Call) => number;
 }

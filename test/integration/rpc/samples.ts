@@ -465,9 +465,9 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     tookMs: 4,
   },
   undrain: { name: 'fra1', wasDrained: true, ...delivered, complete: true, tookMs: 4 },
-  'token.create': { ...token, token: 'presage_x' },
-  'token.list': { tokens: [token] },
-  'token.revoke': { name: 'cms' },
+  'token.create': { ...token, token: 'presage_x', missing: [] },
+  'token.list': { tokens: [{ ...token, createdOn: 'fra1', state: 'valid' }] },
+  'token.revoke': { name: 'cms', missing: [] },
   'front.config': { files: [{ path: '/etc/varnish/default.vcl', content: 'vcl 4.1;' }] },
   'front.check': {
     ok: true,

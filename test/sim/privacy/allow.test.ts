@@ -135,7 +135,12 @@ beforeAll(async () => {
     watchInterval: 10_000,
     certificate: 'auto' as const,
   };
-  cluster = await DistantCluster.start(site, 'on', { further: 3, running: LATE, audit: 1, sent: inspect });
+  cluster = await DistantCluster.start(site, 'on', {
+    further: 3,
+    running: LATE,
+    audit: 1,
+    sent: inspect,
+  });
   cluster.origin.fields = [['surrogate-key', SECRET]];
   publish(pathOf('old'));
   await open(NEAR, FAR, NEIGHBOR, EXCLUDED);
@@ -191,11 +196,18 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for clearing fronts and for the operator', () => {
+  it('uses each protocol and topic, except those for clearing fronts, the operator and tokens', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
-    expect(unused.sort()).toEqual(['charter', 'clearance', 'farewell', 'generation', 'generationSync']);
+    expect(unused.sort()).toEqual([
+      'charter',
+      'clearance',
+      'farewell',
+      'generation',
+      'generationSync',
+      'tokens',
+    ]);
   });
 
   it.each([

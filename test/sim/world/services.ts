@@ -1,4 +1,5 @@
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import { PurgeTokens } from '../../../node/cluster/purge-tokens.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { OnClose } from '../../../node/daemon/pop.ts';
 import { findProblems } from '../../../node/daemon/problems.ts';
@@ -33,6 +34,7 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     memory: { spareBytes: 1 << 30, isExhausted: false } as Memory,
     origins: { problems: () => [] },
     reloadProblems: () => [],
+    tokens: new PurgeTokens(config.dataDir),
   };
   const parts = {
     ...examined,
