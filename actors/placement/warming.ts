@@ -36,7 +36,7 @@ export interface WarmingSources {
   ): Promise<Replica | undefined>;
   /** Copies a replica from its holders into the store, and never asks the origin. */
   pull(
-    request: { key16: Key16; source: 'plan'; pace: Pace; variant?: string },
+    request: { key16: Key16; source: Replica['source']; pace?: Pace; variant?: string },
     holders: readonly PopId[],
   ): Promise<Replica | undefined>;
   /** Returns the lifetime of a response, ms, or 0 if only a client may request it again. */

@@ -7,6 +7,7 @@ import { keeperOf } from './certificates.ts';
 import { superviseDemand } from './demand.ts';
 import { watcherOf } from './indexes.ts';
 import { INTENSITY } from './intensity.ts';
+import { dividerOf } from './location.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
 import { createReferences, type References } from './references.ts';
@@ -33,6 +34,7 @@ export async function startActors(
     superviseStorage(system, actors, parts, world),
     superviseDemand(system, actors, parts, world),
     system.run(actors.router, routerOf(parts)),
+    system.run(actors.divider, dividerOf(parts, world)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
     system.run(actors.watcher, watcherOf(parts)),

@@ -1,6 +1,7 @@
 import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { CopyKind } from '../../protocol/placement/copies.ts';
+import type { Location } from '../../protocol/placement/location.ts';
 import type { SitePolicy } from '../../protocol/placement/replica-worth.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import type { World } from '../../protocol/ports/world.ts';
@@ -77,7 +78,8 @@ export function copierDeps(
 }
 
 /** Reads the policy from the charter. The store that needs it is opened before the other parts exist. */
-export const sitePolicyOf = (sites: Sites, parts: () => PopParts): SitePolicy => ({
+export const sitePolicyOf = (sites: Sites, location: Location, parts: () => PopParts): SitePolicy => ({
+  location,
   isTarget: (site) => {
     const { self, charter, capacities } = parts();
     const own = { id: self.pop, name: self.name, region: self.region, capacities: capacities() };

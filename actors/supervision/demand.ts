@@ -158,8 +158,8 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
 }
 
 function observerOf(
-  { copier, forecaster, router, sentinel }: References,
-  { charter, observations, network, storage, capacities }: PopParts,
+  { copier, divider, forecaster, router, sentinel }: References,
+  { location, charter, observations, network, storage, capacities }: PopParts,
   { clock, demand }: World,
 ) {
   const { gossip, peers } = network;
@@ -176,6 +176,7 @@ function observerOf(
     seen: (batch) => {
       sentinel.tell({ type: 'seen', batch });
       copier.tell({ type: 'requested', requests: batch });
+      if (location.siblings.length > 0) divider.tell({ type: 'requested', requests: batch });
     },
     shared: (summary) => {
       forecaster.tell({

@@ -12,6 +12,7 @@ import type { PopId } from '../../protocol/ids.ts';
 import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/notices/notice.ts';
+import type { Location } from '../../protocol/placement/location.ts';
 import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
 import type { Database, Table } from '../../protocol/ports/database.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
@@ -42,6 +43,7 @@ export interface PopParts {
   readonly network: PopNetwork;
   readonly storage: PopStorage;
   readonly resources: { readonly sites: Sites; readonly names: Names };
+  readonly location: Location;
   readonly planning: Planning;
   readonly copying: Copying;
   /** Undefined if this PoP makes no requests of its own. */
@@ -140,6 +142,8 @@ export interface Copying extends WarmingSources {
   readonly bytesPerSecond: number;
   /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;
+  /** Whether other PoPs could serve a replica to their clients. */
+  isShareable(replica: Replica): boolean;
 }
 
 export type Releasing = Pick<ReleasesDeps, 'tables' | 'downloads'>;

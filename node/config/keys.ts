@@ -291,6 +291,10 @@ export const KEYS = {
     KINDS.path,
     'Signed revocations from `presage keys revoke`; by default revocations.pem beside the charter, if it exists. SIGHUP reloads them.',
   ),
+  'cluster.location': optional(
+    KINDS.name,
+    'Name of a place with several PoPs, such as fra. PoPs with the same name divide the files among themselves, and each keeps the hot ones.',
+  ),
   'cluster.audit': key(
     KINDS.share,
     0.01,

@@ -3,6 +3,7 @@ import type { Actors } from '../../actors/supervision/actors.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { resourceHosts } from '../../protocol/sites/resources.ts';
+import { sliceOf } from '../../protocol/slices.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { ClusterFronts } from '../front/cluster-fronts.ts';
@@ -16,6 +17,9 @@ import type { Fetchers } from '../replication/fetchers.ts';
 import type { Puller } from '../replication/puller.ts';
 
 import type { PopBase } from './pop-base.ts';
+
+/** Time for which a response must stay fresh to be served without being stored, demand ms. Only a stored one can be revalidated. */
+const FRESH_MS = 1_000;
 
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 export function createEdge(
@@ -38,7 +42,7 @@ export function createEdge(
   const { fetchTimes, sizeGuesses } = pop;
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   const indexUses = new IndexUses(clock, () => pop.actors().watcher);
-  return new Edge(edgeOptions(config, name), {
+  const edge: Edge = new Edge(edgeOptions(config, name), {
     index,
     blobs,
     origin,
@@ -68,6 +72,12 @@ export function createEdge(
         metrics,
         fetchers: pop.fetchers,
         reconciled: () => store.notices.reconciled,
+        location: pop.location,
+        passesThrough: (replica) => {
+          if (sliceOf(replica.key) || store.worth.admitsSecondCopy(replica.key16, demand.now())) return false;
+          const stored = edge.parse(replica);
+          return !stored.file && stored.fresh(demand.now() + FRESH_MS);
+        },
       }),
       shields: new Shields({
         sizeGuesses,
@@ -102,4 +112,5 @@ export function createEdge(
       return by === 'default' ? home : region;
     },
   });
+  return edge;
 }

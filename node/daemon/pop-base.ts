@@ -2,6 +2,7 @@ import type { ObservationBuffer } from '../../actors/demand/observer.ts';
 import type { WaitLedger } from '../../protocol/advice/ledger.ts';
 import type { Geography } from '../../protocol/charter/geography.ts';
 import type { PopId } from '../../protocol/ids.ts';
+import type { Location } from '../../protocol/placement/location.ts';
 import type { Estimates } from '../../protocol/placement/replica-worth.ts';
 import type { Gossip } from '../../protocol/ports/gossip.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
@@ -32,6 +33,7 @@ export interface PopBase extends Estimates {
   readonly transfers: Transfers;
   readonly drains: Drains;
   readonly audience: Audience;
+  readonly location: Location;
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;

@@ -18,6 +18,7 @@ import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
+import { Location } from '../../protocol/placement/location.ts';
 import { newEstimates } from '../../protocol/placement/replica-worth.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Database } from '../../protocol/ports/database.ts';
@@ -152,12 +153,14 @@ export async function startPop(
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.
   const alone = !identity.membership || (config.p2p.bootstrap.length === 0 && known.cards.length === 0);
   const estimates = newEstimates();
+  const storageMiB = Math.ceil(config.storage.budget / 2 ** 20);
+  const location = new Location(config.cluster.location, { pop: identity.self, storageMiB });
   const store = await openStore(config, identity, sites, alone, database, {
     ...world,
     openBlobs,
     openDisk,
     yieldTurn,
-    sitePolicy: sitePolicyOf(sites, () => parts),
+    sitePolicy: sitePolicyOf(sites, location, () => parts),
     estimates,
   });
   onClose('notices', () => store.notices.close());
@@ -195,6 +198,7 @@ export async function startPop(
     geography,
     names,
     store,
+    location,
     capacity,
     observations,
     traffic,
@@ -242,6 +246,7 @@ export async function startPop(
     network: networkOf(self, { ...connections, operator }, alone),
     storage: { ...storageOf(store), database: votes.around(database) },
     resources: { sites, names },
+    location,
     planning: planningOf(config, identity, operator, platform, world),
     copying: copyingOf(config, edge, puller),
     watching,
@@ -425,6 +430,7 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
   copy: (site, name, options) => edge.copying.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
+  isShareable: (replica) => edge.parse(replica).isReusable,
   repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
 });
 

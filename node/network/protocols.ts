@@ -17,6 +17,7 @@ import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
+import { LOCATION_PROTOCOL } from '../../protocol/placement/location-messages.ts';
 import type { GossipTopic } from '../../protocol/ports/gossip.ts';
 import type { StreamProtocol } from '../../protocol/ports/streams.ts';
 import { commonVersion } from '../../protocol/ports/versions.ts';
@@ -44,6 +45,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   DOCUMENT_PROTOCOL,
   FAREWELL_PROTOCOL,
   GENERATION_PROTOCOL,
+  LOCATION_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
   ORIGIN_TIME_PROTOCOL,

@@ -66,6 +66,8 @@ export interface Pull extends Waiter {
   readonly isBulk?: boolean;
   /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
   readonly urgentBytes?: number;
+  /** Whether a replica that came with its body is only served, and not stored. */
+  readonly passesThrough?: (replica: Replica) => boolean;
   /** The file that a slice belongs to. */
   readonly file?: ResourceKey;
   /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
@@ -259,6 +261,8 @@ export class Puller {
   async #takeBody(request: Pull, replica: Replica, body: Uint8Array): Promise<ArrivingReplica | undefined> {
     const { index, metrics } = this.#deps;
     metrics.count('pulled_bytes_total', { source: request.source }, body.length);
+    if (request.passesThrough?.(replica) && index.validity(replica) === 'valid')
+      return { replica: { ...replica, body }, stored: Promise.resolve(undefined) };
     this.#unwrittenBytes += body.length;
     const storing = this.#adoptWith(replica, body).finally(() => {
       this.#unwrittenBytes -= body.length;

@@ -1,9 +1,10 @@
+import { BoundedMap } from '../bounded-map.ts';
 import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { hash32 } from '../math/rendezvous.ts';
-import { type EntrySummary, tagOf } from '../ports/entries.ts';
+import { type EntrySummary, SPARE, tagOf } from '../ports/entries.ts';
 import type { Replica } from '../replica.ts';
 import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
@@ -11,10 +12,13 @@ import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type Part
 import { accountOf, Families, type NewFile, type Scope } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
+import type { Location } from './location.ts';
+import type { FileUse } from './location-messages.ts';
 import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
+import { SecondCopies } from './second-copies.ts';
 import { SizeGuesses } from './size-guesses.ts';
 import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './worth.ts';
 import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './worth-snapshot.ts';
@@ -111,6 +115,10 @@ const UNTRACKED_WORTH = 1e-6;
 /** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
 const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 
+/** Time for which a slice that was read ahead counts as needed, ms, and the maximum number of such slices. */
+const UNREAD_MS = 10_000;
+const UNREAD_MAX = 4_096;
+
 /** Tells which other PoPs store a resource. */
 interface PeerHoldings {
   holders(key16: Key16): readonly { readonly pop: PopId }[];
@@ -124,6 +132,8 @@ export interface SitePolicy {
   prefetches(site: SiteId): boolean;
   /** See `Site.originPrice`. */
   originPriceOf(site: SiteId): number;
+  /** The PoPs with which this one divides the files. */
+  readonly location?: Location;
 }
 
 /** The expected time and size of a miss. The edge and the puller measure them, and choose their sources by them. */
@@ -147,6 +157,8 @@ export class ReplicaWorth {
   /** Whether an earlier run has left its counts. */
   isRestored = false;
   readonly families = new Families();
+  /** Called for each replica that has been stored or revalidated. */
+  onStored: (replica: Replica) => void = () => undefined;
   readonly #policy: SitePolicy;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
@@ -169,6 +181,9 @@ export class ReplicaWorth {
   readonly #ordered = new Set<Key16>();
   /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
   readonly #uncounted = new Set<Key16>();
+  readonly #secondCopies = new SecondCopies();
+  /** Slices that a client of a location has not read yet, with the time when they were stored. */
+  readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
 
   constructor(
     self: PopId,
@@ -209,6 +224,9 @@ export class ReplicaWorth {
         },
         sizeOf: (resource) => this.#sizes[resource] ?? 0,
         nearestPeer: (resource) => this.#nearestPeer(resource),
+        isKeptElsewhere: (resource) => this.#hasOtherKeeper(resource),
+        nearestOutside: (resource) =>
+          this.#nearestPeer(resource, policy.location?.siblingsFor(this.#sites[resource])),
         originOf: (resource) => this.#originOf(this.#sites[resource]),
         storage: stored.budgetBytes,
         randomStored: () => this.#randomStored(),
@@ -259,12 +277,29 @@ export class ReplicaWorth {
       // A copy counts as used only if it saved a client the wait for the origin.
       if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
       this.#worth.count(resource, now, count);
+      this.#unread.delete(key16);
       this.families.requested(key16, now);
       this.#lastRequests.add(resource, now, count);
       const companions = (client: number) =>
         this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
       return [...clients].flatMap((client) => this.#order(companions(client), now));
     });
+  }
+
+  /** Counts the requests at other PoPs of this location for files that this one keeps. */
+  requestedAtSibling(uses: readonly FileUse[], now: number): void {
+    for (const { key16, site, size, requests } of uses) {
+      const resource = this.#use(key16, size, site);
+      if (requests > 0) this.#worth.count(resource, now / 1000, requests);
+    }
+  }
+
+  /** Whether to store a file that its keeper in this location has sent: if it is hot, or until space gets short. */
+  admitsSecondCopy(key16: Key16, now: number): boolean {
+    if (this.#lastEvicted === undefined) return true;
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return false;
+    return this.#asSecondCopy(resource, this.#worth.worth(resource, now / 1000), now) !== SPARE;
   }
 
   /** Adds the summary of a PoP. Returns resources to copy because clients of that PoP request them. */
@@ -481,8 +516,8 @@ export class ReplicaWorth {
   /** Latency that a stored byte of an entry saves, ms per second. */
   ofEntry({ tag, bytes, uses }: EntrySummary, now: number): number {
     const resource = this.#byTag.get(tag);
-    if (resource === undefined) return (UNTRACKED_WORTH * (uses + 1)) / bytes;
-    return this.#worth.worth(resource, now / 1000);
+    if (resource === undefined) return this.#untracked(tag, (UNTRACKED_WORTH * (uses + 1)) / bytes);
+    return this.#inLocation(resource, this.#worth.worth(resource, now / 1000), now);
   }
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
@@ -493,7 +528,32 @@ export class ReplicaWorth {
     if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
     const own = resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
-    return slice ? own + this.#inherited(slice, now) : own;
+    const worth = slice ? own + this.#inherited(slice, now) : own;
+    return resource === undefined
+      ? this.#untracked(tagOf(key16), worth)
+      : this.#inLocation(resource, worth, now);
+  }
+
+  #untracked(tag: number, worth: number): number {
+    return this.#policy.location?.otherKeeperOf(tag, undefined) ? SPARE : worth;
+  }
+
+  /** Lowers the worth of a replica if its keeper in this location has it too. */
+  #inLocation(resource: number, worth: number, now: number): number {
+    const key16 = this.#hasOtherKeeper(resource) && this.#numbers.keyOf(resource);
+    if (!key16 || this.#policy.location?.retained.has(key16)) return worth;
+    const isAwaited = now < (this.#unread.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
+    return isAwaited ? worth : this.#asSecondCopy(resource, worth, now);
+  }
+
+  #asSecondCopy(resource: number, worth: number, now: number): number {
+    return this.#secondCopies.worthOf(worth, this.#worth.lastHour(resource, now / 1000));
+  }
+
+  #hasOtherKeeper(resource: number): boolean {
+    const { location } = this.#policy;
+    const key16 = location?.siblings.length ? this.#numbers.keyOf(resource) : undefined;
+    return key16 !== undefined && location?.otherKeeperOf(tagOf(key16), this.#sites[resource]) !== undefined;
   }
 
   /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
@@ -509,14 +569,26 @@ export class ReplicaWorth {
   stored(replica: Replica, now: number): void {
     const { key, key16, size, site, source, status } = replica;
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(site, key, fileOfHead(replica)?.size ?? size);
-    this.#storedAt[this.#use(key16, size, site)] = now;
+    const resource = this.#use(key16, size, site);
+    this.#storedAt[resource] = now;
     if (source === 'client') this.#uncounted.add(key16);
+    // A client may have read the slice while it arrived.
+    const isUnread = 1000 * this.#worth.counts.silence(resource, now / 1000) > UNREAD_MS;
+    if (this.#policy.location?.siblings.length && isUnread && sliceOf(key)) this.#unread.set(key16, now);
+    this.onStored(replica);
   }
 
   evicted(tag: number, now: number): void {
     const resource = this.#byTag.get(tag);
     this.#lastEvicted = resource === undefined ? 0 : this.#worth.savedPerByte(resource, now / 1000);
     if (resource === undefined) return;
+    const worth = this.#inLocation(resource, this.#lastEvicted, now);
+    // A spare copy goes at once, which says nothing about how long others stay.
+    if (worth === SPARE) {
+      this.#worth.copies.evicted(resource);
+      return;
+    }
+    this.#secondCopies.evicted(worth);
     this.#worth.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
   }
 
@@ -572,9 +644,13 @@ export class ReplicaWorth {
     return key16 === undefined || this.#ordered.has(key16) || this.#stored.has(key16);
   }
 
-  #nearestPeer(resource: number): Source | undefined {
+  #nearestPeer(resource: number, except: readonly PopId[] = []): Source | undefined {
     const key16 = this.#numbers.keyOf(resource);
-    return key16 && this.fetchTimes.nearest(this.#peers.holders(key16).map(({ pop }) => pop));
+    if (!key16) return undefined;
+    const holders = this.#peers.holders(key16).map(({ pop }) => pop);
+    return this.fetchTimes.nearest(
+      except.length > 0 ? holders.filter((pop) => !except.includes(pop)) : holders,
+    );
   }
 
   #originOf(site: SiteId | undefined): Source {

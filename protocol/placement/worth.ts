@@ -63,6 +63,10 @@ export interface Surroundings {
   sizeOf(resource: number): number;
   /** The nearest other PoP that stores the resource, if there is one. */
   nearestPeer(resource: number): Source | undefined;
+  /** Whether another PoP of this location keeps the resource. */
+  isKeptElsewhere?(resource: number): boolean;
+  /** Like `nearestPeer`, without the PoPs of this location, which rely on its keeper. */
+  nearestOutside?(resource: number): Source | undefined;
   originOf(resource: number): Source;
   /** Storage of this PoP, bytes. */
   readonly storage: number;
@@ -235,6 +239,7 @@ export class Worth {
 
   /** Returns an order if demand at other PoPs justifies a copy now. */
   demandElsewhere(resource: number, now: number): CopyOrder | undefined {
+    if (this.#options.surroundings.isKeptElsewhere?.(resource)) return undefined;
     // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
     if (isPurged && !this.#options.surroundings.nearestPeer(resource)) return undefined;
@@ -394,7 +399,7 @@ export class Worth {
   savedMs(resource: number): number {
     const { surroundings } = this.#options;
     const size = surroundings.sizeOf(resource);
-    const peer = surroundings.nearestPeer(resource);
+    const peer = (surroundings.nearestOutside ?? surroundings.nearestPeer)(resource);
     const origin = surroundings.originOf(resource);
     const lastCopyMs = peer ? 0 : LAST_COPY_MS + LAST_COPY_TRANSFERS * size * origin.byteMs;
     return costMs(sourceOfMiss(peer, origin, size), size) + lastCopyMs;
@@ -405,6 +410,12 @@ export class Worth {
     const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
     this.stay += (unused - this.stay) * (this.stay > 0 ? STAY_STEP : 1);
     this.copies.evicted(resource);
+  }
+
+  /** Returns the requests of about the last hour at this PoP. */
+  lastHour(resource: number, now: number): number {
+    this.counts.read(resource, now, this.#ownCounts);
+    return this.#ownCounts[1] ?? 0;
   }
 
   /** Returns the requests of the last minutes at this PoP. */

@@ -39,6 +39,9 @@ export interface EntryLocation {
   readonly units: number;
 }
 
+/** Worth of a copy that is hardly needed, because a machine nearby keeps another one. No worth is lower. */
+export const SPARE = -1;
+
 /** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
   /** An entry is evicted before all that are worth more. */

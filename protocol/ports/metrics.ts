@@ -228,6 +228,11 @@ export const METRICS = {
     'source',
   ),
   pulled_bytes_total: counter('Bytes of blobs pulled from peers, by source of the replica.', 'source'),
+  location_pops: gauge('PoPs that divide the files of this location now, this one included.'),
+  location_handovers_total: counter(
+    'Files that this PoP has requested as their keeper from another PoP of its location, by outcome: taken or failed.',
+    'outcome',
+  ),
   peer_skips_total: counter(
     'Times that a peer was skipped after repeated failures, by the service that failed.',
     'service',

@@ -40,6 +40,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   ingest: () => import('./ingest.ts'),
   invalidate: () => import('./invalidate.ts'),
   join: () => import('./join.ts'),
+  location: () => import('./location.ts'),
   'many-sites': () => import('./many-sites.ts'),
   migrate: () => import('./migrate.ts'),
   plan: () => import('./plan.ts'),

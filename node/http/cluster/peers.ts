@@ -3,6 +3,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import type { Location } from '../../../protocol/placement/location.ts';
 import {
   allowanceMs,
   type Source,
@@ -11,8 +12,10 @@ import {
 } from '../../../protocol/placement/miss-cost.ts';
 import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { tagOf } from '../../../protocol/ports/entries.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
+import type { Replica } from '../../../protocol/replica.ts';
 import type { Claim } from '../../../protocol/replication/claims.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import {
@@ -41,6 +44,9 @@ export interface PeerFillDeps {
   readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
+  readonly location?: Pick<Location, 'keepersOf'>;
+  /** Whether a client can get a replica from its keeper without this PoP storing it. */
+  readonly passesThrough?: (replica: Replica) => boolean;
 }
 
 /** Attempts to find a fetcher that delivers, before a request goes to the origin. */
@@ -123,6 +129,9 @@ export class PeerSources implements PeerFill {
 
   async #whole(miss: Miss): Filled {
     const { replicas } = this.#deps;
+    const keepers = this.#keepersOf(miss);
+    const kept = keepers.length > 0 && (await this.#fromLocation(miss, keepers, UNKNOWN_BYTES));
+    if (kept) return kept;
     const holders = replicas.holders(miss.request.key16, miss.reachable());
     if (holders.length === 0) return this.#unheld(miss);
     const announced = replicas.sizeAtHolders(miss.request.key16) ?? 0;
@@ -132,6 +141,32 @@ export class PeerSources implements PeerFill {
     const found = await this.#fromHolders(miss, faster, size);
     if (found || slower.length === 0) return found ?? this.#unheld(miss);
     return void this.#passOver(miss, slower, size);
+  }
+
+  #keepersOf({ request, site }: Miss): readonly PopId[] {
+    return this.#deps.location?.keepersOf(tagOf(request.key16), site.id) ?? [];
+  }
+
+  /**
+   * Asks the keeper of a file in this location, whatever the catalogue says, which lists only a part of a large store. The
+   * PoP after it was the keeper before the location grew.
+   */
+  async #fromLocation(miss: Miss, keepers: readonly PopId[], size: number): ReturnType<Puller['pull']> {
+    const { puller, peers, replicas, passesThrough } = this.#deps;
+    const [keeper = peers.self, former, ...others] = keepers;
+    const pull = pullOf(miss, size);
+    const isForClient = miss.options.source === 'client' && passesThrough;
+    const kept =
+      keeper === peers.self
+        ? undefined
+        : await puller.pull(isForClient ? { ...pull, passesThrough } : pull, [keeper]);
+    if (kept) return kept;
+    const asked = [former, ...replicas.holders(pull.key16, others)];
+    return this.#fromHolders(
+      miss,
+      miss.reachable().filter((pop) => asked.includes(pop)),
+      size,
+    );
   }
 
   /** Waits for the home PoP only if that costs little, or if the file may be large. */
@@ -155,6 +190,9 @@ export class PeerSources implements PeerFill {
     const route = miss.isPatient ? 'fetcher' : this.#routeOf(miss, file);
     if (isArriving && route !== 'holders' && (route === 'origin' || !(await this.#isFollower(miss, file))))
       return undefined;
+    const keepers = this.#keepersOf(miss);
+    const kept = keepers.length > 0 && (await this.#fromLocation(miss, keepers, SLICE_BYTES));
+    if (kept) return kept;
     const holders = this.#deps.replicas.holders(miss.request.key16, miss.reachable());
     if (route === 'origin') return void this.#passOver(miss, holders, SLICE_BYTES);
     const found = await this.#fromHolders(miss, holders, SLICE_BYTES);

@@ -1,5 +1,5 @@
 import { codeOf } from '../../../protocol/errors.ts';
-import type { EntryPolicy, EntrySummary } from '../../../protocol/ports/entries.ts';
+import { type EntryPolicy, type EntrySummary, SPARE } from '../../../protocol/ports/entries.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import { decodeEntry, isMarkedSize, type KeyHash, keyAt, UNIT } from './format.ts';
 import type { IndexRow } from './index-file.ts';
@@ -80,7 +80,7 @@ export class Cleaner {
     while (this.#cleaning) await this.#cleaning;
     const { oldest } = this.#log;
     const { low, median } = this.#estimateWorth();
-    const floor = this.#isSparse ? KEEP_ALL : Math.min(median, worth);
+    const floor = this.#isSparse ? KEEP_ALL : low === SPARE ? SPARE : Math.min(median, worth);
     if (!oldest || (low >= worth && floor !== KEEP_ALL)) return false;
     this.#run(async () => {
       await this.#cleanSegment(oldest, floor);
@@ -123,6 +123,10 @@ export class Cleaner {
         continue;
       }
       const { low, median } = this.#estimateWorth();
+      if (oldest && low === SPARE) {
+        await this.#cleanSegment(oldest, SPARE, this.#isFull ? KEPT_SHARE : 1);
+        continue;
+      }
       if (await this.#options.policy.evictElsewhere(low)) continue;
       if (!oldest) return;
       const freed = await this.#cleanSegment(oldest, median, this.#isFull ? KEPT_SHARE : 1);

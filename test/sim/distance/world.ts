@@ -45,6 +45,8 @@ export interface Options {
   readonly running?: number;
   /** Number of further PoPs, which are beside the origin like the first. */
   readonly further?: number;
+  /** The PoPs that form a location, and the storage of each PoP. */
+  readonly location?: { readonly pops: readonly number[]; readonly budget?: number };
   /** Receives each request, reply and gossip message, with the name of its protocol or topic. */
   readonly sent?: (to: number, name: string, bytes: Uint8Array) => void;
 }
@@ -76,7 +78,8 @@ export class DistantCluster {
   readonly #pops: SimulatedPop[];
 
   private constructor(site: Partial<Site>, ownRequests: 'on' | 'off', options: Options) {
-    const { mirror, audit = 0, further = 0, sent } = options;
+    const { mirror, audit = 0, further = 0, sent, location } = options;
+    const isMember = (pop: number) => location?.pops.includes(pop) ?? false;
     const places = Array.from({ length: ORIGIN_MS.length + further }, (_, pop) => placeOf(pop));
     const clock = this.#clock;
     const draws = new SeededDraws(1);
@@ -85,6 +88,7 @@ export class DistantCluster {
     for (const [from, one] of places.entries())
       for (const [to, other] of places.entries())
         links.slow(from, to, ((one === NEAR) !== (other === NEAR) ? OCEAN_MS : NEIGHBOR_MS) / 2);
+    for (const from of location?.pops ?? []) for (const to of location?.pops ?? []) links.slow(from, to, 1);
     const revocations = { read: readRevocations };
     const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
     const base = loadConfig({ env: {}, cwd: '/' });
@@ -93,7 +97,7 @@ export class DistantCluster {
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       http: { ...base.http, ownRequests },
       mirror: { ...base.mirror, ...mirror },
-      storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+      storage: { ...base.storage, budget: location?.budget ?? 256 << 20, memory: 32 << 20, objects: 10_000 },
       cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
@@ -115,7 +119,7 @@ export class DistantCluster {
         new SimulatedPop({
           index,
           credentials,
-          config,
+          config: isMember(index) ? { ...config, cluster: { ...config.cluster, location: 'here' } } : config,
           clock,
           network,
           origin: { client: (own) => this.#originOf(index, own) },

@@ -140,6 +140,7 @@ beforeAll(async () => {
     running: LATE,
     audit: 1,
     sent: inspect,
+    location: { pops: [NEAR, EXCLUDED] },
   });
   cluster.origin.fields = [['surrogate-key', SECRET]];
   publish(pathOf('old'));

@@ -1,0 +1,31 @@
+import { NEAR_MS } from '../../protocol/placement/miss-cost.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { createDivider } from '../placement/divider.ts';
+import type { PopParts } from './parts.ts';
+
+/** Connects the divider to the other parts of its PoP. */
+export function dividerOf({ location, network, storage, resources, copying }: PopParts, { demand }: World) {
+  const { peers, streams, audience } = network;
+  const { replicas, worth } = storage;
+  location.divides = (id, pop) => {
+    const site = resources.sites.ofId(id);
+    // With `verify`, each file from a sibling would need the origin or a second witness.
+    const isTrusting = site !== undefined && (site.verify ?? 'none') === 'none';
+    return isTrusting && audience.allowsSelf(site) && audience.allows(site, pop);
+  };
+  return createDivider({
+    location,
+    worth,
+    peers,
+    streams,
+    demand,
+    isFit: (pop) =>
+      !network.isAvoided(pop) &&
+      network.follows(pop) &&
+      (peers.roundTripMs(pop, 'without-stalls') ?? 0) <= NEAR_MS,
+    isStored: (key16) => replicas.catalogue.has(key16),
+    isHeldBy: (key16, pop) => replicas.holders(key16, [pop]).length > 0,
+    isShareable: copying.isShareable,
+    pull: (key16, holder) => copying.pull({ key16, source: 'client' }, [holder]),
+  });
+}

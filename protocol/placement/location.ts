@@ -1,0 +1,80 @@
+import { BoundedMap } from '../bounded-map.ts';
+import type { Key16, PopId, SiteId } from '../ids.ts';
+import { hash32, rendezvousWeight } from '../math/rendezvous.ts';
+
+/** Maximum number of files that a PoP keeps in place of their keepers. */
+const RETAINED_MAX = 32_768;
+const NONE: readonly PopId[] = [];
+
+/** A PoP of a location. */
+export interface LocationMember {
+  readonly pop: PopId;
+  /** Its share of the files is proportional to this. */
+  readonly storageMiB: number;
+}
+
+/**
+ * The PoPs in one place that divide the files among themselves. A rendezvous hash selects the *keeper* of each file, so
+ * only the files of a PoP that comes or goes change theirs. The others take a file from its keeper, and store it only
+ * while it is hot.
+ */
+export class Location {
+  /** Undefined if this PoP is in no location. */
+  readonly name: string | undefined;
+  readonly self: LocationMember;
+  /** Files that their keeper does not have yet, or cannot take. Until then, this PoP keeps them like its own. */
+  readonly retained = new BoundedMap<Key16, 'offered' | 'unwanted'>(RETAINED_MAX);
+  /** Whether the files of a site are divided with a PoP. */
+  divides: (site: SiteId, pop: PopId) => boolean = () => false;
+  #siblings: readonly LocationMember[] = [];
+  #weights = new Map<PopId, { readonly hash: number; readonly storageMiB: number }>();
+
+  constructor(name: string | undefined, self: LocationMember) {
+    this.name = name;
+    this.self = self;
+  }
+
+  /** The other PoPs that take their share now. */
+  get siblings(): readonly LocationMember[] {
+    return this.#siblings;
+  }
+
+  set siblings(siblings: readonly LocationMember[]) {
+    this.#siblings = siblings;
+    this.#weights = new Map(
+      [this.self, ...siblings].map(({ pop, storageMiB }) => [pop, { hash: hash32(pop), storageMiB }]),
+    );
+  }
+
+  /** Returns the siblings that take their share of a site; all of them if the site is unknown. */
+  siblingsFor(site: SiteId | undefined): readonly PopId[] {
+    if (this.#siblings.length === 0) return NONE;
+    return this.#siblings.flatMap(({ pop }) => (site === undefined || this.divides(site, pop) ? pop : []));
+  }
+
+  /**
+   * Returns the keeper of a file, and then the PoPs that would replace it. Empty if the site is not divided.
+   *
+   * @param tag see `tagOf`; the store knows no more of the entries on its disk
+   */
+  keepersOf(tag: number, site: SiteId | undefined): readonly PopId[] {
+    const siblings = this.siblingsFor(site);
+    if (siblings.length === 0) return NONE;
+    return [this.self.pop, ...siblings]
+      .map((pop) => ({ pop, score: this.#scoreOf(tag, pop) }))
+      .sort((a, b) => b.score - a.score || (a.pop < b.pop ? -1 : 1))
+      .map(({ pop }) => pop);
+  }
+
+  /** Returns the keeper of a file, unless that is this PoP. */
+  otherKeeperOf(tag: number, site: SiteId | undefined): PopId | undefined {
+    const [keeper] = this.keepersOf(tag, site);
+    return keeper === this.self.pop ? undefined : keeper;
+  }
+
+  /** Weighted rendezvous hashing, by the logarithmic method of Schindelhauer and Schomaker (2005). */
+  #scoreOf(tag: number, pop: PopId): number {
+    const { hash = 0, storageMiB = 0 } = this.#weights.get(pop) ?? {};
+    return storageMiB / -Math.log((rendezvousWeight(tag, hash) + 0.5) / 2 ** 32);
+  }
+}
