@@ -55,6 +55,12 @@ const step = v.object({
 });
 type Step = v.InferOutput<typeof step>;
 
+interface State {
+  readonly isHeld: boolean;
+  /** Whether this PoP is in no cluster. */
+  readonly isAlone: boolean;
+}
+
 interface Needs extends Naming {
   readonly store: Pick<Store, 'replicas' | 'worth'>;
   readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
@@ -95,6 +101,10 @@ export const explain = method({
     const standing = held ? store.replicas.validity(held) : 'gone';
     const newFile = store.worth.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
+    const uncacheable = daemon.edge.fills.cacheability.whyUncacheable(key16);
+    const state = { isHeld: held !== undefined, isAlone: !identity.membership };
+    // What cannot be stored has no worth, and is never copied.
+    const worth = held || !(uncacheable || rules?.action) ? store.replicas.explainWorth(key16) : undefined;
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
@@ -107,7 +117,8 @@ export const explain = method({
               result,
               index: newFile?.rates && newFile.index,
               action: rules?.action,
-              uncacheable: daemon.edge.fills.cacheability.whyUncacheable(key16),
+              uncacheable,
+              isAlone: state.isAlone,
               unkeyed: [...new Set(replicas.flatMap(({ headers }) => unkeyedIn(headers)))],
               hasQuery: keysOf(daemon, key16).key.includes('?'),
             }),
@@ -116,9 +127,9 @@ export const explain = method({
         demandStep(explanation.demand, nameOf),
         ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
         ...forecastSteps(explanation.forecasts),
-        ...decisionSteps(explanation, nameOf),
+        ...decisionSteps(explanation, state, nameOf),
         ...targetSteps(explanation.targets, identity.self, nameOf),
-        ...worthSteps(store.replicas.explainWorth(key16)),
+        ...worthSteps(worth, state),
         ...transferSteps(result),
         ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
       ],
@@ -212,10 +223,15 @@ const forecastSteps = (forecasts: ForecastExplanation['forecasts']): Step[] =>
     },
   }));
 
-function decisionSteps({ decided, planned }: ForecastExplanation, nameOf: (pop: PopId) => string): Step[] {
+function decisionSteps(
+  { decided, planned }: ForecastExplanation,
+  { isAlone }: State,
+  nameOf: (pop: PopId) => string,
+): Step[] {
   const at = planned.madeAt || null;
-  if (decided) return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at)];
-  const verdict = 'planned from forecasts of this PoP: the cluster has decided nothing yet';
+  if (decided && (decided.agreed || !isAlone))
+    return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at)];
+  const verdict = `planned from forecasts of this PoP${isAlone ? '' : ': the cluster has decided nothing yet'}`;
   return [{ step: 'decision', verdict, code: null, at, facts: { epoch: planned.epoch } }];
 }
 
@@ -302,7 +318,7 @@ const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
 };
 
 /** The worth, compared with the last evicted response, and whether a copy is worth its space. */
-function worthSteps(explanation: WorthExplanation | undefined): Step[] {
+function worthSteps(explanation: WorthExplanation | undefined, { isHeld, isAlone }: State): Step[] {
   if (!explanation) return [];
   const { requestsPerHour, savedMs, bytes, worth, lastEvicted, copy } = explanation;
   const product = `${figure(requestsPerHour)} requests per hour × ${Math.round(savedMs)} ms saved`;
@@ -312,16 +328,22 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
       : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
   const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
-  const steps: Step[] = [{ step: 'plan', verdict, code: null, at: null, facts }, missStep(explanation.miss)];
-  if (!copy) return steps;
+  const steps: Step[] = [
+    { step: 'plan', verdict, code: null, at: null, facts },
+    missStep(explanation.miss, isAlone),
+  ];
+  if (!copy || (isAlone && !isHeld && copy.kind === 'demand')) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
-  const because = `because of ${COPY_REASONS[kind]} (chance ${chance}, trust ${trust})`;
+  const reason = isAlone && kind === 'demand' ? 'earlier demand' : COPY_REASONS[kind];
+  const because = `because of ${reason} (chance ${chance}, trust ${trust})`;
   return [
     ...steps,
     {
       step: 'plan',
-      verdict: refusal ? `no copy ${because}: ${REFUSALS[refusal]}` : `copied ${because}`,
+      verdict: refusal
+        ? `no copy ${because}: ${REFUSALS[refusal]}`
+        : `${isHeld ? 'copied' : 'worth a copy'} ${because}`,
       code: refusal ?? null,
       at: null,
       facts: { chance, trust },
@@ -329,12 +351,12 @@ function worthSteps(explanation: WorthExplanation | undefined): Step[] {
   ];
 }
 
-function missStep({ originMs, peerMs, source }: WorthExplanation['miss']): Step {
+function missStep({ originMs, peerMs, source }: WorthExplanation['miss'], isAlone: boolean): Step {
   const fromOrigin = `a miss would take ${Math.round(originMs)} ms from the origin`;
   const winner = source === 'peer' ? 'that PoP' : 'the origin';
   const verdict =
     peerMs === undefined
-      ? `${fromOrigin}; no other PoP stores it`
+      ? `${fromOrigin}${isAlone ? '' : '; no other PoP stores it'}`
       : `${fromOrigin} and ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
   const facts = { originMs, ...(peerMs !== undefined && { peerMs }) };
   return { step: 'plan', verdict, code: null, at: null, facts };

@@ -108,7 +108,7 @@ export const replicas = method({
       'fetched by',
     ];
     const lines = rows.map((each) => [
-      each.variant === '' ? each.key : `${each.key} [${each.variant}]`,
+      each.variant === '' ? each.key : `${each.key} [${variantText(each.variant)}]`,
       each.status,
       bytes(each.size),
       each.tier,
@@ -123,6 +123,14 @@ export const replicas = method({
     return `${table(titles, lines)}\n${rows.length} of ${total}${more}`;
   },
 });
+
+/** Turns the lines of a variant, a name and then `=value` or `-`, into `accept: text/html; no cookie`. */
+const variantText = (variant: string): string =>
+  variant
+    .replace(/([^\n]*)\n(?:=([^\n]*)|-)\n/g, (_, name: string, value?: string) =>
+      value ? `${name}: ${value}; ` : `no ${name}; `,
+    )
+    .replace(/; $/, '');
 
 function rowOf(
   { store: { replicas: index, blobs }, identity }: Needs,

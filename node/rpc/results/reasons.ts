@@ -44,6 +44,8 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   readonly uncacheable: Uncacheable | undefined;
   readonly result: CopyResult | undefined;
   readonly hasQuery: boolean;
+  /** Whether this PoP is in no cluster, so that nothing is mirrored. */
+  readonly isAlone?: boolean;
   /** Names of the unknown request headers for whose values responses are stored. */
   readonly unkeyed?: readonly string[];
   /** The index that has listed it as new, until its first request here. */
@@ -54,7 +56,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
 
 /** Says in a sentence why a resource is or is not stored at this PoP. */
 export function reasonOf(findings: Findings): string {
-  const { source, hasQuery, demand, action, index, unkeyed = [] } = findings;
+  const { source, hasQuery, demand, action, index, isAlone, unkeyed = [] } = findings;
   if (action) {
     const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
     return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
@@ -68,19 +70,20 @@ export function reasonOf(findings: Findings): string {
       'That response serves only the same values, and stays on this PoP. If a header changes no response and is no ' +
       'credential, add it to `harmlessHeaders` of the site.'
     );
-  const unshared = hasQuery && !demand ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
+  const unshared = hasQuery && !demand && !isAlone ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
   return `It is here because ${SOURCES[source]}.${unshared}`;
 }
 
 const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with a query needs ${QUERY_PREFIXES_MIN}`;
 
-function absenceOf({ uncacheable, result, targets, demand, hasQuery, index }: Findings): string {
+function absenceOf({ uncacheable, result, targets, demand, hasQuery, index, isAlone }: Findings): string {
   if (uncacheable) return UNCACHEABLE[uncacheable];
   if (result === 'mirrored') return 'a copy was made and has been evicted or purged';
   if (result) return `the last copy ended with ${result}`;
   const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;
   if (exclusion) return `this PoP receives no clients for it, because ${EXCLUSIONS[exclusion]}`;
   if (index) return `${index} lists it as new, but a request here is not likely enough yet for its size`;
-  if (demand) return 'it was purged or evicted, or a copy has not been worth its space yet';
-  return hasQuery ? TOO_FEW_NETWORKS : 'it was purged or evicted, or no client has requested it';
+  if (demand)
+    return `it was purged or evicted${isAlone ? '' : ', or a copy has not been worth its space yet'}`;
+  return hasQuery && !isAlone ? TOO_FEW_NETWORKS : 'it was purged or evicted, or no client has requested it';
 }
