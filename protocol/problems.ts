@@ -16,6 +16,16 @@ export interface ProblemKind {
 }
 
 const KINDS = {
+  SITE_FAILING: {
+    meaning: 'The clients of a site get errors. `status` and `doctor` begin with it, but `lacks` omits it.',
+    subject: 'site',
+    effect: 'Clients get errors.',
+    isUnlisted: true,
+  },
+  CLOCK_WRONG: {
+    meaning: 'The clock differs by more than 30 s from most peers and origins.',
+    effect: 'Responses, signed URLs and certificates may expire too early or too late.',
+  },
   ORIGIN_DOWN: {
     meaning: 'The origin of a site does not respond.',
     subject: 'site',
@@ -78,6 +88,11 @@ const KINDS = {
   PEER_LEFT_BEHIND: { meaning: 'The release of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
   MEMBERS_WITHHELD: { meaning: 'A new list of members waits for PoPs that cannot read it.' },
+  PEER_CHARTER_DIFFERS: {
+    meaning: 'A connected PoP has an older charter, or another of the same version.',
+    subject: 'PoP',
+    effect: 'Its clients get other sites or rules.',
+  },
   PRESET_OUTDATED: { meaning: 'A preset has been corrected since it was signed.', subject: 'site' },
   FRONT_FAILING: { meaning: 'The front does not work correctly.', hasOneColon: true },
   FRONT_NOT_CLEARED: {
@@ -143,6 +158,8 @@ export interface Problem {
   readonly what: string;
   /** Null if the operator can only wait, or if `what` says it all. */
   readonly remedy: string | null;
+  /** When it began, Unix ms, if the part that finds it knows. */
+  readonly since?: number | undefined;
 }
 
 export const problem = (code: ProblemCode, what: string, remedy: string | null, subject = ''): Problem => ({

@@ -4,7 +4,7 @@ import { type Config, type Explained, loadConfig } from '../config/config.ts';
 import { flagOf } from '../config/keys.ts';
 import { type Diagnosis, diagnose, failedCheck } from '../doctor/doctor.ts';
 import { warning } from '../doctor/finding.ts';
-import { type CommandIo, jsonText, table } from '../platform/terminal.ts';
+import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
 import { rpcClient } from '../rpc/client.ts';
 
 export interface DoctorOptions {
@@ -38,7 +38,9 @@ export async function doctor(
     ...message.split('\n').map((line) => [status, check, line]),
     ...(remedy === null ? [] : [['', '', `→ ${remedy}`]]),
   ]);
-  const text = `${table(['result', 'check', 'finding'], rows)}\n\nerrors: ${errors}, warnings: ${warnings}`;
+  const clients = findings.find(({ check, status }) => check === 'clients' && status !== 'skipped');
+  const first = clients ? `${printable(clients.message)}\n\n` : '';
+  const text = `${first}${table(['result', 'check', 'finding'], rows)}\n\nerrors: ${errors}, warnings: ${warnings}`;
   io.stdout.write(`${options.json ? jsonText({ ok: errors === 0, errors, warnings, findings }) : text}\n`);
   return errors === 0;
 }

@@ -19,9 +19,11 @@ import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
 import { LogDemand } from '../ingest/demand.ts';
+import { Clocks } from '../monitor/clocks.ts';
 import { Measurements } from '../monitor/measurements.ts';
 import { Monitor } from '../monitor/monitor.ts';
 import type { Parts as MonitorParts } from '../monitor/parts.ts';
+import { SiteFailures } from '../monitor/site-failures.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
 import { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
@@ -175,6 +177,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     tokens: new PurgeTokens(config.dataDir),
     logDemand: new LogDemand(pop),
     measurements: new Measurements(metrics),
+    clocks: new Clocks(clock, pop.edge.witness.originClock),
+    failures: new SiteFailures({ ...pop, clock }),
   };
   const addresses: { http?: string | undefined; dns?: string; rpc: string[] } = { rpc: [] };
   let phase: Phase = 'starting';

@@ -9,6 +9,7 @@ import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
+import type { SiteFailures } from '../monitor/site-failures.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
 import type { EdgeTls } from '../tls/certificates.ts';
@@ -21,6 +22,7 @@ const CERTIFICATES_MAX = 200;
 
 interface Parts extends Pick<Pop, 'actors' | 'store' | 'operator' | 'network'> {
   readonly config: Config;
+  readonly failures: SiteFailures;
   readonly identity: Identity;
 }
 
@@ -61,7 +63,24 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: Or
     );
     return forecastErrors(status.forecastAccuracy);
   });
+  metrics.sample('time_seconds', () => Date.now() / 1000);
+  sampleSites(metrics, parts);
   sampleRetired(metrics, parts);
+}
+
+function sampleSites(metrics: MetricsRegistry, { failures }: Parts): void {
+  metrics.sample('site_failing_since_timestamp_seconds', () =>
+    failures.list().map(({ site, status, rule = '', change = '', since }) => ({
+      labels: { site, status: String(status), rule, change },
+      value: failures.unixTime(since) / 1000,
+    })),
+  );
+  metrics.sample('site_changed_timestamp_seconds', () =>
+    [...failures.changes.latest].map(([site, { name, at }]) => ({
+      labels: { site, change: name },
+      value: failures.unixTime(at) / 1000,
+    })),
+  );
 }
 
 /** Defines the retired metrics that have a value, and that nothing else counts. */

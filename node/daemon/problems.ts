@@ -11,7 +11,10 @@ import type { Identity } from '../cluster/identity.ts';
 import { presetProblems } from '../cluster/outdated-presets.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
+import { charterProblems } from '../monitor/charter-problems.ts';
+import type { Clocks } from '../monitor/clocks.ts';
 import { type Measurements, measuredProblems } from '../monitor/measurements.ts';
+import type { SiteFailures } from '../monitor/site-failures.ts';
 import { CANNOT_FOLLOW, incompatibilityOf } from '../network/incompatibility.ts';
 import type { Memory } from '../platform/memory.ts';
 import { auditProblems, auditsOf } from '../rpc/results/audits.ts';
@@ -41,7 +44,9 @@ export interface Examined
   > {
   readonly certificates: Pick<AutomaticCertificates, 'problems'>;
   readonly clock: Clock;
+  readonly clocks: Pick<Clocks, 'problems'>;
   readonly config: Config;
+  readonly failures: Pick<SiteFailures, 'changes' | 'problems'>;
   readonly identity: Identity;
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
@@ -56,6 +61,9 @@ export interface Examined
  */
 export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Problem[] {
   return [
+    ...pop.failures.problems(),
+    ...pop.clocks.problems(),
+    ...charterProblems(pop),
     ...blockingProblems(pop),
     ...measuredProblems(pop.measurements.latest, pop.clock.now()),
     ...resourceProblems(pop),

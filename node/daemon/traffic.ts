@@ -6,20 +6,15 @@ import { isFromStore } from '../http/cache/source.ts';
 /** Seconds over which the rate is averaged. */
 const RATE_SECONDS = 60;
 
-/** Client requests since the start, by how they were answered. */
+/** Requests for resources since the start: where their misses went, and what copies have saved. */
 export class Traffic {
   readonly #perSecond = new Float64Array(RATE_SECONDS);
   readonly #worth: Pick<ReplicaWorth, 'missMs'>;
   readonly #events: Events;
   #second = 0;
-  total = 0;
-  hits = 0;
   peerFills = 0;
   originFills = 0;
   mirroredHits = 0;
-  bytes = 0;
-  /** Sum of the times to the first byte, real ms. */
-  waitMs = 0;
   /** Estimate of the waiting time that first hits on copies saved, real ms. */
   savedMs = 0;
   /** Estimate of the bytes that a cache without copies and peers would have fetched from origins. */
@@ -35,13 +30,9 @@ export class Traffic {
     this.#advance(nowMs);
     const slot = this.#second % RATE_SECONDS;
     this.#perSecond[slot] = (this.#perSecond[slot] ?? 0) + count;
-    this.total += count;
-    this.bytes += count * bytes;
-    this.waitMs += count * waitMs;
     const isHit = isFromStore(hit);
-    if (isHit) this.hits += count;
-    else if (hit === 'peer') this.peerFills += 1;
-    else this.originFills += count;
+    if (hit === 'peer') this.peerFills += 1;
+    else if (!isHit) this.originFills += count;
     if (mirrored || !isHit) this.plainOriginBytes += count * bytes;
     if (mirrored && hit === 'hit') {
       this.mirroredHits += 1;

@@ -1,13 +1,15 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { type Certificate, CLOCK_TOLERANCE_MS } from '../../protocol/membership/certificate.ts';
+import { CLOCK_REMEDY } from '../../protocol/monitoring/clock-check.ts';
 import { instant, span } from '../platform/terminal.ts';
+import { asSentence } from '../platform/wording.ts';
 import { type Finding, failure, ok, PROBE_MS, skipped, warning } from './finding.ts';
 import type { OriginProbe } from './origins.ts';
 
 /** Largest harmless difference to an origin's clock, ms. Servers cache their `Date` for a second or two. */
 const SKEW_MAX_MS = 2000;
-const REMEDY = 'Synchronize the clock with NTP, for example with `timedatectl set-ntp true`.';
+const REMEDY = asSentence(CLOCK_REMEDY);
 
 /** Checks the clock with the system's time service, the origins and the start of the certificate. */
 export async function checkClock(
@@ -26,7 +28,10 @@ export async function checkClock(
   return [
     ...findings,
     Math.abs(skewMs) > SKEW_MAX_MS
-      ? warning(difference, `${REMEDY} Check the origin, too.`)
+      ? (Math.abs(skewMs) > CLOCK_TOLERANCE_MS ? failure : warning)(
+          difference,
+          `${REMEDY} Check the origin, too.`,
+        )
       : ok('agrees with the origin'),
   ];
 }

@@ -6,6 +6,7 @@ import { fileShortage } from '../platform/open-files.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
+import { failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
 import { type Finding, failure, findingOf, ok, reasonOf, skipped, warning } from './finding.ts';
 
 export interface DaemonReport extends Result<'peers'> {
@@ -37,6 +38,19 @@ const CHECKED_ELSEWHERE: readonly ProblemCode[] = [
   'POP_CERTIFICATE_EXPIRES',
 ];
 
+/** Names the sites that fail for their clients, at any PoP. The first finding is the first line of `doctor`. */
+export function checkClients(daemon: DaemonReport | undefined): Finding[] {
+  // A daemon of an earlier release does not know.
+  if (!daemon?.status.failingSites)
+    return [skipped('What clients get is known only to a running daemon of this release.')];
+  const { failingSites, cluster, now } = daemon.status;
+  if (failingSites.length === 0) return [ok(NO_SITE_FAILS)];
+  return failingSites.map((failing) => {
+    const { problem, effect } = failureLines([failing], cluster !== null, now) ?? {};
+    return failure(`${problem} ${effect}`, failing.remedy);
+  });
+}
+
 export function checkDaemon(
   daemon: DaemonReport | undefined,
   { dataDir, origin, tables, cluster }: Config,
@@ -51,7 +65,10 @@ export function checkDaemon(
   const { name, version, ready, problems } = daemon.status;
   const findings = problems
     .filter(({ code }) => !PROBLEMS[code].isUnlisted && !CHECKED_ELSEWHERE.includes(code))
-    .map(findingOf);
+    .map(
+      (one): Finding =>
+        one.code === 'CLOCK_WRONG' ? { ...findingOf(one), status: 'error' } : findingOf(one),
+    );
   const maxOf = (limit: string) => daemon.status.limits?.find((row) => row.name === limit)?.max;
   const shortage = fileShortage(maxOf('process.files'), maxOf('http.connections') ?? 0);
   if (shortage) findings.push(warning(shortage.what, shortage.remedy));

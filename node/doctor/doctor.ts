@@ -9,7 +9,7 @@ import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import { checkChallenges } from './challenges.ts';
 import { checkClock } from './clock.ts';
-import { checkDaemon, queryDaemon } from './daemon.ts';
+import { checkClients, checkDaemon, queryDaemon } from './daemon.ts';
 import { checkDelegation } from './delegation.ts';
 import { checkCertificate, checkCharter, checkTls } from './documents.ts';
 import { checkDisk, checkPrivileges } from './files.ts';
@@ -50,6 +50,7 @@ export async function diagnose(
     ];
 
   const checks: Record<string, () => Findings> = {
+    clients: () => checkClients(daemon),
     daemon: () => checkDaemon(daemon, config),
     clock: async () => checkClock(await origins, membership?.own),
     ports: () => checkPorts(config, daemon !== undefined),

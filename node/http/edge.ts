@@ -34,6 +34,7 @@ import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { type Listening, Reports } from './reports.ts';
 import { handle, type OnAdmitted, type Parts, receive } from './request-path.ts';
+import type { Witness } from './witness.ts';
 
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
@@ -70,6 +71,7 @@ export class Edge {
   /** Counts all responses, also those of HTTP threads. */
   readonly responses: ResponseCounts;
   readonly sample: RequestSample;
+  readonly witness: Witness;
   readonly fills: Fills;
   readonly copying: Copying;
   readonly refresher: Refresher;
@@ -99,6 +101,7 @@ export class Edge {
     this.responses = reports.responses;
     this.sample = reports.sample;
     const exchanges = new Exchanges(context, clients);
+    this.witness = reports.witness;
     const admission = new Admission(
       { ...options, via },
       {

@@ -16,6 +16,7 @@ import { type HttpRequest, hostOf } from './messages/messages.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
 import { withWaitRecorded } from './waits.ts';
+import { Witness } from './witness.ts';
 
 /** The parts that work ahead of requests, and learn from them. */
 export interface Listening {
@@ -29,6 +30,7 @@ export class Reports {
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
   readonly responses = new ResponseCounts();
   readonly sample = new RequestSample();
+  readonly witness: Witness;
   readonly #context: EdgeContext;
   readonly #ahead: Listening;
   readonly #used = new WeakSet<Replica>();
@@ -36,11 +38,13 @@ export class Reports {
   constructor(context: EdgeContext, ahead: Listening) {
     this.#context = context;
     this.#ahead = ahead;
+    this.witness = new Witness(context.deps.clock);
   }
 
   /** Returns the reply to deliver. Advice compares the bodies of some, which are gone after the delivery. */
   watched(exchange: OpenExchange, reply: Reply): Reply {
     this.#context.noticeTwin(exchange.resolved, { status: reply.status, headers: reply.fields });
+    this.witness.received(reply, exchange.startedAt);
     return withWaitRecorded(this.#context, exchange, reply);
   }
 
@@ -65,7 +69,8 @@ export class Reports {
     const { request, resolved } = requested;
     const { status, bytes, source, count, weight, rule = source.action?.rule.name } = served;
     const { kind, stored } = source;
-    const durationMs = deps.clock.monotonic() - startedAt;
+    const now = deps.clock.monotonic();
+    const durationMs = now - startedAt;
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
@@ -85,6 +90,7 @@ export class Reports {
         ...outcome,
       });
     }
+    this.witness.served(client, requested, served, now);
     const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
     this.recorder.finished({
       head: request.head,
@@ -133,7 +139,8 @@ export class Reports {
     this.countRefusal(error.code);
     if (error.code === 'INTERNAL') deps.log.error('request failed', { reason: error.stack ?? error.message });
     if (!sent) return;
-    const site = deps.site(hostName(hostOf(head).toLowerCase()))?.id;
+    const host = hostName(hostOf(head).toLowerCase());
+    const site = deps.site(host)?.id;
     const durationMs = startedAt === undefined ? 0 : deps.clock.monotonic() - startedAt;
     this.responses.add(site ?? NO_SITE, sent.status, false, sent.bytes, durationMs);
     this.sample.countUncacheable(site ?? NO_SITE);
@@ -145,6 +152,8 @@ export class Reports {
       const status = sent.status === 421 || sent.status < 400 ? 0 : sent.status;
       this.sample.keep({ ...request, address: client.address, status, isCacheable: false, weight });
     }
+    if (site === undefined) this.witness.misdirected(host);
+    else this.witness.refused(client, site, head, { status: sent.status, code: error.code });
     this.recorder.finished({
       head,
       client,

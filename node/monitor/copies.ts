@@ -1,8 +1,8 @@
 import type { CopyReport } from '../../protocol/monitoring/messages.ts';
 import { counted, span } from '../platform/terminal.ts';
+import { listed } from '../platform/wording.ts';
 import type { Copy } from '../rpc/methods/spread.ts';
 import type { PopState } from './pops.ts';
-import { listed } from './wording.ts';
 
 /** One resource at one PoP. `report` is undefined if the PoP has not replied. */
 export interface Placement {

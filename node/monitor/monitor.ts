@@ -3,13 +3,17 @@ import type { Supervisor } from '../../actors/kernel/supervisor.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
 import type { Key16, PopId } from '../../protocol/ids.ts';
 import { COPIES_PROTOCOL } from '../../protocol/monitoring/messages.ts';
+import { SITES_PROTOCOL, type SitesRequest } from '../../protocol/monitoring/site-messages.ts';
 import type { PopEvent } from '../../protocol/ports/events.ts';
 import type { History } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
+import type { SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import type { Reported } from '../rpc/results/clients.ts';
 import { CopyLog } from './copy-log.ts';
 import type { Parts } from './parts.ts';
 import { type Message, Recorder, type RecorderMessage, type Survey } from './recorder.ts';
+import { SiteReporter } from './site-reporter.ts';
 
 /** Longest wait for the recorder, which may still be loading its history, and for its last write, real ms. */
 const LOAD_MS = 60_000;
@@ -22,12 +26,13 @@ const STOP_MS = 5_000;
 export class Monitor {
   readonly #parts: Parts;
   readonly #copies: CopyLog;
+  readonly #sites: SiteReporter;
   readonly #actor: ActorRef<RecorderMessage>;
   readonly #supervisor: Supervisor;
   readonly #started: Promise<void>;
   readonly #unsubscribe: () => void;
   /** The running behavior, only to be read. */
-  #recorder: Pick<Recorder, 'since'> | undefined;
+  #recorder: Pick<Recorder, 'since' | 'peerProblems'> | undefined;
 
   constructor(parts: Parts) {
     const { actors, events, streams, log } = parts;
@@ -36,9 +41,11 @@ export class Monitor {
     this.#copies = new CopyLog(parts);
     this.#unsubscribe = events.subscribe((event) => this.#copies.record(event as PopEvent));
     streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
+    this.#sites = new SiteReporter(parts);
+    streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
     system.run<RecorderMessage, Message>(this.#actor, (context) => {
-      const recorder = new Recorder(parts, this.#copies, context);
+      const recorder = new Recorder(parts, this.#copies, this.#sites, context);
       this.#recorder = recorder;
       return recorder;
     });
@@ -51,6 +58,17 @@ export class Monitor {
   /** Returns when a PoP was first seen, was lost or came back, Unix ms. */
   since(pop: PopId): number | undefined {
     return this.#recorder?.since(pop);
+  }
+
+  /** Returns the problems in the current reports of the other PoPs. Waits for nothing. */
+  peerProblems(): Reported[] {
+    return this.#recorder?.peerProblems() ?? [];
+  }
+
+  async sites(query: SitesQuery): Promise<SitesResult> {
+    const { sitesOf } = await import('./sites.ts');
+    const own = (request: SitesRequest) => this.#sites.report(request);
+    return sitesOf(this.#parts, (await this.#survey()).pops, own, query);
   }
 
   history(pop: string | undefined, spanMs: number): Promise<History> {

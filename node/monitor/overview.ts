@@ -3,6 +3,7 @@ import type { Announcement } from '../../protocol/demand/announcement.ts';
 import { type PopReport, ROWS_MAX } from '../../protocol/monitoring/messages.ts';
 import { counted } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
+import { fileName } from '../platform/wording.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
@@ -11,7 +12,6 @@ import type { Parts } from './parts.ts';
 import type { PopState } from './pops.ts';
 import { clusterProblems, headlineOf } from './problems.ts';
 import { announcements, keyOf } from './resources.ts';
-import { fileName } from './wording.ts';
 
 /** Builds the result of the RPC method `overview`. `recentOf` returns the recent request rates of a PoP. */
 export async function overviewOf(

@@ -15,15 +15,19 @@ import type { EventHub } from '../rpc/events.ts';
 import type { MethodNeeds, Result } from '../rpc/methods/methods.ts';
 import type { Naming } from '../rpc/results/names.ts';
 import type { Store } from '../storage/storage.ts';
+import type { Clocks } from './clocks.ts';
 import type { Measurements } from './measurements.ts';
+import type { SiteFailures } from './site-failures.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
 export interface Parts extends World, Naming, Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog'> {
   readonly actors: Actors;
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };
-  readonly edge: Pick<Edge, 'parse'>;
+  readonly clocks: Pick<Clocks, 'reported'>;
+  readonly edge: Pick<Edge, 'core' | 'parse' | 'responses'>;
   readonly events: EventHub;
+  readonly failures: SiteFailures;
   readonly gossip: Gossip;
   readonly identity: Identity;
   readonly measurements: Pick<Measurements, 'take'>;
@@ -34,9 +38,7 @@ export interface Parts extends World, Naming, Pick<MethodNeeds, 'census' | 'drai
   readonly puller: Pick<Puller, 'progress'>;
   readonly store: Store;
   readonly streams: Streams;
-  readonly traffic: Readonly<
-    Record<'total' | 'hits' | 'mirroredHits' | 'waitMs' | 'savedMs' | 'plainOriginBytes', number>
-  >;
+  readonly traffic: Readonly<Record<'mirroredHits' | 'savedMs' | 'plainOriginBytes', number>>;
   status(): Promise<Result<'status'>>;
   table(): RoutingTable;
 }

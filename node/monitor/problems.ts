@@ -1,9 +1,10 @@
 import { PROBLEMS } from '../../protocol/problems.ts';
 import { CANNOT_FOLLOW } from '../network/incompatibility.ts';
 import { counted, decimal, span } from '../platform/terminal.ts';
+import { listed } from '../platform/wording.ts';
 import type { Overview, Problem } from '../rpc/methods/overview.ts';
+import { type FailingSite, failingSitesOf, failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
 import type { PopState } from './pops.ts';
-import { listed } from './wording.ts';
 
 const MINUTE_MS = 60_000;
 
@@ -17,6 +18,7 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
   const causes = reported.filter(
     ({ code, subject }) =>
+      code !== 'SITE_FAILING' &&
       !(PROBLEMS[code].followsLoss && lost.length > 0) &&
       !(code === 'PEER_LEFT_BEHIND' && incompatible.some(({ name }) => name === subject)),
   );
@@ -28,6 +30,7 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
     loss(pop, awaited.has(pop.id) ? ['Purges wait for it.', ...quorum] : quorum),
   );
   return [
+    ...failingSites(pops, now).map((failing) => failure(failing, pops.length)),
     ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
     ...incompatible.map(leftBehind),
     // A row has one sentence, so PoPs share it only if all details are equal.
@@ -40,6 +43,22 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
     ...pops.filter(({ state }) => state === 'drained').map((pop) => maintenance(pop, now)),
   ];
 }
+
+const failingSites = (pops: readonly PopState[], now: number): FailingSite[] =>
+  failingSitesOf(
+    pops.flatMap(({ name, isUp, report }) => (isUp && report ? [{ name, problems: report.problems }] : [])),
+    now,
+  );
+
+const failure = ({ site, what, remedy, since, pops }: FailingSite, all: number): Problem => ({
+  severity: 'failing',
+  ...(site !== '' && { site }),
+  pops,
+  what,
+  since,
+  effect: `Clients get errors at ${pops.length === all && all > 2 ? `all ${all} PoPs` : listed(pops)}.`,
+  remedy,
+});
 
 /** If all other PoPs seem lost, the fault is more likely here. */
 const isIsolated = (pops: readonly PopState[]): boolean =>
@@ -103,7 +122,7 @@ function maintenance({ name, since, drain, isUp, report }: PopState, now: number
   };
 }
 
-/** Answers in two short sentences whether everything is all right. */
+/** Answers in a few short sentences whether clients are served, and whether everything else is all right. */
 export function headlineOf(
   pops: readonly PopState[],
   problems: readonly Problem[],
@@ -111,14 +130,19 @@ export function headlineOf(
 ): Overview['headline'] {
   const [first] = problems;
   const before = lastEvent(pops, now);
-  if (!first)
-    return {
-      problem: '',
-      effect: pops.length > 1 ? `All ${pops.length} PoPs are well.` : `${pops[0]?.name} is well.`,
-      before,
-    };
+  const failing = failureLines(failingSites(pops, now), pops.length > 1, now);
+  if (failing) return { ...failing, before };
+  if (!first) {
+    const well = pops.length > 1 ? `All ${pops.length} PoPs are well.` : `${pops[0]?.name} is well.`;
+    return { problem: '', effect: `${NO_SITE_FAILS} ${well}`, before };
+  }
   if (first.severity === 'warning' || isIsolated(pops)) {
-    const effect = problems.length > 1 ? `See also ${counted(problems.length - 1, 'more row')} below.` : '';
+    const more = problems.length > 1 ? ` See also ${counted(problems.length - 1, 'more row')} below.` : '';
+    // These leave open what clients get.
+    const isOpen = pops.some(({ report }) =>
+      report?.problems.some(({ code }) => code === 'NO_SITE' || code === 'ORIGIN_DOWN'),
+    );
+    const effect = `${isOpen || isIsolated(pops) ? '' : NO_SITE_FAILS}${more}`.trim();
     return { problem: `${first.what}.`, effect, before };
   }
   const state = first.severity === 'lost' ? 'lost' : 'drained';

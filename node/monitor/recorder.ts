@@ -8,13 +8,15 @@ import { FULL_MESH } from '../../protocol/membership/topology.ts';
 import { popReport, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
 import { TrafficHistory } from '../../protocol/monitoring/traffic-history.ts';
 import type { History } from '../rpc/methods/history.ts';
+import type { Reported } from '../rpc/results/clients.ts';
 import { popName } from '../rpc/results/names.ts';
 import { Archive } from './archive.ts';
 import type { CopyLog } from './copy-log.ts';
 import { Members } from './members.ts';
 import type { Parts } from './parts.ts';
 import { type PopState, popStates } from './pops.ts';
-import { Reporter } from './reporter.ts';
+import { onOwnClock, Reporter } from './reporter.ts';
+import type { SiteReporter } from './site-reporter.ts';
 
 /** Interval between two reports, real ms. It grows with the cluster, so that a PoP receives at most 5 per second. */
 const INTERVAL_MS = 5_000;
@@ -52,6 +54,7 @@ export class Recorder implements Behavior<Message> {
   readonly #archive: Archive;
   readonly #reporter: Reporter;
   readonly #copies: CopyLog;
+  readonly #sites: SiteReporter;
   readonly #members: Members;
   readonly #removed: PopId[] = [];
   readonly #loaded: Promise<void>;
@@ -60,13 +63,14 @@ export class Recorder implements Behavior<Message> {
   #recordedAt: number;
   #saving: Promise<unknown> | undefined;
 
-  constructor(parts: Parts, copies: CopyLog, context: ActorContext<Message>) {
+  constructor(parts: Parts, copies: CopyLog, sites: SiteReporter, context: ActorContext<Message>) {
     const { clock, events, gossip, peers, store } = parts;
     this.#parts = parts;
     this.#context = context;
     this.#archive = new Archive(store.database);
     this.#reporter = new Reporter(parts);
     this.#copies = copies;
+    this.#sites = sites;
     this.#members = new Members((pop, member) => {
       if (member)
         events.emit('peer', { pop, name: popName(parts, pop), state: member.isUp ? 'back' : 'lost' });
@@ -74,7 +78,8 @@ export class Recorder implements Behavior<Message> {
     });
     this.#recordedAt = clock.now();
     subscribe(context, gossip, REPORT_TOPIC, (author, report) => {
-      this.#members.reported(author, report, clock.now() + this.#patienceMs);
+      if (report.at !== undefined) parts.clocks.reported(author, report.at);
+      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now() + this.#patienceMs);
       return { verdict: 'accept' };
     });
     this.#unwatch = peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
@@ -117,6 +122,15 @@ export class Recorder implements Behavior<Message> {
   /** Returns when a PoP was first seen, was lost or came back, Unix ms. */
   since(pop: PopId): number | undefined {
     return this.#members.all.get(pop)?.since;
+  }
+
+  peerProblems(): Reported[] {
+    const { clock, peers } = this.#parts;
+    return [...this.#members.all].flatMap(([pop, { report, currentUntil }]) =>
+      report && pop !== peers.self && clock.now() < currentUntil
+        ? [{ name: popName(this.#parts, pop), problems: report.problems }]
+        : [],
+    );
   }
 
   get #intervalMs(): number {
@@ -178,6 +192,7 @@ export class Recorder implements Behavior<Message> {
 
   /** Adds the current rates to the history, and saves it. */
   *#record(): Steps {
+    this.#sites.record();
     const now = this.#parts.clock.now();
     const taken = [...this.#members.takeRates(now)];
     const rates = new Map(taken.map(([pop, figures]) => [popName(this.#parts, pop), figures]));

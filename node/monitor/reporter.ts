@@ -1,3 +1,4 @@
+import { CLOCK_ERROR_MS } from '../../protocol/monitoring/clock-check.ts';
 import { DiskTrend } from '../../protocol/monitoring/disk-trend.ts';
 import {
   type Figures,
@@ -8,15 +9,16 @@ import {
   SUBJECT_MAX,
 } from '../../protocol/monitoring/messages.ts';
 import { PROBLEMS } from '../../protocol/problems.ts';
+import { asSentence } from '../platform/wording.ts';
 import type { Result } from '../rpc/methods/methods.ts';
 import { upcomingOf } from './measurements.ts';
 import type { Parts } from './parts.ts';
-import { asSentence } from './wording.ts';
 
 type Needs = Pick<
   Parts,
   | 'capacity'
   | 'clock'
+  | 'edge'
   | 'measurements'
   | 'metrics'
   | 'peers'
@@ -53,6 +55,7 @@ export class Reporter {
     const { copies } = store.worth;
     const roundTrips = peers.connected().flatMap((pop) => peers.roundTripMs(pop) ?? []);
     return {
+      at: status.now,
       version: status.version,
       startedAt: status.startedAt,
       rates: await this.#rates(),
@@ -84,8 +87,9 @@ export class Reporter {
   }
 
   async #rates(): Promise<Figures> {
-    const { clock, metrics, traffic } = this.#parts;
-    const { total: requests, hits, mirroredHits: savedHits, waitMs, savedMs, plainOriginBytes } = traffic;
+    const { clock, edge, metrics, traffic } = this.#parts;
+    const { requests, hits, waitMs } = edge.responses.total();
+    const { mirroredHits: savedHits, savedMs, plainOriginBytes } = traffic;
     const totals = {
       requests,
       hits,
@@ -104,6 +108,14 @@ export class Reporter {
   }
 }
 
+/** Moves the problems in a report that has just arrived to this PoP's clock, if the sender's is wrong. */
+export function onOwnClock(report: PopReport, now: number): PopReport {
+  const behindMs = Math.floor(now) - (report.at ?? now);
+  if (Math.abs(behindMs) <= CLOCK_ERROR_MS) return report;
+  const problems = report.problems.map((one) => ({ ...one, since: Math.max(0, one.since + behindMs) }));
+  return { ...report, problems };
+}
+
 /** Returns the first problems of a PoP, as its peers get them. One that was in the `previous` report keeps its start. */
 export function reportedProblems(
   { problems, ready, now }: Pick<Result<'status'>, 'problems' | 'ready' | 'now'>,
@@ -111,13 +123,14 @@ export function reportedProblems(
 ): PopReport['problems'] {
   return problems.slice(0, ROWS_MAX).map(({ code, what, remedy, ...problem }) => {
     const subject = problem.subject.slice(0, SUBJECT_MAX);
+    const before = previous.find((one) => one.code === code && one.subject === subject);
     return {
       code,
       subject,
       what: cut(what),
       effect: PROBLEMS[code].effect ?? (ready ? 'Clients are still served.' : 'Not ready for new clients.'),
       remedy: cut(asSentence(remedy ?? 'if this lasts, run `presage doctor` there')),
-      since: previous.find((one) => one.code === code && one.subject === subject)?.since ?? now,
+      since: problem.since ?? Math.min(now, before?.since ?? now),
     };
   });
 }

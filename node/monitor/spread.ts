@@ -2,6 +2,7 @@ import type { ForecastExplanation } from '../../actors/demand/forecaster.ts';
 import { TIMELINE_MINUTES, type Timeline } from '../../forecasting/demand/timeline.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { COPIES_PROTOCOL, type CopyReport } from '../../protocol/monitoring/messages.ts';
+import { fileName } from '../platform/wording.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import { keysOf, resourceOf } from '../rpc/results/names.ts';
@@ -10,7 +11,6 @@ import { type Parts, realTime } from './parts.ts';
 import type { PopState } from './pops.ts';
 import { announcements, keyOf, risingResources, type Signs, trends } from './resources.ts';
 import { storyOf } from './story.ts';
-import { fileName } from './wording.ts';
 
 const DEADLINE_MS = 3_000;
 

@@ -1,12 +1,12 @@
 import type { ForecastExplanation } from '../../actors/demand/forecaster.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { counted, decimal, span } from '../platform/terminal.ts';
+import { listed } from '../platform/wording.ts';
 import { COPY_REASONS } from '../rpc/methods/explain.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { Placement } from './copies.ts';
 import { type Parts, realTime } from './parts.ts';
 import type { Signs } from './resources.ts';
-import { listed } from './wording.ts';
 
 type Story = Spread['story'];
 

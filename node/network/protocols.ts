@@ -15,6 +15,7 @@ import { TOKENS_PROTOCOL } from '../../protocol/invalidation/tokens.ts';
 import { CENSUS_PROTOCOL } from '../../protocol/membership/census.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../protocol/monitoring/messages.ts';
+import { SITES_PROTOCOL } from '../../protocol/monitoring/site-messages.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../protocol/notices/messages.ts';
 import { DEMAND_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
 import { LOCATION_PROTOCOL } from '../../protocol/placement/location-messages.ts';
@@ -57,6 +58,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   RELEASE_PAGE_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
+  SITES_PROTOCOL,
   STANDING_PROTOCOL,
   TOKENS_PROTOCOL,
   WATCH_PROTOCOL,

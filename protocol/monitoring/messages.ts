@@ -16,7 +16,7 @@ export const SUBJECT_MAX = 100;
 /** Maximum of all amounts and times. It keeps sums finite and dates valid. */
 export const AMOUNT_MAX = 8e15;
 
-const amount = v.pipe(v.number(), v.minValue(0), v.maxValue(AMOUNT_MAX));
+export const amount = v.pipe(v.number(), v.minValue(0), v.maxValue(AMOUNT_MAX));
 const whole = uint(AMOUNT_MAX);
 const sentence = text(SENTENCE_MAX);
 const key16 = v.custom<Key16>((value) => typeof value === 'string' && isKey16(value));
@@ -44,6 +44,8 @@ const problem1 = v.object({ what: sentence, effect: sentence, remedy: sentence, 
 
 /** The state of a PoP, for operators. Nothing else depends on it. Times are real time, Unix ms. */
 export const popReport = v.object({
+  /** When it was sent, by the clock of its PoP. Version 1 lacks it. */
+  at: v.optional(whole),
   version: text(64),
   startedAt: whole,
   /** Per second, since the previous report. */
@@ -76,7 +78,7 @@ export type PopReport = v.InferOutput<typeof popReport>;
 
 /** Reads a report of version 1, whose problems have no codes. */
 export const popReport1 = v.pipe(
-  v.object({ ...popReport.entries, problems: rows(problem1, ROWS_MAX) }),
+  v.object({ ...v.omit(popReport, ['at']).entries, problems: rows(problem1, ROWS_MAX) }),
   v.transform(
     (report): PopReport => ({
       ...report,
@@ -85,7 +87,7 @@ export const popReport1 = v.pipe(
   ),
 );
 
-export const asReport1 = (report: PopReport): v.InferInput<typeof popReport1> => ({
+export const asReport1 = ({ at, ...report }: PopReport): v.InferInput<typeof popReport1> => ({
   ...report,
   problems: report.problems.map(({ effect, remedy, since, ...problem }) => ({
     what: writeProblem1(problem),
@@ -128,10 +130,15 @@ export type CopyReport = v.InferOutput<typeof copyReport>;
  * Unlike other messages, these are maps. Operators need them most during an upgrade, and an older PoP ignores fields
  * that it does not know.
  */
-const mapCodec = <T>(name: string, schema: v.GenericSchema<unknown, T>, maxBytes: number): Codec<T> => ({
+export const mapCodec = <T>(
+  name: string,
+  schema: v.GenericSchema<unknown, T>,
+  maxBytes: number,
+  elements = 2_000,
+): Codec<T> => ({
   maxBytes,
   encode,
-  decode: (bytes) => decode(bytes, { name, schema, maxBytes, elements: 2_000 }),
+  decode: (bytes) => decode(bytes, { name, schema, maxBytes, elements }),
 });
 
 const REPORT_TOPIC_1 = gossipTopic<PopReport>({

@@ -77,6 +77,11 @@ export class ResponseCounts {
     return new Map([...this.#sites].map(([site, tally]) => [site, { ...tally }]));
   }
 
+  /** Returns the sums over all sites. */
+  total(): Tally {
+    return sumOf([...this.#sites.values()]);
+  }
+
   #begin(site: string): Tally {
     const tally = emptyTally();
     this.#sites.set(site, tally);

@@ -21,6 +21,7 @@ const HTTP_LABELS = ['site', 'status', 'cache'] as const;
 export const METRICS = {
   build_info: gauge('Always 1. The labels are the versions of Presage and Node.js.', 'version', 'node'),
   pop_info: gauge('Always 1. The labels identify this PoP.', 'name', 'region'),
+  time_seconds: gauge('Unix time by the clock of this PoP.'),
   certificate_expiry_timestamp_seconds: gauge(
     'Unix time at which a certificate in use expires, by kind: pop, tls (from a file) or auto.',
     'kind',
@@ -97,6 +98,18 @@ export const METRICS = {
   http_request_duration_seconds: histogram(
     'Time from the header of a client request until the last byte of its response was written.',
     ...HTTP_LABELS,
+  ),
+  site_failing_since_timestamp_seconds: gauge(
+    'Unix time since which the clients of a site get errors, with their status, and the rule and change if any. Absent for other sites.',
+    'site',
+    'status',
+    'rule',
+    'change',
+  ),
+  site_changed_timestamp_seconds: gauge(
+    'Unix time of the last change of a site since the start, such as "charter 5".',
+    'site',
+    'change',
   ),
   rule_requests_total: counter(
     'Requests that a rule has passed on or answered, or for which it has decided a setting.',

@@ -15,13 +15,32 @@ const rising = (perMinute: number) => `0+${perMinute}x80`;
 const HITS = 'presage_http_requests_total{site="a",status="2xx",cache="hit"}';
 const FAILED = 'presage_http_requests_total{site="a",status="5xx",cache="miss"}';
 
-/** For each alert: a series, its healthy values, and values that must fire the alert. */
-const ALERTS: Record<string, readonly [series: string, healthy: string, faulty: string]> = {
+const SERVED = 'presage_http_requests_total{site="b",status="2xx",cache="hit"}';
+const REFUSED = 'presage_http_requests_total{site="b",status="4xx",cache="none"}';
+const MISDIRECTED = 'presage_edge_refused_total{code="HTTP_UNKNOWN_SITE"}';
+/** Ten requests per second end, or begin, after an hour. */
+const ENDING = '0+600x60 36000+0x20';
+const BEGINNING = '0+0x60 0+600x20';
+const CHANGED = { 'presage_site_changed_timestamp_seconds{site="b",change="charter 5"}': steady(3_600) };
+const SINCE_CHANGE = 'Its last change was charter 5, at 1970-01-01 01:00:00 +0000 UTC.';
+
+/** For each alert: a series, its healthy values, values that must fire the alert, and other series that it needs. */
+const ALERTS: Record<string, readonly [series: string, healthy: string, faulty: string, others?: Input]> = {
   PresageDown: ['up{job="presage"}', steady(1), steady(0)],
+  PresageSiteFailing: [
+    'presage_site_failing_since_timestamp_seconds{site="b",status="403",rule="rule-1",change="charter 5"}',
+    '1+0x9 stale',
+    steady(1),
+  ],
+  PresageClientErrors: [REFUSED, rising(60), BEGINNING, { [SERVED]: ENDING }],
+  PresageMisdirected: [MISDIRECTED, rising(60), BEGINNING, { [SERVED]: ENDING }],
+  PresageTrafficLost: [SERVED, rising(600), ENDING, { [REFUSED]: steady(0) }],
   PresageServerErrors: [FAILED, rising(60), rising(600)],
   PresageOriginUnreachable: ['presage_origin_down_since_timestamp_seconds{site="a"}', steady(0), steady(60)],
   PresageDnsFailures: ['presage_dns_answers_total{rcode="SERVFAIL"}', rising(1), rising(100)],
   PresagePartitioned: ['presage_peers_connected', steady(1), steady(0)],
+  PresageClockWrong: ['presage_time_seconds', '2+60x80', '172800+60x80'],
+  PresageChartersDiffer: ['presage_charter_version{instance="fra1"}', '4+0x76 5+0x3', steady(4)],
   PresageAgreementStalled: ['presage_agreement_degraded', '0+0x75 1+0x4', steady(1)],
   PresageDiverged: ['presage_agreement_diverged', steady(0), steady(1)],
   PresageSlowPurges: ['presage_purge_latency_seconds_bucket{le="1"}', rising(10), rising(1)],
@@ -43,6 +62,8 @@ const HEALTHY: Input = {
   'presage_dns_answers_total{rcode="NOERROR"}': rising(100),
   'presage_purge_latency_seconds_bucket{le="10"}': rising(10),
   'presage_purge_latency_seconds_bucket{le="+Inf"}': rising(10),
+  'presage_charter_version{instance="nyc1"}': '4+0x73 5+0x6',
+  'presage_charter_version{instance="alone"}': steady(0),
   presage_origin_failures_total: rising(1),
   presage_filesystem_size_bytes: steady(100),
   presage_peers_known: steady(3),
@@ -53,20 +74,19 @@ function promtool(...args: string[]): void {
   expect(status, stdout + stderr).toBe(0);
 }
 
-function expectResult(
-  changes: Input,
-  expr: string,
-  samples: readonly { labels: string; value: number }[],
-): void {
+function expectAfter(changes: Input, expectations: object): void {
   const file = join(scratch(onTestFinished), 'test.yml');
   const test = {
     interval: '1m',
     input_series: Object.entries({ ...HEALTHY, ...changes }).map(([series, values]) => ({ series, values })),
-    promql_expr_test: [{ expr, eval_time: '80m', exp_samples: samples }],
+    ...expectations,
   };
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], tests: [test] }));
   promtool('test', 'rules', file);
 }
+
+const expectResult = (changes: Input, expr: string, samples: readonly { labels: string; value: number }[]) =>
+  expectAfter(changes, { promql_expr_test: [{ expr, eval_time: '80m', exp_samples: samples }] });
 
 const expectAlerts = (changes: Input, names: readonly string[]) =>
   expectResult(
@@ -87,9 +107,36 @@ describe.runIf(installed('promtool'))('Prometheus rules', () => {
   it('fire no alert for a PoP that was stopped after a drain', () =>
     expectAlerts({ 'up{job="presage"}': '1+0x60 0+0x20', presage_draining: '1+0x60' }, []));
 
-  it.each(Object.entries(ALERTS))('fire only %s for its fault', (name, [series, , faulty]) =>
-    expectAlerts({ [series]: faulty }, [name]),
+  it.each(Object.entries(ALERTS))('fire only %s for its fault', (name, [series, , faulty, others]) =>
+    expectAlerts({ ...others, [series]: faulty }, [name]),
   );
+
+  it('fire no alert for a scanner that sends most requests', () =>
+    expectAlerts({ [REFUSED]: '0+0x60 0+60000x20', [MISDIRECTED]: '0+0x60 0+60000x20' }, []));
+
+  it.each([
+    [
+      'PresageSiteFailing',
+      { status: '403', rule: 'rule-1', change: 'charter 5' },
+      'The site b fails with 403 from the rule rule-1, since charter 5. PoPs affected: 1.',
+    ],
+    ['PresageClientErrors', {}, `100% of the requests for b get 4xx. ${SINCE_CHANGE}`],
+    ['PresageMisdirected', {}, `b has lost requests, which now get 421. ${SINCE_CHANGE}`],
+    ['PresageTrafficLost', {}, `b has lost most of its requests. ${SINCE_CHANGE}`],
+  ])('name the site and its change in %s', (alertname, labels, summary) => {
+    const [series, , faulty, others] = ALERTS[alertname]!;
+    const [, description] = new RegExp(`alert: ${alertname}.*?description: "(.*?)"`, 's').exec(
+      readFileSync(RULES, 'utf8'),
+    )!;
+    const alert = {
+      exp_labels: { site: 'b', severity: 'critical', ...labels },
+      exp_annotations: { summary, description },
+    };
+    expectAfter(
+      { ...CHANGED, ...others, [series]: faulty },
+      { alert_rule_test: [{ alertname, eval_time: '80m', exp_alerts: [alert] }] },
+    );
+  });
 
   it.each([
     ['hits', 50],
@@ -104,6 +151,8 @@ describe.runIf(installed('promtool'))('Prometheus rules', () => {
       'presage_http_mirrored_bytes_total{site="a"}': rising(50),
       'presage_origin_bytes_total{site="a"}': rising(100),
     };
-    expectResult(input, `round(100 * site:presage_${name}:ratio_rate5m)`, [{ labels: '{site="a"}', value }]);
+    expectResult(input, `round(100 * site:presage_${name}:ratio_rate5m{site="a"})`, [
+      { labels: '{site="a"}', value },
+    ]);
   });
 });

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import axe, { type AxeResults } from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { rpcClient } from '../../node/rpc/client.ts';
 import { dashboardLink } from '../../node/rpc/dashboard-link.ts';
 import { METHODS } from '../../node/rpc/methods/methods.ts';
+import { expectAccessible } from '../accessibility.ts';
 import { launchBrowser, openView } from '../browser.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
@@ -36,23 +36,6 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
   const press = async (...keys: string[]) => {
     for (const key of keys) await page.keyboard.press(key);
   };
-
-  async function expectAccessible(): Promise<void> {
-    if (!(await page.evaluate(`'axe' in window`))) await page.evaluate(axe.source);
-    for (const [colorScheme, width] of [
-      ['dark', 320],
-      ['light', 1280],
-    ] as const) {
-      await page.emulateMedia({ colorScheme });
-      await page.setViewportSize({ width, height: 800 });
-      const violations = await page.evaluate<AxeResults['violations']>(`axe
-        .run({ runOnly: ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa'], resultTypes: ['violations'] })
-        .then((result) => result.violations)`);
-      expect(violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`))).toEqual([]);
-      expect(await page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(width);
-    }
-    expect(await page.locator('main').innerHTML()).not.toMatch(/undefined|NaN|Infinity|\[object/);
-  }
 
   beforeAll(async () => {
     origin = await startOrigin();
@@ -92,7 +75,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.goto(link.href);
     await shows('h1', 'All 2 PoPs are well.');
     expect(page.url()).toBe(`${link.origin}/#/`);
-    await expectAccessible();
+    await expectAccessible(page);
   });
 
   it('announces demand after a confirmation, and shows how early the copy arrived', async () => {
@@ -112,7 +95,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.locator('.rising a').first().click();
     await shows('h1', /copy of release\.bin was at pop1 .* before a client needed it/);
     await shows('.list', 'Copied to pop1 because of');
-    await expectAccessible();
+    await expectAccessible(page);
   });
 
   it('shows the progress of a transfer at another PoP', async () => {
@@ -146,7 +129,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
       await shows('dialog', 'This removes 2 responses');
     };
     await ask();
-    await expectAccessible();
+    await expectAccessible(page);
     await press('Enter');
     await shows(':focus', 'Purge…');
     expect((await rpc().call('purges', {})).purges).toEqual([]);
@@ -202,7 +185,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
     for (const address of ['#/purges', '#/pop/pop1', '#/']) {
       await openView(page, address);
-      await expectAccessible();
+      await expectAccessible(page);
     }
     for (const name of ['overview', 'history', 'spread'] as const)
       expect(v.safeParse(METHODS[name].result, await rpc().call(name, {})).issues).toBeUndefined();

@@ -4,19 +4,21 @@ import { forecastSection } from './forecasts.ts';
 import { html, type Markup } from './markup.ts';
 import { note, prose, section, time } from './parts.ts';
 import { popSection } from './pops.ts';
-import { problemTable } from './problems.ts';
+import { headline, problemTable } from './problems.ts';
 import { purgeTable } from './purges.ts';
 import { query, whenLoaded } from './query.ts';
 import { risingSection } from './rising.ts';
+import { siteSection } from './sites-view.ts';
 
 export function clusterView(overview: Overview): Markup {
-  const { headline, problems } = overview;
+  const { problems } = overview;
   const lastPurges = whenLoaded(query('purges', { limit: 4 }), ({ purges }) => purgeTable(purges));
   return html`
     <section>
-      <h1><span class="${problems[0]?.severity}">${headline.problem}</span> ${headline.effect}</h1>
-      ${problems.length > 0 ? problemTable(problems) : note(headline.before)}
+      ${headline(overview)}
+      ${problems.length > 0 ? problemTable(problems) : note(overview.headline.before)}
     </section>
+    ${siteSection()}
     <div class="columns wide">${popSection(overview)}${section('Coming up', '', upcomingList(overview))}</div>
     ${benefitSection(overview)}
     ${whenLoaded(query('spread', {}), ({ resources }) => risingSection(resources))}

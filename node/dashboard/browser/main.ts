@@ -63,10 +63,18 @@ addEventListener('submit', (event) => {
   refresh();
 });
 addEventListener('change', ({ target }) => {
-  if (!(target instanceof HTMLSelectElement) || target.id !== 'range') return;
-  display.spanMs = Number(target.value);
-  sessionStorage.setItem('span', target.value);
+  if (!(target instanceof HTMLSelectElement)) return;
+  if (target.id === 'site-range') display.siteSpanMs = Number(target.value);
+  else if (target.id === 'range') {
+    display.spanMs = Number(target.value);
+    sessionStorage.setItem('span', target.value);
+  }
   drawPage();
+});
+addEventListener('input', ({ target }) => {
+  if (!(target instanceof HTMLInputElement) || target.id !== 'site-filter') return;
+  // Each text is a call to all PoPs, so the next regular drawing picks it up.
+  display.siteFilter = target.value.trim();
 });
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || document.activeElement?.matches('input, select')) return;

@@ -9,8 +9,11 @@ import { purgesView } from './purges-view.ts';
 import { query } from './query.ts';
 import { resourceView } from './resource-view.ts';
 import { hasToken, RpcError } from './rpc.ts';
+import { sitesView, siteView } from './sites-view.ts';
 
 const VIEWS = new Map<string, (overview: Overview, subject: string) => Content>([
+  ['sites', sitesView],
+  ['site', siteView],
   ['pop', popView],
   ['resource', resourceView],
   ['purges', purgesView],

@@ -29,16 +29,21 @@ export function time(at: number): Markup {
 export const popLink = (name: string): Markup =>
   html`<a href="#/pop/${encodeURIComponent(name)}">${name}</a>`;
 
+export const siteLink = (id: string, text: Content = id): Markup =>
+  html`<a href="#/site/${encodeURIComponent(id)}">${text}</a>`;
+
 export function resourceLink({ key, key16 }: { readonly key: string; readonly key16: string }): Markup {
   const cut = key.lastIndexOf('/') + 1;
   const directory = html`<span class="soft">${key.slice(0, cut)}</span>`;
   return html`<a href="#/resource/${key16}">${directory}<wbr>${key.slice(cut)}</a>`;
 }
 
+const SQUARE = 'M0 0H10V10H0Z';
 const TRIANGLE = 'M5 .5L10 9.5H0Z';
 const CIRCLE = 'M1 5a4 4 0 1 0 8 0a4 4 0 1 0-8 0';
 const SHAPES: Readonly<Record<string, string>> = {
-  lost: 'M0 0H10V10H0Z',
+  lost: SQUARE,
+  failing: SQUARE,
   warning: TRIANGLE,
   missing: TRIANGLE,
   unneeded: 'M2 5H8',

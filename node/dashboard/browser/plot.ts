@@ -26,6 +26,7 @@ export interface Marker {
   readonly at: number;
   /** End of a bar along the time axis. */
   readonly until?: number;
+  /** Markers without a text must come last. */
   readonly text: string;
   readonly kind?: string;
 }
@@ -59,8 +60,9 @@ export function plot(chart: Plot): Markup {
   const { title, reading, axis, height, layers, showsTimes } = chart;
   const { start, stepMs, length } = axis;
   const markers = chart.markers.filter(({ at }) => at >= start);
+  const labels = markers.filter(({ text }) => text !== '').length;
   // `top` leaves room for one label. Further ones would hide peaks.
-  const top = (chart.top * height) / (height - LABEL_HEIGHT * Math.max(0, markers.length - 1));
+  const top = (chart.top * height) / (height - LABEL_HEIGHT * Math.max(0, labels - 1));
   const end = start + (length - 1) * stepMs;
   const share = (at: number) => Math.min(1, (at - start) / (end - start));
   const y = (value: number) => (height * (1 - value / top)).toFixed(1);
@@ -82,7 +84,7 @@ export function plot(chart: Plot): Markup {
       ${ticks.map((value) => html`<line class="grid" x2="100%" y1="${y(value)}" y2="${y(value)}"/>`)}
       ${stretched(length, html`width="100%" height="${height}"`, layers.map(path))}
       ${showsTimes && timeTicks(start, end).map(timeLabel)}
-      ${markers.map((one, row) => marker(one, row, share, height))}
+      ${markers.map((one, row) => marker(one, one.text === '' ? 0 : row, share, height))}
       ${display.cursor !== undefined && html`<line class="cursor" x1="${cursor}" x2="${cursor}" y2="${height}"/>`}
     </svg>
   </div>`;

@@ -3,8 +3,8 @@ import { type Content, html } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
-/** Interval between two calls of each method, ms. `spread` and `purges` query all PoPs. */
-const INTERVALS_MS = { overview: 2_000, history: 5_000, spread: 5_000, purges: 10_000 };
+/** Interval between two calls of each method, ms. `sites`, `spread` and `purges` query all PoPs. */
+const INTERVALS_MS = { overview: 2_000, history: 5_000, sites: 5_000, spread: 5_000, purges: 10_000 };
 type Readable = keyof typeof INTERVALS_MS;
 
 /** A call that is repeated while a view reads it. */
@@ -21,6 +21,7 @@ export interface Query<Result> {
 const queries: { [M in Readable]: Map<string, Query<Api[M]['result']>> } = {
   overview: new Map(),
   history: new Map(),
+  sites: new Map(),
   spread: new Map(),
   purges: new Map(),
 };

@@ -28,6 +28,7 @@ import {
 } from './release.ts';
 import { replicas } from './replicas.ts';
 import { signal } from './signal.ts';
+import { sites } from './sites.ts';
 import { spread } from './spread.ts';
 import { status } from './status.ts';
 import { storeCheck } from './store-check.ts';
@@ -43,6 +44,7 @@ import { watched } from './watched.ts';
 export const METHODS = {
   status,
   overview,
+  sites,
   peers,
   epochs,
   trending,

@@ -4,12 +4,13 @@ import { choice, count, instant, list, named, nullable, number, text } from '../
 import { method } from './method.ts';
 
 const severity = choice(
-  ['lost', 'warning', 'planned'],
-  'lost: a PoP does not respond; warning: needs attention; planned: an operator caused it',
+  ['failing', 'lost', 'warning', 'planned'],
+  'failing: the clients of a site get errors; lost: a PoP does not respond; warning: needs attention; planned: an operator caused it',
 );
 
 const problem = v.object({
   severity,
+  site: v.optional(text('The site that fails')),
   pops: list(v.string(), 'Names of the PoPs that have it'),
   what: text('The problem'),
   since: instant('When it began'),
@@ -101,7 +102,7 @@ export type Problem = v.InferOutput<typeof problem>;
 export type PopRow = v.InferOutput<typeof pop>;
 
 export const overview = method({
-  summary: 'Show the problems and the load of all PoPs',
+  summary: 'Show failing sites, and the problems and load of all PoPs',
   params: v.strictObject({}),
   result,
   command: {},

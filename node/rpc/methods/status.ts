@@ -29,6 +29,13 @@ import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
 import { auditRows, audits, auditsOf } from '../results/audits.ts';
+import {
+  failingSites,
+  failingSitesOf,
+  failureLines,
+  NO_SITE_FAILS,
+  type Reported,
+} from '../results/clients.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
 import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
@@ -72,12 +79,12 @@ const signalSource = v.object({
 });
 
 const requests = v.object({
-  total: count('Client requests since the start'),
+  total: count('Client requests since the start, also those that a rule has answered or the PoP has refused'),
   hits: count('Requests served from storage'),
   peerFills: count('Misses filled by a peer'),
   originFills: count('Misses filled by the origin'),
   mirroredHits: count('Hits on responses that were copied before a client requested them here'),
-  perSecond: number('Client requests per second, mean of the last minute'),
+  perSecond: number('Requests for resources per second, mean of the last minute'),
   bytes: count('Data sent to clients since the start, bytes'),
 });
 
@@ -97,6 +104,7 @@ const problem = v.object({
   subject: text('The site, PoP, origin, secret or file that it concerns; may be empty'),
   what: text('The problem; its wording may change'),
   remedy: nullable(text('Advice for the operator')),
+  since: v.optional(instant('When it began, if that is known')),
 });
 
 const result = v.object({
@@ -111,6 +119,7 @@ const result = v.object({
   ),
   ready: boolean('Whether this PoP should get new clients'),
   drain: drainState,
+  failingSites,
   lacks: list(v.string(), 'Problems, each with its remedy'),
   problems: list(problem, 'The same as data, and those that only `overview` prints'),
   startedAt: instant('When the daemon started'),
@@ -193,15 +202,19 @@ interface Needs extends DrainNeeds {
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
-  readonly edge: Pick<Edge, 'listeners'>;
+  readonly edge: Pick<Edge, 'listeners' | 'responses'>;
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
+  /** Absent while the monitor itself asks. */
+  readonly monitor?: { peerProblems(): Reported[] };
   readonly network: Network | undefined;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly outages?: { list(): NonNullable<Status['outages']> };
   readonly signals: Pick<SignalSources, 'rows'>;
   readonly store: Store;
-  readonly traffic: Omit<Status['requests'], 'perSecond'> & { rate(nowMs: number): number };
+  readonly traffic: Pick<Status['requests'], 'peerFills' | 'originFills' | 'mirroredHits'> & {
+    rate(nowMs: number): number;
+  };
   readonly trainer: Pick<NetworkTrainer, 'status'>;
   health(): Health;
   problems(forecaster: ForecasterStatus): Problem[];
@@ -230,6 +243,10 @@ export const status = method({
       mode: modeOf(network, forecaster),
       ready,
       drain: drainStateOf(daemon, daemon.identity.self),
+      failingSites: failingSitesOf(
+        [{ name: daemon.identity.name, problems }, ...(daemon.monitor?.peerProblems() ?? [])],
+        Math.floor(clock.now()),
+      ),
       lacks: lacksOf(problems),
       problems,
       startedAt,
@@ -280,7 +297,9 @@ export const status = method({
       DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
     const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
     return [
-      ...(problems.length === 0 ? [] : [...problems, '']),
+      ...firstLines(found).map(printable),
+      ...problems,
+      '',
       fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
       ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
       ...(limits.length === 0 ? [] : ['', limitsTable(limits)]),
@@ -288,6 +307,17 @@ export const status = method({
     ].join('\n');
   },
 });
+
+function firstLines({ failingSites: failing, lacks, cluster, now }: Status): string[] {
+  const lines = failing && failureLines(failing, cluster !== null, now);
+  if (lines) {
+    const others = failing.slice(1).map(({ what }) => `problem: ${what}`);
+    return [`${lines.problem} ${lines.effect}`, `  → ${failing[0]?.remedy}`, ...others];
+  }
+  // Until its restart, the daemon may run an earlier release.
+  const clients = failing ? NO_SITE_FAILS : 'This daemon does not know whether a site fails.';
+  return [lacks.length === 0 ? clients : `${clients} This PoP has ${counted(lacks.length, 'problem')}.`];
+}
 
 const identityOf = ({ identity }: Needs) => ({
   name: identity.name,
@@ -312,8 +342,9 @@ function epochOf({ clock, operator }: Needs, { epochs }: ForecasterStatus): Stat
   return { number: last ? last.epoch + 1 : current, startedAt: current * epochMs, lengthMs: epochMs };
 }
 
-function requestsOf({ traffic, clock }: Needs): Status['requests'] {
-  const { total, hits, peerFills, originFills, mirroredHits, bytes: sent } = traffic;
+function requestsOf({ edge, traffic, clock }: Needs): Status['requests'] {
+  const { requests: total, hits, bytes: sent } = edge.responses.total();
+  const { peerFills, originFills, mirroredHits } = traffic;
   const perSecond = traffic.rate(clock.monotonic());
   return { total, hits, peerFills, originFills, mirroredHits, perSecond, bytes: sent };
 }

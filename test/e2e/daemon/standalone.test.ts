@@ -72,6 +72,7 @@ describe('A standalone daemon', () => {
       peers: {},
       epochs: {},
       overview: {},
+      sites: {},
       history: {},
       spread: { resource: url },
       trending: {},
@@ -96,6 +97,15 @@ describe('A standalone daemon', () => {
       const result = v.safeParse(METHODS[name].result, await daemon.rpc(name, params[name]));
       expect(result.issues, name).toBeUndefined();
     }
+  });
+
+  it('explains a resource that is not here without copies or other PoPs', async () => {
+    const url = `${daemon.ready.http}/explained`;
+    await hit(url);
+    await daemon.rpc('purge', { url, wait: true });
+    expect(JSON.stringify(await daemon.rpc('explain', { resource: url }))).not.toMatch(
+      /copied because|other PoP/,
+    );
   });
 
   it('purges by URL, surrogate key and prefix, and revalidates after a soft purge', async () => {

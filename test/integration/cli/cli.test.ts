@@ -82,6 +82,7 @@ const COMMANDS: readonly (readonly [
   params: Record<string, unknown>,
 ])[] = [
   ['status', ['status'], {}],
+  ['sites', ['sites', '--site', 'www', '--limit', '3'], { site: 'www', limit: 3, spanMs: 900_000 }],
   ['peers', ['peers'], {}],
   ['epochs', ['epochs', '--limit', '3'], { limit: 3 }],
   ['trending', ['trending', '--region', 'eu'], { limit: 20, region: 'eu' }],

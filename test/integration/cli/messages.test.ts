@@ -10,6 +10,12 @@ import { presage } from '../../command.ts';
 import { SAMPLES } from '../rpc/samples.ts';
 
 describe('Output for people', () => {
+  it('prints the variant of a replica as header fields', () => {
+    const variant = 'accept\n=*/*\ncookie\n-\n';
+    const replicas = SAMPLES.replicas.replicas.map((replica) => ({ ...replica, variant }));
+    expect(METHODS.replicas.print!({ ...SAMPLES.replicas, replicas })).toContain('[accept: */*; no cookie]');
+  });
+
   it('starts with the problems of a PoP, and shows only the limits that need attention', () => {
     const limit = (name: string, used: number, rejected: number) => ({
       name,
@@ -26,7 +32,7 @@ describe('Output for people', () => {
       storage: { ...SAMPLES.status.storage, replicas: 1 },
     };
     const brief = METHODS.status.print!(status);
-    expect(brief).toMatch(/^problem: the disk is full\n.* 1 response,/s);
+    expect(brief).toMatch(/^.* It began .*\n {2}→ .*\nproblem: the disk is full\n.* 1 response,/s);
     expect(brief.match(/\w+\.limit/g)).toEqual(['full.limit', 'enforced.limit']);
     expect(METHODS.status.print!(status, true)).toContain('idle.limit');
   });

@@ -71,7 +71,7 @@ describe('presage doctor', () => {
 
   it.each([
     ['error', 'configuration', 'expected a size', '--storage-budget much'],
-    ['warning', 'clock', 'ahead of the origin', `--origin ${url}/late`],
+    ['error', 'clock', 'ahead of the origin', `--origin ${url}/late`],
     ['error', 'clock', 'issued in the future', as('future')],
     ['error', 'ports', 'already in use', `--http 127.0.0.1:${port}`],
     ['error', 'ports', 'rpc.listen', `--rpc 127.0.0.1:${unused}`],

@@ -22,6 +22,16 @@ const CERTIFICATE: Result<'certificate.renew'> = {
 
 const DRAIN = { since: T, until: T + 7_200_000, reason: HOSTILE, by: 'fra1' };
 
+const TALLY = {
+  requests: 8,
+  hits: 4,
+  redirects: 0,
+  clientErrors: 2,
+  serverErrors: 1,
+  bytes: 9_000,
+  waitMs: 40,
+};
+
 const status: Result<'status'> = {
   name: 'fra1',
   pop: '12D3KooWx',
@@ -32,6 +42,7 @@ const status: Result<'status'> = {
   ready: false,
   drain: DRAIN,
   lacks: ['no origin: set `origin`'],
+  failingSites: [{ site: 'www', what: HOSTILE, remedy: HOSTILE, since: T, pops: ['fra1'] }],
   problems: [{ code: 'NO_SITE', subject: '', what: 'no origin', remedy: 'set `origin`' }],
   startedAt: T - 90_061_000,
   now: T,
@@ -493,6 +504,25 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     drained: [],
     complete: true,
     tookMs: 4,
+  },
+  sites: {
+    sites: [
+      {
+        site: 'www',
+        hosts: ['www.example.net'],
+        totals: TALLY,
+        rates: TALLY,
+        originFailsAt: ['fra1'],
+        failure: { what: HOSTILE, since: T, pops: ['fra1'] },
+        change: { name: 'charter 5', at: T },
+      },
+    ],
+    total: 2,
+    failing: 1,
+    unknownHosts: 3,
+    unreachable: [HOSTILE],
+    history: { start: T, stepMs: 10_000, steps: [null, TALLY] },
+    changes: [{ name: 'charter 5', at: T }],
   },
   overview: {
     name: 'fra1',

@@ -5,8 +5,10 @@ import type { OnClose } from '../../../node/daemon/pop.ts';
 import { findProblems } from '../../../node/daemon/problems.ts';
 import { openPurgeLog } from '../../../node/daemon/purging.ts';
 import { openSignals } from '../../../node/daemon/signals.ts';
+import { Clocks } from '../../../node/monitor/clocks.ts';
 import { Measurements } from '../../../node/monitor/measurements.ts';
 import { Monitor } from '../../../node/monitor/monitor.ts';
+import { SiteFailures } from '../../../node/monitor/site-failures.ts';
 import type { Memory } from '../../../node/platform/memory.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import { EventHub } from '../../../node/rpc/events.ts';
@@ -31,6 +33,8 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     identity,
     metrics,
     measurements: new Measurements(metrics),
+    clocks: new Clocks(world.clock, pop.edge.witness.originClock),
+    failures: new SiteFailures({ ...pop, clock: world.clock }),
     memory: { spareBytes: 1 << 30, isExhausted: false } as Memory,
     origins: { problems: () => [] },
     reloadProblems: () => [],
