@@ -4,7 +4,10 @@ import { REVOCATION_BYTES } from '../membership/revocation.ts';
 import { streamProtocol } from '../ports/streams.ts';
 import { messageCodec } from '../wire/codec.ts';
 import { bytes, sha256, uint } from '../wire/schemas.ts';
-import { CHARTER_BYTES } from './document.ts';
+import { SMALL_CHARTER_BYTES } from './size.ts';
+
+/** A larger charter travels only when PoPs compare their standing. */
+const REPLY_BYTES = Math.max(SMALL_CHARTER_BYTES, FOUNDERS_BYTES, REVOCATION_BYTES);
 
 /** A document that the operator signed. */
 export type WantedDocument =
@@ -53,8 +56,8 @@ export const DOCUMENT_PROTOCOL = streamProtocol({
   request: messageCodec('request for a document', requestSchema, packRequest, unpackRequest),
   reply: messageCodec(
     'document',
-    v.strictTuple([v.nullable(bytes(Math.max(CHARTER_BYTES, FOUNDERS_BYTES, REVOCATION_BYTES), 1))]),
-    (document: Uint8Array | undefined) => [document ?? null],
+    v.strictTuple([v.nullable(bytes(REPLY_BYTES, 1))]),
+    (document: Uint8Array | undefined) => [document && document.length <= REPLY_BYTES ? document : null],
     ([document]): Uint8Array | undefined => document ?? undefined,
   ),
 });
