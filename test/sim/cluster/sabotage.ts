@@ -54,7 +54,7 @@ const manyCopies = ({ origin }: Draw): Partial<Draw> => ({
 });
 
 /** Gives each run of a PoP a new witness of its votes, which would otherwise make up for their loss. */
-const blindVoteGuard: NonNullable<Mutation['build']> = ({ witness }) => {
+const blindVoteGuard = ({ witness }: SimulatedPop): void => {
   const open = witness.open.bind(witness);
   let runs = 0;
   witness.open = (world) => {
