@@ -84,6 +84,10 @@ export const ERRORS = {
     'A PoP does not accept the key of a command.',
     "Use the operator's directory of this cluster, or a charter key that has neither expired nor been revoked.",
   ],
+  CHANGE_BUSY: [
+    'Another change of the charter or the sites came in between.',
+    'Run `presage apply` again when the other change has ended. Nothing was changed.',
+  ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',
     'Correct the TOML file of the charter and sign it again with `presage keys charter`.',

@@ -27,6 +27,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   startCommand(program, io);
   demoCommand(program, io, exit);
   await membershipCommands(program, io, args);
+  await applyCommand(program, io, args, exit);
   signCommand(program, io);
   await rulesCommand(program, io, args);
   configCommand(program, io);
@@ -190,6 +191,22 @@ async function membershipCommands(program: Command, io: CommandIo, args: readonl
   const requested = args[0] === 'help' ? args[1] : args[0];
   if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
   if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
+}
+
+/** Adds `apply`, but loads its definition only if it or its help is requested. */
+async function applyCommand(
+  program: Command,
+  io: CommandIo,
+  args: readonly string[],
+  exit: (code: number) => void,
+): Promise<void> {
+  const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a trial');
+  if (args[args[0] === 'help' ? 1 : 0] !== 'apply') return;
+  const fail = (error: unknown, code: number) => {
+    printError(error, io, args.includes('--json'));
+    exit(code);
+  };
+  (await import('./apply.ts')).applyCommand(apply, io, { exit, fail });
 }
 
 /** Adds `rules`, but loads its definition only if it or its help is requested. */

@@ -9,6 +9,7 @@ import { verifyMembers } from '../../protocol/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { REVOKE_CALL } from '../../protocol/operator/calls.ts';
+import { delegationIn } from '../cluster/charter-keys.ts';
 import { decodeCertificateFile, fromPem, readDocument, readPrivateKey, readText } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
@@ -38,6 +39,7 @@ import {
 } from './certificate-options.ts';
 import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
+import { delegateCommand } from './delegate.ts';
 import { inviteCommand } from './invite.ts';
 import type { Common, Print } from './keys-output.ts';
 import { membersCommand, replaceCommand, retireCommand, retireDisplaced } from './members.ts';
@@ -69,6 +71,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   renewCommand(add('renew', 'Renew the certificates of PoPs'), io);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
   charterCommand(add('charter', 'Sign a charter written in TOML'), print, io);
+  delegateCommand(add('delegate', 'Create a key that may only sign charters, for CI'), io);
   foundersCommand(add('founders', 'Sign the list of the first members'), print, (warning) =>
     io.stderr.write(`${warning}\n`),
   );
@@ -154,7 +157,7 @@ function pastTime(text: string): number {
 
 function revokeCommand(command: Command, print: Print): void {
   withVia(command)
-    .argument('<POP...>', 'Peer ids or certificate files')
+    .argument('<POP...>', 'Peer ids, certificate files, or files of charter keys')
     .option('--reason <TEXT>', 'Reason, for the log', '')
     .option(
       '--since <TIME>',
@@ -229,6 +232,10 @@ async function show(path: string, directory: string): Promise<Record<string, unk
   const text = await readText(path, 'the file');
   const label = /-----BEGIN (PRESAGE )?([A-Z ]+)-----/.exec(text)?.[2];
   const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex');
+  if (text.includes('PRESAGE DELEGATION')) {
+    const { cluster, name, key, expiry } = delegationIn(text, path);
+    return { kind: 'charter key', cluster: cluster.name, name, key, expiry: new Date(expiry).toISOString() };
+  }
   switch (label) {
     case 'PRIVATE KEY': {
       const key = await readPrivateKey(path, 'the key');

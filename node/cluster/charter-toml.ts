@@ -15,6 +15,7 @@ import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { parseNetwork } from '../../protocol/networks.ts';
 import { parseRate, printDuration } from '../config/units.ts';
 import { acmeTable } from './acme-toml.ts';
+import { chosenSecretOf, FIRST_ACCESS_KEY } from './delegated-secrets.ts';
 import { readSite, type WrittenAccessKey } from './site-toml.ts';
 import { readTable } from './toml-issues.ts';
 
@@ -72,8 +73,6 @@ const schema = v.strictObject({
   sites: v.optional(listOf(v.looseObject({}), SITES_MAX), []),
 });
 
-/** Id of the access key of a private site that lists none. */
-const FIRST_ACCESS_KEY = '1';
 /** PKCS #8 encoding of an Ed25519 private key, up to its seed (RFC 8410 §7). */
 const PKCS8_PREFIX = '302e020100300506032b657004220420';
 
@@ -138,7 +137,9 @@ export function charterFromTable(
               accessKey(operator, genesis, { id, allow: rest.allow }, key, previous),
             ),
           }),
-          secret: secret ? fromHex(secret) : siteSecret(operator, genesis, id),
+          secret: secret
+            ? fromHex(secret)
+            : (chosenSecretOf(previous, id) ?? siteSecret(operator, genesis, id)),
         }),
       ),
   };

@@ -6,6 +6,7 @@ import type { Standing } from '../../protocol/charter/standing.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
+import type { PopId } from '../../protocol/ids.ts';
 import type { Genesis } from '../../protocol/membership/genesis.ts';
 import type { Profile } from '../../protocol/membership/profile.ts';
 import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
@@ -37,6 +38,8 @@ export interface ActiveCharterOptions {
   readonly trust: { readonly operatorKey: Uint8Array; readonly genesis: Genesis } | undefined;
   /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
+  /** Whether a charter key has been revoked. */
+  readonly isRevoked?: (key: PopId) => boolean;
 }
 
 export interface ActiveCharterDeps {
@@ -124,6 +127,11 @@ export class ActiveCharter implements Gated {
   /** Returns the terms of the active charter. For a standalone PoP, these are `NO_CHARTER` with its epoch. */
   terms(): CharterTerms {
     return this.#active?.terms ?? { ...NO_CHARTER, epochMs: this.#charter.epochMs };
+  }
+
+  /** Returns the active charter as it was signed. Undefined for a standalone PoP. */
+  signed(): SignedCharter | undefined {
+    return this.#active;
   }
 
   /** Whether the active charter changes the epoch or horizon, which needs a restart. */
@@ -227,7 +235,7 @@ export class ActiveCharter implements Gated {
   receive(encoded: Uint8Array): void {
     const signed = this.#open(encoded);
     const active = this.terms();
-    if (!signed || !outranks(signed.terms, active)) return;
+    if (!signed || !outranks(signed.terms, active) || this.#isDisowned(signed)) return;
     if (signed.terms.version === active.version) {
       if (active.hash === this.#decided.hash) return;
       this.#reportConflict(active);
@@ -249,6 +257,7 @@ export class ActiveCharter implements Gated {
 
   /** Takes a verified charter from the operator. A newer one takes effect at once, unless it adds a feature. */
   consider(signed: SignedCharter): void {
+    if (this.#isDisowned(signed)) return;
     const { version, hash } = signed.terms;
     const active = this.terms();
     if (version < active.version || hash === active.hash) {
@@ -268,6 +277,13 @@ export class ActiveCharter implements Gated {
     if (isDeepStrictEqual(charter, this.#charter)) return false;
     this.#charter = charter;
     this.#notify();
+    return true;
+  }
+
+  /** Whether a revoked charter key has signed a charter. One that is already in effect stays. */
+  #isDisowned({ signer, terms: { version, hash } }: SignedCharter): boolean {
+    if (!signer || hash === this.terms().hash || !this.#options.isRevoked?.(signer.key)) return false;
+    this.#deps.log.warn('a charter of a revoked key is ignored', { version, key: signer.name });
     return true;
   }
 

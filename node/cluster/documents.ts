@@ -77,11 +77,13 @@ export class ClusterDocuments implements DocumentHolder {
     deps: { readonly database: Database; readonly log: Log; readonly metrics: Metrics },
   ): Promise<ClusterDocuments> {
     const founders = await Founders.open({ cluster, signed: trust?.founders?.signed, trust }, deps);
+    const revocations = new Revocations({ trust, paths: config.cluster }, deps);
     const charters = await ActiveCharter.open(
       {
         own: trust?.charter ?? charter,
         trust,
         file: config.cluster.charter,
+        isRevoked: (key) => revocations.revoked.some(({ pop }) => pop === key),
       },
       deps,
     );
@@ -90,7 +92,7 @@ export class ClusterDocuments implements DocumentHolder {
       charters,
       founders,
       await Members.open({ trust, paths: config.cluster, own: trust?.members, founders }, deps),
-      new Revocations({ trust, paths: config.cluster }, deps),
+      revocations,
       deps.log,
     );
   }

@@ -32,7 +32,14 @@ import { readWritten } from '../platform/written-text.ts';
  */
 
 export type DocumentLabel =
-  'CLUSTER' | 'CERTIFICATE' | 'CHARTER' | 'FOUNDERS' | 'MEMBERS' | 'REVOCATIONS' | 'INVITATION';
+  | 'CLUSTER'
+  | 'CERTIFICATE'
+  | 'CHARTER'
+  | 'FOUNDERS'
+  | 'MEMBERS'
+  | 'REVOCATIONS'
+  | 'INVITATION'
+  | 'DELEGATION';
 export const REVOCATIONS_FILE = 'revocations.pem';
 export const MEMBERS_FILE = 'members.pem';
 const CLUSTER_BYTES = 512;

@@ -28,6 +28,7 @@ import {
   verifyRevocations,
 } from '../../protocol/membership/revocation.ts';
 import { accessWarnings } from './access-warnings.ts';
+import { delegationIn } from './charter-keys.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
   decodeCertificateFile,
@@ -433,9 +434,11 @@ export async function revoke(
   return { path, version: list.version, revoked: list.revoked.length };
 }
 
-/** Returns `text` if it is a peer id, or else the peer id in the certificate file at that path. */
+/** Returns `text` if it is a peer id, or else the peer id in the file of a certificate or charter key at that path. */
 export async function popIdFrom(text: string): Promise<string> {
   if (/^12D3KooW[1-9A-HJ-NP-Za-km-z]{44}$/.test(text)) return text;
+  const content = await readText(text, 'the certificate');
+  if (content.includes('PRESAGE DELEGATION')) return delegationIn(content, text).key;
   return (await readCertificate(text)).pop;
 }
 

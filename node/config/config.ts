@@ -16,6 +16,8 @@ export { type Endpoint, isLoopback } from './units.ts';
 export interface ConfigSources {
   /** Path of the TOML file. Defaults to `PRESAGE_CONFIG`, if that is set. */
   readonly file?: string | undefined;
+  /** Content to use in place of that of the file. */
+  readonly table?: Record<string, unknown> | undefined;
   /** Flag values by name without the leading dashes (`data-dir`). A repeated flag has an array. */
   readonly flags?: Readonly<Record<string, unknown>>;
   /** Environment variables. Only `PRESAGE_…` are read. */
@@ -43,13 +45,17 @@ export interface Explained {
   /** A running daemon replaces the entries that it reloads. */
   entries: readonly ConfigEntry[];
   readonly sources: ConfigSources;
+  /** Content of the file. */
+  readonly table: Record<string, unknown>;
   readonly file: string | undefined;
   /** One line for each retired key that is set, and each value that may not mean what it says. */
   readonly warnings: readonly string[];
 }
 
+/** The variable from which `presage apply` reads a charter key. */
+export const CHARTER_KEY_VARIABLE = 'PRESAGE_CHARTER_KEY';
 /** `PRESAGE_…` variables that are not configuration keys. The benchmarks read `PRESAGE_DATA`. */
-const OTHER_VARIABLES: readonly string[] = ['PRESAGE_CONFIG', 'PRESAGE_DATA'];
+const OTHER_VARIABLES: readonly string[] = ['PRESAGE_CONFIG', 'PRESAGE_DATA', CHARTER_KEY_VARIABLE];
 
 /**
  * Returns the effective configuration, with the precedence flag > variable > file > default. Throws `CONFIG_UNKNOWN` or
@@ -66,8 +72,9 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const cwd = sources.cwd ?? process.cwd();
   const given = sources.file ?? (env.PRESAGE_CONFIG || undefined);
   const file = given === undefined ? undefined : resolve(cwd, given);
-  const toml = file === undefined ? undefined : readToml(file);
-  const written = Object.entries(toml?.table ?? {});
+  const toml = file === undefined || sources.table ? undefined : readToml(file);
+  const table = sources.table ?? toml?.table ?? {};
+  const written = Object.entries(table);
   const tables = Object.fromEntries(written.filter(([name]) => CHARTER_TABLES.includes(name)));
   const fromFile = flatten(Object.fromEntries(written.filter(([name]) => !CHARTER_TABLES.includes(name))));
 
@@ -122,7 +129,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   const config = { ...nest(values), tables: { file: hasTables ? file : undefined, values: tables } };
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
-  return { config, entries: fitted, sources, file, warnings };
+  return { config, entries: fitted, sources, table, file, warnings };
 }
 
 /** Lets an `http.originTimeout` that the operator has set replace the default of `http.passTimeout`. */

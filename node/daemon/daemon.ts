@@ -41,6 +41,7 @@ import { formerPeers } from '../upgrade/peers.ts';
 import { checkFormat, migrate } from '../upgrade/upgrade.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { acmeAuthority } from './certificates.ts';
+import { openChanges } from './changes.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
@@ -153,7 +154,15 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
   followRenewals({ ...pop, config, identity, desk }, world, onClose);
-  const reloadProblems = followSites(explained, identity, pop.operator.charters, world, onClose);
+  const trials = openChanges(desk, pop, identity, world, onClose);
+  const siteFile = await followSites(
+    explained,
+    identity,
+    { charters: pop.operator.charters, trials },
+    world,
+    onClose,
+  );
+  const reloadProblems = () => siteFile?.problems ?? [];
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);
@@ -168,6 +177,9 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     config,
     explained,
     identity,
+    trials,
+    siteFile,
+    reload: () => void process.emit('SIGHUP', 'SIGHUP'),
     trainer,
     signals,
     purgeLog,

@@ -1,5 +1,4 @@
 import { isIP } from 'node:net';
-import { isDeepStrictEqual } from 'node:util';
 import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { VoteGuard } from '../../actors/demand/vote-guard.ts';
@@ -15,7 +14,7 @@ import { WaitLedger } from '../../protocol/advice/ledger.ts';
 import { type CountryLookup, Geography } from '../../protocol/charter/geography.ts';
 import { encodeOperation } from '../../protocol/decision/roster.ts';
 import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
-import { codeOf, type PresageError } from '../../protocol/errors.ts';
+import type { PresageError } from '../../protocol/errors.ts';
 import type { PopId } from '../../protocol/ids.ts';
 import { verifyByPop } from '../../protocol/membership/pop-key.ts';
 import { Location } from '../../protocol/placement/location.ts';
@@ -66,12 +65,11 @@ import type { AcmeClientDeps } from '../tls/acme/client.ts';
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { createEdge } from './edge.ts';
-import { purgeRekeyedSites } from './key-rules.ts';
 import { WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
 import { wireReleases } from './releases.ts';
 import { createPuller, servePeers } from './replication.ts';
-import { withNewRules } from './rule-changes.ts';
+import { ServedSites } from './served-sites.ts';
 import { Traffic } from './traffic.ts';
 import { openWatching } from './watching.ts';
 
@@ -111,6 +109,7 @@ export interface Pop extends PopBase {
   readonly zones: ZoneList;
   readonly hold: WarmingHold;
   readonly edge: Edge;
+  readonly served: ServedSites;
   readonly fronts: ClusterFronts;
   readonly puller: Puller;
   readonly releases: ReleaseCommands;
@@ -284,6 +283,7 @@ export async function startPop(
     zones,
     actors,
     hold,
+    served: new ServedSites({ ...base, actors, edge, fronts }, log),
     table: () => table,
   };
   servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
@@ -436,13 +436,10 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
 
 /** Applies new charters, members and revocations, and proposes the documents that the operator has signed. */
 function followOperator(
-  pop: Pick<
-    Pop,
-    'operator' | 'actors' | 'sites' | 'geography' | 'store' | 'waits' | 'edge' | 'fronts' | 'network'
-  >,
-  { events, log }: World,
+  pop: Pick<Pop, 'operator' | 'actors' | 'served' | 'geography' | 'store' | 'network'>,
+  { events }: World,
 ): void {
-  const { operator, actors, sites, geography, store, waits, edge, fronts } = pop;
+  const { operator, actors, served, geography, store } = pop;
   const { charters, members } = operator;
   operator.proposeTo((operation) => actors.agreement.notify({ type: 'operation', ...operation }));
   const enter = () => {
@@ -457,23 +454,11 @@ function followOperator(
     actors.releases.notify({ type: 'recheck' });
     actors.certificates.notify({ type: 'review' });
   };
-  let rekeyed = Promise.resolve();
   const apply = () => {
     const charter = charters.current();
-    const previous = sites.all;
-    sites.replace(charter);
-    for (const site of previous) if (!isDeepStrictEqual(site, sites.ofId(site.id))) waits.forget(site.id);
+    served.obey();
     geography.replace(charter);
     updateTrust();
-    const reruled = withNewRules(previous, charter.sites);
-    for (const { id } of reruled) edge.rulesChanged(id);
-    if (reruled.length > 0) fronts.own?.leases.recallAll();
-    void store.obey();
-    rekeyed = rekeyed
-      .then(() => purgeRekeyedSites(charter.sites, store, actors.notices))
-      .catch((error: unknown) =>
-        log.warn('a site with a new rule for keys could not be purged', { code: codeOf(error) }),
-      );
     actors.watcher.notify({ type: 'review' });
     actors.router.tell({ type: 'rebuild' });
     actors.forecaster.notify({ type: 'charter', charter, hash: charters.terms().hash });

@@ -122,10 +122,14 @@ export class ClusterLink {
     throw failure;
   }
 
-  /** Calls all PoPs at once. Never throws. */
-  callAll<Request, Reply>(call: OperatorCall<Request, Reply>, request: Request): Promise<Answer<Reply>[]> {
+  /** Calls all PoPs, or some, at once. Never throws. */
+  callAll<Request, Reply>(
+    call: OperatorCall<Request, Reply>,
+    request: Request,
+    pops = this.pops,
+  ): Promise<Answer<Reply>[]> {
     return Promise.all(
-      this.pops.map((pop) =>
+      pops.map((pop) =>
         this.call(pop, call, request).then(
           (reply) => ({ pop, reply }),
           (error: unknown) => ({ pop, error: coded(error) }),

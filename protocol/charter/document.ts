@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { codeOf, PresageError } from '../errors.ts';
 import type { RegionId, SiteId } from '../ids.ts';
 import { upgradeCharter } from '../legacy/charter.ts';
+import type { Delegation } from '../membership/delegation.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
 import { decode, encode } from '../wire/codec.ts';
 import { bytes, regionId, rows, text, uint } from '../wire/schemas.ts';
@@ -21,10 +22,12 @@ import { CHARTER_BYTES, HOSTS_MAX, isLarge, LARGE, NETWORKS_MAX } from './size.t
 import {
   type CharterTerms,
   COMMITTEE_MAX,
+  DELEGATED,
   EPOCH_MAX_MS,
   EPOCH_MIN_MS,
   issueTerms,
   openTerms,
+  signerOf,
   TERMS_BYTES,
 } from './terms.ts';
 
@@ -42,6 +45,8 @@ export interface SignedCharter {
   readonly terms: CharterTerms;
   /** Names of the features that it uses. */
   readonly features: readonly string[];
+  /** The charter key that has signed it in place of the operator. */
+  readonly signer?: Delegation;
   /** The signed terms, encoded, for a roster operation. */
   readonly signedTerms: Uint8Array;
   /** The whole charter, encoded. */
@@ -138,8 +143,13 @@ const SHIELDS = ['home', 'off'] as const;
 const AUTO_SHIELD = 'shield = auto';
 const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 
-/** Signs a charter with the operator's private key. Throws `CHARTER_INVALID` if it is inconsistent. */
-export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyObject): Uint8Array {
+/** Signs a charter; see `issueTerms`. Throws `CHARTER_INVALID` if it is inconsistent. */
+export function encodeCharter(
+  charter: Charter,
+  genesis: Genesis,
+  key: KeyObject,
+  delegation?: Uint8Array,
+): Uint8Array {
   const base = encode([
     4,
     genesisBytes(genesis),
@@ -168,7 +178,7 @@ export function encodeCharter(charter: Charter, genesis: Genesis, operator: KeyO
   parse(body);
   const { version, epochMs, committee } = charter;
   return encode([
-    issueTerms({ version, hash: hash('sha256', body), epochMs, committee }, genesis, operator),
+    issueTerms({ version, hash: hash('sha256', body), epochMs, committee }, genesis, key, delegation),
     body,
   ]);
 }
@@ -189,8 +199,16 @@ export function openCharter(encoded: Uint8Array, operatorKey: Uint8Array, genesi
   ) {
     throw new PresageError('CHARTER_INVALID', 'the signed terms differ from the document');
   }
-  return { charter, terms, features: featuresNeeded(charter, encoded), signedTerms, encoded };
+  const signer = signerOf(signedTerms, operatorKey, genesis);
+  const features = featuresNeeded(charter, encoded).concat(signer ? DELEGATED : []);
+  return { charter, terms, features, ...(signer && { signer }), signedTerms, encoded };
 }
+
+/** Returns a charter without its signature. A PoP can try such a draft, but cannot pass it on. */
+export const draftOf = (encoded: Uint8Array): Uint8Array => parts(encoded)[1];
+
+/** Throws `CHARTER_INVALID` or `CHARTER_TOO_NEW`. */
+export const openDraft = (draft: Uint8Array): Charter => parse(draft).charter;
 
 /** Returns the features that a PoP needs to read a charter. */
 export const featuresNeeded = (charter: Charter, encoded: Uint8Array): string[] =>

@@ -8,6 +8,7 @@ import type { Charter, Site } from './charter.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
+import { DELEGATED } from './terms.ts';
 import { watchIntervalMs, watchList } from './watch.ts';
 
 /**
@@ -138,7 +139,7 @@ const FEATURES: readonly CharterFeature[] = [
 ];
 
 /** Names of the features that this release can read. */
-export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), LARGE];
+export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), LARGE, DELEGATED];
 
 /** Encodes the features that a charter uses. */
 export const featureRows = (charter: Charter): FeatureRow[] =>

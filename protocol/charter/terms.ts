@@ -1,9 +1,12 @@
 import type { KeyObject } from 'node:crypto';
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
+import { DELEGATION_BYTES, type Delegation, openDelegation } from '../membership/delegation.ts';
 import { openDocument, signDocument } from '../membership/envelope.ts';
 import { type Genesis, genesisBytes, genesisSchema } from '../membership/genesis.ts';
-import { sha256, uint } from '../wire/schemas.ts';
+import { publicKeyOf } from '../membership/pop-key.ts';
+import { decode, encode, messageSpec } from '../wire/codec.ts';
+import { bytes, sha256, uint } from '../wire/schemas.ts';
 
 /**
  * The signed part of a charter. It contains the hash of the document, so PoPs can agree on a charter before they have
@@ -54,16 +57,53 @@ const KIND = {
   ]),
 } as const;
 
-/** Signs terms with the operator's private key. Throws `CHARTER_INVALID` for invalid ones. */
-export function issueTerms(terms: CharterTerms, genesis: Genesis, operator: KeyObject): Uint8Array {
+/** The feature of a charter that a charter key has signed. Earlier releases verify only the operator's own key. */
+export const DELEGATED = 'charterKey';
+/** Such terms are `[DELEGATED, delegation, signed terms]`, and so start with this byte. */
+const THREE_ELEMENTS = 0x93;
+const DELEGATED_TERMS = messageSpec(
+  'delegated terms',
+  v.strictTuple([v.literal(DELEGATED), bytes(DELEGATION_BYTES), bytes(TERMS_BYTES)]),
+);
+
+/** Signs terms with the operator's key, or with a charter key and its `delegation`. Throws `CHARTER_INVALID`. */
+export function issueTerms(
+  terms: CharterTerms,
+  genesis: Genesis,
+  key: KeyObject,
+  delegation?: Uint8Array,
+): Uint8Array {
   const { version, hash, epochMs, committee } = terms;
   const digest = new Uint8Array(Buffer.from(hash, 'hex'));
-  return signDocument(KIND, [1, genesisBytes(genesis), version, digest, epochMs, committee], operator);
+  const signed = signDocument(KIND, [1, genesisBytes(genesis), version, digest, epochMs, committee], key);
+  return delegation ? encode([DELEGATED, delegation, signed]) : signed;
 }
+
+function unwrap(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): [Uint8Array, Delegation?] {
+  if (signed[0] !== THREE_ELEMENTS) return [signed];
+  try {
+    const [, delegation, inner] = decode(signed, DELEGATED_TERMS);
+    return [inner, openDelegation(delegation, operatorKey, genesis)];
+  } catch (error) {
+    throw new PresageError('CHARTER_INVALID', (error as Error).message, {}, error);
+  }
+}
+
+/**
+ * Returns the charter key that terms name, if any. It may have expired: that stops it at the operator's connection, but
+ * what it has signed stays valid. Throws `CHARTER_INVALID`.
+ */
+export const signerOf = (
+  signed: Uint8Array,
+  operatorKey: Uint8Array,
+  genesis: Genesis,
+): Delegation | undefined => unwrap(signed, operatorKey, genesis)[1];
 
 /** Verifies signed terms of this cluster. Throws `CHARTER_INVALID`. */
 export function openTerms(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): CharterTerms {
-  const [, own, version, hash, epochMs, committee] = openDocument(KIND, signed, operatorKey);
+  const [inner, signer] = unwrap(signed, operatorKey, genesis);
+  const key = signer ? publicKeyOf(signer.key) : operatorKey;
+  const [, own, version, hash, epochMs, committee] = openDocument(KIND, inner, key);
   if (own !== genesis) throw new PresageError('CHARTER_INVALID', 'the charter belongs to another cluster');
   return { version, hash, epochMs, committee };
 }

@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { proposeStatement } from '../agreement/header.ts';
-import { openTerms, TERMS_BYTES } from '../charter/terms.ts';
+import { openTerms, signerOf, TERMS_BYTES } from '../charter/terms.ts';
 import { PresageError } from '../errors.ts';
 import type { PopId } from '../ids.ts';
 import { byBytes, quotient } from '../math/integers.ts';
@@ -174,6 +174,8 @@ class OperationEffects {
       }
       case 'charter': {
         const terms = openTerms(operation.terms, operatorKey, genesis);
+        const signer = signerOf(operation.terms, operatorKey, genesis);
+        if (signer && this.banned.pops.includes(signer.key)) return;
         if (terms.version > this.charter.version) this.charter = terms;
         return;
       }

@@ -28,6 +28,7 @@ interface BenchModule {
 
 /** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
+  apply: () => import('./apply.ts'),
   apt: () => import('./apt.ts'),
   certificates: () => import('./certificates.ts'),
   dns: () => import('./dns.ts'),

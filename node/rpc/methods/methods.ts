@@ -2,6 +2,7 @@ import type * as v from 'valibot';
 import { accuracy } from './accuracy.ts';
 import { advise } from './advise.ts';
 import { announce } from './announce.ts';
+import { applyConfirm, applyHold, applyPlan, applyRelease, applyTry } from './apply.ts';
 import { certificateList, certificateRenew } from './certificate.ts';
 import { config } from './config.ts';
 import { dnsSet } from './dns-set.ts';
@@ -81,6 +82,11 @@ export const METHODS = {
   'token.create': tokenCreate,
   'token.list': tokenList,
   'token.revoke': tokenRevoke,
+  'apply.plan': applyPlan,
+  'apply.hold': applyHold,
+  'apply.try': applyTry,
+  'apply.confirm': applyConfirm,
+  'apply.release': applyRelease,
   config,
 };
 

@@ -580,6 +580,18 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   },
   history: { start: T, stepMs: 5_000, steps: [null] },
   spread: { resources: [] },
+  'apply.plan': {
+    file: '/p.toml',
+    differences: [],
+    effect: { requests: 0, sites: [], shifts: [] },
+    risks: [],
+    warnings: [],
+    changesSites: false,
+  },
+  'apply.hold': { trial: null },
+  'apply.try': { run: KEY16 },
+  'apply.confirm': { run: KEY16 },
+  'apply.release': { run: KEY16 },
   ingest: { accepted: 1, refused: 0, reasons: [] },
   watched: {
     indexes: [

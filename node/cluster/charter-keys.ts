@@ -1,0 +1,109 @@
+import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { join } from 'node:path';
+import { coded, PresageError } from '../../protocol/errors.ts';
+import {
+  DELEGATE_NAME,
+  type Delegation,
+  issueDelegation,
+  openDelegation,
+} from '../../protocol/membership/delegation.ts';
+import {
+  type Cluster,
+  decodeCluster,
+  encodeCluster,
+  type Genesis,
+  genesisOf,
+} from '../../protocol/membership/genesis.ts';
+import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
+import { popIdOf } from '../../protocol/membership/pop-key.ts';
+import { exists, fromPem, toPem, writePrivate } from './files.ts';
+
+/**
+ * Files of keys that may only sign charters. `NAME.key` has all that `presage apply` needs on another machine: the private
+ * key, the cluster, the delegation, and a line with the address of each PoP. `NAME.pem` is the operator's record of it.
+ */
+const DIRECTORY = 'charter-keys';
+
+/** A private key, and the cluster for which it signs. */
+interface ClusterKey {
+  readonly key: KeyObject;
+  readonly operatorKey: Uint8Array;
+  readonly cluster: Cluster;
+  readonly genesis: Genesis;
+}
+
+export interface CharterKey extends ClusterKey, Omit<Delegation, 'key'> {
+  /** The signed delegation. */
+  readonly delegation: Uint8Array;
+  /** Multiaddrs of the PoPs when the key was created. */
+  readonly addresses: readonly string[];
+}
+
+const publicPart = ({ cluster }: ClusterKey, delegation: Uint8Array): string =>
+  toPem('CLUSTER', encodeCluster(cluster)) + toPem('DELEGATION', delegation);
+
+/** Creates a charter key. Throws `CONFIG_INVALID` if the name is taken. */
+export async function createCharterKey(
+  operator: ClusterKey & { readonly directory: string },
+  { name, expiry }: Omit<Delegation, 'key'>,
+  options: { readonly path?: string | undefined; readonly addresses: readonly string[] },
+): Promise<{ key: string; path: string; record: string }> {
+  if (!DELEGATE_NAME.test(name))
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `${name}: expected at most 32 lower-case letters, digits and hyphens`,
+    );
+  const record = join(operator.directory, DIRECTORY, `${name}.pem`);
+  const { path = join(operator.directory, DIRECTORY, `${name}.key`) } = options;
+  for (const taken of [record, path]) {
+    if (await exists(taken)) {
+      const remedy = 'Choose another name or file. The record of the earlier key is needed to revoke it.';
+      throw new PresageError('CONFIG_INVALID', `${taken} exists`, { remedy });
+    }
+  }
+  const { privateKey } = generateKeyPairSync('ed25519');
+  const key = popIdOf(privateKey);
+  const known = publicPart(operator, issueDelegation({ key, name, expiry }, operator.genesis, operator.key));
+  const addresses = options.addresses.map((address) => `${address}\n`).join('');
+  await writePrivate(record, known);
+  await writePrivate(path, privateKey.export({ format: 'pem', type: 'pkcs8' }) + known + addresses);
+  return { key, path, record };
+}
+
+/** Reads the delegation in either file of a charter key. Throws `CONFIG_INVALID` or `OPERATOR_REFUSED`. */
+export function delegationIn(text: string, where: string) {
+  const signed = fromPem('DELEGATION', text, where);
+  const cluster = decodeCluster(fromPem('CLUSTER', text, where));
+  const genesis = genesisOf(cluster);
+  return { cluster, genesis, signed, ...openDelegation(signed, cluster.operatorKey, genesis) };
+}
+
+/** Reads the text of a charter key. Throws like `delegationIn`. */
+export function openCharterKey(text: string, where: string): CharterKey {
+  const { cluster, genesis, signed, name, expiry, key: id } = delegationIn(text, where);
+  const key = privateKeyIn(text, where);
+  if (popIdOf(key) !== id)
+    throw new PresageError('CONFIG_INVALID', `${where}: the delegation is for another key`);
+  const addresses = text.split(/\s+/).filter(isPeerAddress);
+  return {
+    key,
+    cluster,
+    genesis,
+    operatorKey: cluster.operatorKey,
+    delegation: signed,
+    name,
+    expiry,
+    addresses,
+  };
+}
+
+function privateKeyIn(text: string, where: string): KeyObject {
+  // The settings of a CI service may turn line breaks into blanks.
+  const base64 = /BEGIN PRIVATE KEY-----([^-]*)/.exec(text)?.[1] ?? '';
+  try {
+    return createPrivateKey({ key: Buffer.from(base64, 'base64'), format: 'der', type: 'pkcs8' });
+  } catch (error) {
+    const remedy = 'Use the file NAME.key of `presage keys delegate`.';
+    throw new PresageError('CONFIG_INVALID', `${where} contains no private key`, { remedy }, coded(error));
+  }
+}

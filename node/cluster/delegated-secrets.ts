@@ -1,0 +1,66 @@
+import { createHmac, hash, type KeyObject } from 'node:crypto';
+import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
+import { PresageError } from '../../protocol/errors.ts';
+
+/**
+ * A charter key cannot derive secrets as `operator.key` does: its holder would keep that power after a revocation. It
+ * takes them from the cluster's charters, and chooses that of a new site. Such a secret ends in a hash of its start, so
+ * that `operator.key` recognizes and keeps it.
+ */
+const CHOSEN_BYTES = 24;
+
+/** Id of the access key of a private site that lists none. */
+export const FIRST_ACCESS_KEY = '1';
+
+const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+
+const marked = (start: Uint8Array): string =>
+  (hex(start) + hash('sha256', `presage/chosen-secret/1 ${hex(start)}`)).slice(0, 64);
+
+/** Returns the secret of a site if a charter key has chosen it. */
+export function chosenSecretOf(charter: Charter | undefined, site: string): Uint8Array | undefined {
+  const secret = charter?.sites.find(({ id }) => id === site)?.secret;
+  return secret && marked(secret.subarray(0, CHOSEN_BYTES)) === hex(secret) ? secret : undefined;
+}
+
+/**
+ * Returns a charter's table with all secrets that it omits. `known` are the cluster's charters, the newest first. Leaves
+ * what is malformed to the reader of charters. Throws `CHARTER_INVALID` for a new access key.
+ */
+export function withSecrets(
+  table: Record<string, unknown>,
+  known: readonly Charter[],
+  key: KeyObject,
+): object {
+  if (!Array.isArray(table.sites)) return table;
+  const earlier = Map.groupBy(
+    known.flatMap(({ sites }) => sites),
+    ({ id }): unknown => id,
+  );
+  const sites = table.sites.map((site: Record<string, unknown>) => {
+    const versions = earlier.get(site.id) ?? [];
+    const start = createHmac('sha256', key.export({ format: 'der', type: 'pkcs8' })).update(String(site.id));
+    const secret = versions[0] ? hex(versions[0].secret) : marked(start.digest().subarray(0, CHOSEN_BYTES));
+    const { accessKeys = [FIRST_ACCESS_KEY] } = site;
+    if (site.private !== true || !Array.isArray(accessKeys)) return { secret, ...site };
+    const stated = accessKeys.map((one) =>
+      typeof one === 'string' ? accessKeyOf(site.id, one, versions) : one,
+    );
+    return { secret, ...site, accessKeys: stated };
+  });
+  return { ...table, sites };
+}
+
+function accessKeyOf(site: unknown, id: string, versions: readonly Site[]): object {
+  const key = versions
+    .flatMap((one): readonly AccessKey[] => one.accessKeys ?? [])
+    .find((one) => one.id === id);
+  if (key) return 'secret' in key ? { id, secret: hex(key.secret) } : { id, publicKey: hex(key.publicKey) };
+  throw new PresageError(
+    'CHARTER_INVALID',
+    `site ${site}: a charter key cannot create the access key "${id}"`,
+    {
+      remedy: 'Apply this change with operator.key, or state the key as { id, publicKey } or { id, secret }.',
+    },
+  );
+}

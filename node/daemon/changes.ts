@@ -1,0 +1,130 @@
+import type { Site } from '../../protocol/charter/charter.ts';
+import { openCharter, openDraft, type SignedCharter } from '../../protocol/charter/document.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import {
+  CHARTERS_CALL,
+  type CharterStanding,
+  COMMIT_CALL,
+  HOLD_CALL,
+  PREVIEW_CALL,
+  RELEASE_CALL,
+  STANDING_CALL,
+  TRY_CALL,
+} from '../../protocol/operator/change-calls.ts';
+import type { OperatorDesk } from '../../protocol/operator/desk.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
+import type { World } from '../../protocol/ports/world.ts';
+import { unreachableOrigins } from '../changes/new-origins.ts';
+import { Trials } from '../changes/trials.ts';
+import { OPERATOR_DOCUMENTS } from '../cluster/charter.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { OnClose, Pop } from './pop.ts';
+
+/** Longest wait for a charter with a new feature to take effect, and the interval between checks, real ms. */
+const GATE_MS = 6_000;
+const CHECK_MS = 50;
+/** Maximum rise of the version by a charter key, which could otherwise use up all versions. */
+const VERSION_STEP_MAX = 1_000;
+/** Keys of the stored charters that had secrets which a later one lacks, the newest first. */
+const FORMER = ['former charter 1', 'former charter 2'] as const;
+
+/** Prepares a PoP for `presage apply`, and in a cluster answers its calls. */
+export function openChanges(
+  desk: OperatorDesk,
+  pop: Pop,
+  { membership }: Identity,
+  world: World,
+  onClose: OnClose,
+): Trials {
+  const { clock, log } = world;
+  const { edge, operator, served } = pop;
+  const { charters } = operator;
+  const trials = new Trials({
+    clock,
+    log,
+    responses: edge.responses,
+    sample: edge.sample,
+    standing: () => charters.current().sites,
+    serve: (sites) => served.try(sites),
+    waitingFor: (ms) => edge.waitingSince(clock.monotonic() - ms),
+    unreachable: unreachableOrigins,
+  });
+  charters.watch(() => trials.replaced());
+  onClose('trials', () => trials.close());
+  if (!membership) return trials;
+
+  const { operatorKey, genesis } = membership;
+  const formerCharters = keepFormerCharters(pop, world);
+  desk.handle(STANDING_CALL, () => standingOf(pop));
+  desk.handle(CHARTERS_CALL, async () => {
+    const active = charters.signed();
+    return active ? [active.encoded, ...(await formerCharters())] : [];
+  });
+  desk.handle(PREVIEW_CALL, (draft) => trials.preview(openDraft(draft).sites));
+  desk.handle(HOLD_CALL, (run) => trials.hold(run));
+  desk.handle(RELEASE_CALL, (run) => trials.release(run));
+  desk.handle(TRY_CALL, ({ run, base, draft, durationMs }) => {
+    if (charters.terms().hash !== base)
+      throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
+    return trials.try(run, openDraft(draft).sites, durationMs);
+  });
+  desk.handle(COMMIT_CALL, async ({ run, charter }) => {
+    const signed = openCharter(charter, operatorKey, genesis);
+    const { version, hash } = signed.terms;
+    const { version: own, seen } = standingOf(pop);
+    if (signed.signer && version > seen + VERSION_STEP_MAX)
+      throw new PresageError(
+        'OPERATOR_REFUSED',
+        `a charter key cannot raise the version from ${own} to ${version}`,
+      );
+    if (run !== null && charters.terms().hash !== hash) {
+      trials.checkHold(run);
+      if (version <= own) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
+    }
+    if (version > own) charters.consider(signed);
+    const deadline = clock.monotonic() + GATE_MS;
+    while (charters.candidate()?.version === version && clock.monotonic() < deadline)
+      await sleep(clock, CHECK_MS);
+    await served.purged;
+    return standingOf(pop);
+  });
+  return trials;
+}
+
+function standingOf({ operator: { charters }, drains, network }: Pop): CharterStanding {
+  const { charter, charterSeen } = charters.standing();
+  return {
+    ...charter,
+    seen: Math.max(charterSeen, charters.candidate()?.version ?? 0, charters.missingVersion() ?? 0),
+    needsRestart: charters.needsRestart,
+    drained: (network?.known() ?? []).filter((pop) => drains.of(pop) !== undefined),
+  };
+}
+
+const secretsOf = (sites: readonly Site[]): Set<string> =>
+  new Set(sites.flatMap(({ id, accessKeys = [] }) => [id, ...accessKeys.map((key) => `${id} ${key.id}`)]));
+
+/** Stores the charters from which a charter key can restore a removed site or access key. Returns their reader. */
+function keepFormerCharters(
+  { operator: { charters }, store }: Pop,
+  { log }: World,
+): () => Promise<Uint8Array[]> {
+  const table = store.database.table(OPERATOR_DOCUMENTS);
+  const read = async () =>
+    (await Promise.all(FORMER.map((key) => table.get(key)))).flatMap((one) => one ?? []);
+  const keep = async ({ encoded }: SignedCharter) => {
+    const [newest] = await read();
+    if (newest) await table.put(FORMER[1], newest);
+    await table.put(FORMER[0], encoded);
+  };
+  let previous = charters.signed();
+  charters.watch(({ sites }) => {
+    const kept = secretsOf(sites);
+    if (previous && [...secretsOf(previous.charter.sites)].some((one) => !kept.has(one)))
+      keep(previous).catch((error: unknown) =>
+        log.warn('the previous charter could not be stored', { error }),
+      );
+    previous = charters.signed();
+  });
+  return read;
+}
