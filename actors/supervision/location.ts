@@ -1,7 +1,9 @@
-import { NEAR_MS } from '../../protocol/placement/miss-cost.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { createDivider } from '../placement/divider.ts';
 import type { PopParts } from './parts.ts';
+
+/** Round trip above which a PoP cannot be in this place, whatever it says, ms. Busy neighbors stay below it. */
+const ROUND_TRIP_MAX_MS = 50;
 
 /** Connects the divider to the other parts of its PoP. */
 export function dividerOf({ location, network, storage, resources, copying }: PopParts, { demand }: World) {
@@ -22,7 +24,7 @@ export function dividerOf({ location, network, storage, resources, copying }: Po
     isFit: (pop) =>
       !network.isAvoided(pop) &&
       network.follows(pop) &&
-      (peers.roundTripMs(pop, 'without-stalls') ?? 0) <= NEAR_MS,
+      (peers.roundTripMs(pop, 'without-stalls') ?? 0) <= ROUND_TRIP_MAX_MS,
     isStored: (key16) => replicas.catalogue.has(key16),
     isHeldBy: (key16, pop) => replicas.holders(key16, [pop]).length > 0,
     isShareable: copying.isShareable,
