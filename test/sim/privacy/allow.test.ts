@@ -110,6 +110,7 @@ async function ask(pop: number): Promise<void> {
   await cluster.finish(
     Promise.all([
       monitor.overview(),
+      monitor.sites({ limit: 10, spanMs: 900_000 }),
       monitor.spread(key16),
       purges.call({}, at(pop), CALL),
       streams
