@@ -1,21 +1,36 @@
-import { cpSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { execFile } from 'node:child_process';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import { encodeCertificateFile, readCertificate } from '../../../node/cluster/files.ts';
 import { openOperator } from '../../../node/cluster/issue.ts';
-import { ClusterLink } from '../../../node/operator/link.ts';
-import { renewAll } from '../../../node/operator/renewal.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
 import { issueCertificate } from '../../../protocol/membership/certificate.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
+import { scriptOf } from '../docs/page.ts';
 
+const root = resolve(import.meta.dirname, '../../..');
 const statusOf = (pop: Daemon) => pop.rpc<Result<'status'>>('status');
 const problemsOf = async (pop: Daemon) => (await statusOf(pop)).problems.map(({ code }) => code);
 const has = (pop: Daemon, code: string) =>
   until(code, async () => (await problemsOf(pop)).some((one) => one === code));
 const purge = (pop: Daemon) => pop.rpc<Result<'purge'>>('purge', { url: 'http://a.test/page', wait: true });
 const isComplete = (pop: Daemon) => until('a purge is complete', async () => (await purge(pop)).complete);
+
+/** Runs the runbook for an expired certificate, with this cluster's directory and address. */
+async function runRunbook(directory: string, via: Daemon): Promise<void> {
+  const [, section = ''] = readFileSync(join(root, 'docs/runbooks.md'), 'utf8').split(
+    '## An expired certificate',
+  );
+  const page = section
+    .replace(/^## .*/ms, '')
+    .replace('--dir operator', `--dir "${directory}"`)
+    .replace('127.0.0.1:7401', String(via.ready.p2p));
+  const presage = `presage() { "${process.execPath}" "${root}/node/presage.ts" "$@"; }`;
+  await promisify(execFile)('bash', ['-c', `${presage}\n${scriptOf(page)}`]);
+}
 
 it('no purge is complete while an expired or cloned PoP may serve', async ({ onTestFinished }) => {
   const directory = scratch(onTestFinished);
@@ -53,9 +68,7 @@ it('no purge is complete while an expired or cloned PoP may serve', async ({ onT
   const probe = () => http({ url: `${first().ready.http}/.well-known/presage/health` });
   await until('the PoP is ready without a peer', async () => (await probe()).status === 200);
 
-  const link = await ClusterLink.open(operator, { via: [first().ready.p2p!] });
-  const renewed = await renewAll(operator, link, { now: Date.now(), days: 365 }).finally(() => link.close());
-  expect(renewed).toMatchObject([{ delivered: true }, { delivered: true }]);
+  await runRunbook(directory, first());
   await isComplete(first());
   const height = (await statusOf(first())).agreement?.height ?? 0;
   await until('both decide again', async () => {
