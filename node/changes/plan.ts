@@ -1,7 +1,7 @@
 import type { Effect, Preview } from '../../protocol/changes/reports.ts';
 import { changedSites } from '../../protocol/changes/trial-sites.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { siteWarnings } from '../../protocol/charter/warnings.ts';
+import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { accessWarnings } from '../cluster/access-warnings.ts';
 import { secretWarnings } from '../cluster/origin-toml.ts';
 import type { Difference } from './difference.ts';

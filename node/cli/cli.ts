@@ -293,7 +293,7 @@ function configCommand(program: Command, io: CommandIo): void {
       const { json } = options;
       if (!options.running) {
         const { sites } = (await import('../cluster/standalone.ts')).previewCharter(explained.config);
-        (await import('../../protocol/charter/warnings.ts')).siteWarnings(sites).forEach(warn);
+        (await import('../../protocol/sites/warnings.ts')).siteWarnings(sites).forEach(warn);
       }
       const { print = jsonText } = (await import('../rpc/methods/config.ts')).config;
       if (options.running) {

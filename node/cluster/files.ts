@@ -23,7 +23,7 @@ import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
 import { decode, encode } from '../../protocol/wire/codec.ts';
 import { bytes } from '../../protocol/wire/schemas.ts';
-import { readWritten } from '../platform/written-text.ts';
+import { readWritten } from '../config/written-text.ts';
 
 /**
  * Files that `presage keys` writes and the daemon reads. Private keys are PKCS #8 PEM; signed documents are base64

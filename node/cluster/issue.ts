@@ -4,7 +4,6 @@ import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { encodeCharter, featuresNeeded } from '../../protocol/charter/document.ts';
-import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import {
@@ -27,6 +26,7 @@ import {
   type RevocationList,
   verifyRevocations,
 } from '../../protocol/membership/revocation.ts';
+import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { accessWarnings } from './access-warnings.ts';
 import { delegationIn } from './charter-keys.ts';
 import { charterFromToml } from './charter-toml.ts';

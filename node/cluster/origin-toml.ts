@@ -4,7 +4,7 @@ import type { Charter, Site } from '../../protocol/charter/charter.ts';
 import { type Rule, SITE_RULE } from '../../protocol/charter/rule.ts';
 import { type Route, routesOf } from '../../protocol/sites/origins.ts';
 import { type RuledSite, rulesOf } from '../../protocol/sites/ruling.ts';
-import { readWritten } from '../platform/written-text.ts';
+import { readWritten } from '../config/written-text.ts';
 import { invalid } from './toml-issues.ts';
 
 const CA_FILE_BYTES_MAX = 4 << 20;

@@ -1,7 +1,7 @@
 import { parse, TomlError } from 'smol-toml';
 import { coded, PresageError } from '../../protocol/errors.ts';
-import { readWritten, type WrittenText } from '../platform/written-text.ts';
 import { unitWarning } from './units.ts';
+import { readWritten, type WrittenText } from './written-text.ts';
 
 /** Maximum size of a configuration file or a charter in TOML. */
 const TOML_BYTES_MAX = 16 << 20;

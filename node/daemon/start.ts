@@ -1,6 +1,6 @@
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { codeOf, type PresageError } from '../../protocol/errors.ts';
+import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';

@@ -1,8 +1,8 @@
 import { Resolver } from 'node:dns/promises';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { siteWarnings } from '../../protocol/charter/warnings.ts';
 import { coded } from '../../protocol/errors.ts';
 import { printProblem } from '../../protocol/problems.ts';
+import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { loadCharter, loadMembership } from '../cluster/files.ts';
 import { previewCharter } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';

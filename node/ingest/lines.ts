@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import { PresageError } from '../../protocol/errors.ts';
 import { escapeBytes } from '../../protocol/sites/key.ts';
-import { utf16Of } from '../platform/written-text.ts';
+import { utf16Of } from '../config/written-text.ts';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
 export const LINE_LENGTH_MAX = 64 * 1024;

@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
-import { unreadable } from '../platform/unreadable.ts';
+import { unreadable } from '../config/unreadable.ts';
 import type { LogEntry } from './formats/entry.ts';
 import type { LogFormat } from './formats/names.ts';
 import { logParser } from './formats/parser.ts';

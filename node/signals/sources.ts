@@ -4,7 +4,7 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { type Endpoint, printEndpoint } from '../config/units.ts';
-import { decodeWritten } from '../platform/written-text.ts';
+import { decodeWritten } from '../config/written-text.ts';
 import type { Connector, ConnectorStatus, Mention } from './connector.ts';
 import {
   type SignaledResource,

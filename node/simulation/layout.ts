@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
-import { readWritten } from '../platform/written-text.ts';
+import { readWritten } from '../config/written-text.ts';
 
 /** Maximum number of simulated PoPs. */
 const POPS_MAX = 300;

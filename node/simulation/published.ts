@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import { PresageError } from '../../protocol/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
+import { readWritten } from '../config/written-text.ts';
 import { parseTime } from '../ingest/formats/time.ts';
-import { readWritten } from '../platform/written-text.ts';
 import type { PublishedName, Trace } from './trace.ts';
 
 /** The part of a log in which a first request does not show that a file is new. */

@@ -1,5 +1,5 @@
 import { PresageError } from '../../../protocol/errors.ts';
-import { decodeWritten, utf16Of } from '../../platform/written-text.ts';
+import { decodeWritten, utf16Of } from '../../config/written-text.ts';
 import { nameBytes } from '../records/name.ts';
 import { refuse, seconds } from '../records/presentation.ts';
 import { rdataBytes, TYPE, type TypeName, typeNumber } from '../records/rdata.ts';

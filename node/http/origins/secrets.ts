@@ -5,7 +5,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { type Problem, printProblem, problem } from '../../../protocol/problems.ts';
 import type { Route } from '../../../protocol/sites/origins.ts';
 import type { Config } from '../../config/config.ts';
-import { decodeWritten } from '../../platform/written-text.ts';
+import { decodeWritten } from '../../config/written-text.ts';
 
 const SECRET_BYTES_MAX = 16 * 1024;
 /** The content of a file for each kind of `originAuth`, and how messages describe it. */

@@ -2,7 +2,7 @@ import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { presetNames, presetText } from '../../../node/cluster/presets.ts';
 import { readPreset, readSite } from '../../../node/cluster/site-toml.ts';
-import { siteWarnings } from '../../../protocol/charter/warnings.ts';
+import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 
 const SITE = { id: 'shop', hosts: ['www.example.net'], origin: 'http://o' };
 const ofSite = (toml: string) => siteWarnings([readSite({ ...SITE, ...parse(toml) })]);

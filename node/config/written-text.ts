@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
-import { bytes } from './terminal.ts';
+import { printSize } from './units.ts';
 import { unreadable } from './unreadable.ts';
 
 /** The text of a file that a person has written. */
@@ -46,7 +46,7 @@ export function readWritten(file: string, maxBytes: number): WrittenText {
   if (!content)
     throw new PresageError(
       'INPUT_UNREADABLE',
-      `${file}: the file is too large; the limit is ${bytes(maxBytes)}`,
+      `${file}: the file is too large; the limit is ${printSize(maxBytes)}`,
       { file },
     );
   const { text, warning } = decodeWritten(content);

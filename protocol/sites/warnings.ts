@@ -1,6 +1,8 @@
 import * as v from 'valibot';
-import { matches, patternOf } from '../sites/patterns.ts';
-import type { Site } from './charter.ts';
+import type { Site } from '../charter/charter.ts';
+import { OWN_HOST, originHost, origins } from '../charter/origin-settings.ts';
+import { CONDITIONS, type Rule, SITE_RULE, URL_CONDITIONS } from '../charter/rule.ts';
+import { SETTING_NAMES, SETTINGS } from '../charter/rule-settings.ts';
 import {
   type Check,
   checkCookie,
@@ -16,9 +18,7 @@ import {
   checkPop,
   checkTemplate,
 } from './misspellings.ts';
-import { OWN_HOST, originHost, origins } from './origin-settings.ts';
-import { CONDITIONS, type Rule, SITE_RULE, URL_CONDITIONS } from './rule.ts';
-import { SETTING_NAMES, SETTINGS } from './rule-settings.ts';
+import { matches, patternOf } from './patterns.ts';
 
 type CheckedSite = Omit<Site, 'secret' | 'accessKeys'>;
 
