@@ -2,8 +2,8 @@ import maxmind, { type CountryResponse, type Reader } from 'maxmind';
 import { BoundedMap } from '../../protocol/bounded-map.ts';
 import type { CountryLookup } from '../../protocol/charter/geography.ts';
 import { PresageError } from '../../protocol/errors.ts';
+import { unreadable } from '../config/unreadable.ts';
 import { addressText } from './address.ts';
-import { unreadable } from './unreadable.ts';
 
 /** Maximum number of cached prefixes, which take about 8 MB. */
 const REMEMBERED = 65_536;

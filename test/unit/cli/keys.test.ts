@@ -41,11 +41,11 @@ describe('presage keys', () => {
   });
 
   it.each([
-    ['allow = ["fra1, nyc1"]', /allow has "fra1, nyc1"/],
-    ['originHost = "origin.example "', /originHost has "origin.example "/],
-    ['zone = " cdn.example"', /zone has " cdn.example"/],
+    ['allow = ["fra1, nyc1"]', /allow "fra1, nyc1"/],
+    ['originHost = "origin.example "', /originHost "origin.example "/],
+    ['zone = " cdn.example"', /zone " cdn.example"/],
     ['accessKeys = ["not in use"]', /^$/],
-    ['normalise.dropParameters = ["a\\nb"]', /^$/],
+    ['normalise.dropParameters = ["a\\nb"]', /dropParameters "a/],
   ])('signs a charter with %s, as earlier releases did', async (line, warning) => {
     await keys('cluster', '--name', 'demo');
     await writeFile(at('charter.toml'), CHARTER + line);
@@ -59,7 +59,9 @@ describe('presage keys', () => {
   ])('names the file of an invalid charter: %j', async (toml, problem) => {
     await keys('cluster', '--name', 'demo');
     await writeFile(at('wrong.toml'), toml);
-    await expect(keys('charter', at('wrong.toml'))).rejects.toThrow(new RegExp(`wrong\\.toml: .*${problem}`));
+    await expect(keys('charter', at('wrong.toml'))).rejects.toThrow(
+      new RegExp(`wrong\\.toml.*: .*${problem}`),
+    );
   });
 
   it('gives a remedy that fits a missing key or an old version', async () => {
