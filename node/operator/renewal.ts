@@ -6,10 +6,12 @@ import {
   renewalLeadMs,
   renews,
 } from '../../protocol/membership/certificate.ts';
+import { retires } from '../../protocol/membership/members.ts';
 import { RENEW_CALL } from '../../protocol/operator/renewal.ts';
 import {
   type CertificateDraft,
   issuedCertificates,
+  membersOf,
   type OperatorFiles,
   revocationsOf,
   saveCertificate,
@@ -85,11 +87,12 @@ async function newestCertificates(
   link: ClusterLink | undefined,
 ): Promise<Certificate[]> {
   const { revoked } = link?.revocations ?? (await revocationsOf(operator));
+  const members = link?.members ?? (await membersOf(operator));
+  const isExcluded = (pop: PopId) => retires(members, pop) || revoked.some((one) => one.pop === pop);
   const all = [...(await issuedCertificates(operator)), ...(link?.pops ?? []).map((one) => one.certificate)];
   const byName = new Map<string, Certificate>();
   for (const certificate of all) {
-    if (certificate.genesis !== operator.genesis || revoked.some(({ pop }) => pop === certificate.pop))
-      continue;
+    if (certificate.genesis !== operator.genesis || isExcluded(certificate.pop)) continue;
     const known = byName.get(certificate.name);
     if (!known || renews(certificate, known)) byName.set(certificate.name, certificate);
   }

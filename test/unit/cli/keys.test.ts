@@ -178,10 +178,13 @@ describe('presage keys', () => {
     },
   );
 
-  it('renews all certificates but revoked ones with one command', async () => {
+  it('renews all certificates but those of revoked and retired PoPs with one command', async () => {
     await keys('cluster', '--name', 'demo');
-    for (const name of ['a', 'b', 'c']) await keys('pop', '--name', name, '--region', 'eu', '--days', '1');
+    for (const name of ['a', 'b', 'c', 'd'])
+      await keys('pop', '--name', name, '--region', 'eu', '--days', '1');
+    await keys('founders');
     await keys('revoke', at('c.pem'));
+    await keys('retire', 'd');
     expect(JSON.parse(await keys('renew', '--all', '--json')).renewed).toMatchObject([
       { name: 'a', delivered: false },
       { name: 'b', delivered: false },
