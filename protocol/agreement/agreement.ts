@@ -247,7 +247,7 @@ export class Agreement {
 
   #setTimer(): void {
     const { catchUp, joinRequests, nextAt } = this.#heights;
-    const at = Math.min(catchUp.askAt, joinRequests.at, nextAt);
+    const at = Math.min(catchUp.askAt, this.diverged ? NEVER : joinRequests.at, nextAt);
     if (at === this.#timer || at === NEVER) return;
     this.#timer = at;
     this.#effects.push({ type: 'timer', at });

@@ -13,6 +13,11 @@ it('a cluster outlives its machines', async () => {
     expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
 });
 
+it('a PoP that has diverged sets no timer for join requests, which it never sends', async () => {
+  const seed = 2372;
+  expect(reportOf({ seed }, await new Operations({ seed }).run())).toBe('');
+});
+
 /** What earlier releases did, the check that must notice it, and the first seed that is known to show it. */
 const MUTATIONS: readonly (readonly [name: string, check: string, seed: number, mutate: () => unknown])[] = [
   [
