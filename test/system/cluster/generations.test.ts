@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
@@ -8,6 +8,7 @@ import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../../e2e/daemon.ts';
 
 const PROGRAM = join(import.meta.dirname, '../../../node/presage.ts');
+const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/runbooks.md'), 'utf8');
 const statusOf = (pop: Daemon) => pop.rpc<Result<'status'>>('status');
 const has = (pop: Daemon, problem: string) =>
   until(problem, async () => (await statusOf(pop)).problems.some(({ code }) => code === problem));
@@ -49,7 +50,14 @@ it('the operator restores a quorum, replaces a PoP and retires another, and no g
   await until('two PoPs decide', async () => (await statusOf(survivor)).agreement?.degraded === false);
 
   const via = `127.0.0.1:${/tcp\/(\d+)/.exec(survivor.ready.p2p ?? '')?.[1]}`;
-  expect(await keys('members', '--via', via)).toContain('generation 3 starts with pop0, pop1\n');
+  const own: Record<string, string> = { operator: directory, '127.0.0.1:7401': via };
+  /** Runs a command of the runbooks, with the names of this cluster. */
+  const runbook = (command: string) => {
+    const [, line = ''] = new RegExp(`^presage keys (${command} .*)$`, 'm').exec(RUNBOOKS) ?? [];
+    const words = line.replace('--out sin1', `--out ${out}`).replace(' sin1', ' pop0').split(' ');
+    return keys(...words.map((word) => own[word] ?? word));
+  };
+  expect(await runbook('members')).toContain('generation 3 starts with pop0, pop1\n');
   await decides(survivor, 2);
   expect(await purged()).toEqual([['pop0', 'pop1'], ['pop2']]);
 
@@ -58,9 +66,7 @@ it('the operator restores a quorum, replaces a PoP and retires another, and no g
   await has(await cluster.restart(2), 'POP_RETIRED');
   expect((await survivor.rpc<Result<'peers'>>('peers')).peers.map(({ name }) => name)).not.toContain('pop2');
 
-  expect(await keys('replace', 'pop0', '--out', out, '--via', via)).toContain(
-    'generation 5 starts with pop1\n',
-  );
+  expect(await runbook('replace')).toContain('generation 5 starts with pop1\n');
   await has(pops[0]!, 'POP_RETIRED');
   await pops[0]!.stop();
   rmSync(join(out, 'data'), { recursive: true });
