@@ -41,8 +41,6 @@ export interface Blobs {
   read(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array>;
   /** Like `read`, for a connection. Chunks that were verified in the page cache come as extents, without being hashed again. */
   pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Piece>;
-  /** Returns a blob of one chunk as an extent, if it is ready to be sent. The caller must hold its file at once. */
-  extent(hash: BlobHash): Extent | undefined;
   /** SHA-256 of each chunk, in order. */
   chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]>;
   /** Stores a blob from one buffer. Throws `STORE_FULL`. */

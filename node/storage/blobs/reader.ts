@@ -2,7 +2,7 @@ import { LRUCache } from 'lru-cache';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
+import type { Piece } from '../../../protocol/ports/extents.ts';
 import type { OpenFile } from '../../platform/open-file.ts';
 import { isCached, readIfCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
@@ -68,11 +68,6 @@ export class BlobReader {
       if (readIfCached(file.fd, bytes, HEADER_BYTES)) this.#host.memory.add(name.hash, bytes);
     }
     this.#release(name, file);
-  }
-
-  /** See `Blobs.extent`. */
-  extent(name: BlobName): Extent | undefined {
-    return name.size > 0 && name.size <= CHUNK_BYTES ? this.#files.extent(name, 0, name.size) : undefined;
   }
 
   /** Yields a part of a blob. Without `allowsExtents`, all pieces are bytes. */

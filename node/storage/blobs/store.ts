@@ -12,7 +12,7 @@ import {
   type StoreOptions,
   type Tier,
 } from '../../../protocol/ports/blobs.ts';
-import { bytesOf, type Extent, type Piece } from '../../../protocol/ports/extents.ts';
+import { bytesOf, type Piece } from '../../../protocol/ports/extents.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
@@ -131,11 +131,6 @@ class FileBlobs implements Blobs {
 
   peek(hash: BlobHash): Uint8Array | undefined {
     return this.#memory.get(hash);
-  }
-
-  extent(hash: BlobHash): Extent | undefined {
-    const entry = this.#index.get(hash);
-    return entry && this.#reader.extent(entry);
   }
 
   read(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array> {

@@ -7,6 +7,7 @@ import { request as askSecure } from 'node:https';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { libcFunction } from '../../../node/platform/libc.ts';
+import { isCached } from '../../../node/platform/page-cache.ts';
 import { HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
 import { blobHashOf, CHUNK_BYTES, chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
@@ -109,15 +110,20 @@ export class ExtentRig {
     this.#with(file, (fd) => writeSync(fd, Buffer.of(~file.body.readUInt8(at)), 0, 1, HEADER_BYTES + at));
   }
 
-  /** Removes the pages of a stored body from the page cache, except those that a socket refers to. */
-  cool(file: File): void {
-    this.#with(file, (fd) => [fdatasyncSync(fd), fadvise?.(fd, 0, 0, POSIX_FADV_DONTNEED)]);
+  /** Removes the pages of a stored body from the page cache, unless a socket refers to them. Returns whether any has left. */
+  cool(file: File): boolean {
+    return this.#with(file, (fd) => {
+      fdatasyncSync(fd);
+      fadvise?.(fd, 0, 0, POSIX_FADV_DONTNEED);
+      return !isCached(fd, HEADER_BYTES, file.body.length);
+    });
   }
 
-  #with(file: File, use: (fd: number) => unknown): void {
+  #with<T>(file: File, use: (fd: number) => T): T {
     const fd = openSync(this.pathOf(file), 'r+');
-    use(fd);
+    const result = use(fd);
     closeSync(fd);
+    return result;
   }
 
   async close(): Promise<void> {

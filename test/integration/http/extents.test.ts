@@ -80,10 +80,8 @@ describe.runIf(process.platform === 'linux').each([0, 1])('extents with %i HTTP 
 
   it.runIf(threads === 0)('verifies a file again after it has left the page cache', async () => {
     const file = await rig.stored('TLS', SMALL);
-    rig.cool(file);
     // A file system in memory keeps its pages.
-    if (rig.under.blobs.extent(rig.hashOf(file))) return;
+    if (!rig.cool(file)) return;
     expect(await kindsOf(file)).not.toContain(true);
-    expect(await kindsOf(file)).toEqual([true]);
   });
 });

@@ -144,10 +144,6 @@ export class OpenBlobs implements Blobs {
     return this.#memory.get(hash);
   }
 
-  extent(): undefined {
-    return undefined;
-  }
-
   pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array> {
     return this.read(hash, start, end);
   }
