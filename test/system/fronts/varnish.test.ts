@@ -1,3 +1,5 @@
+import { describe } from 'vitest';
+import { IS_LONG } from '../../programs.ts';
 import { describeContract } from './contract.ts';
 
-describeContract('varnish');
+describe.runIf(IS_LONG)('Varnish', () => describeContract('varnish'));
