@@ -47,7 +47,7 @@ describe("An operator's first hours", () => {
     ['/no-store/', 'no-store'],
     ['/private/', 'says private'],
     ['/no-transform/', 'no freshness'],
-    ['/max-age=600/?user=1', 'too few client networks'],
+    ['/max-age=600/?user=1', 'a client requested it'],
   ])('explain starts with the reason for %s', async (path, reason) => {
     const resource = daemon.ready.http + path;
     await http({ url: resource });
