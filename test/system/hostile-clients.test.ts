@@ -31,6 +31,9 @@ beforeAll(async () => {
   const flags = () => [
     '--http-origin-timeout',
     '10m',
+    // Otherwise the fetcher would end the calls at once, as for a long poll.
+    '--http-collapse-timeout',
+    '10m',
     '--memory-total',
     '1GiB',
     '--dns',
