@@ -55,6 +55,18 @@ describe("An operator's first hours", () => {
     expect(text?.split('\n')[0]).toContain(reason);
   });
 
+  it('explain keeps the facts of the decision for a URL without a forecast', async () => {
+    const facts = async () => {
+      const { steps } = await daemon.rpc<Result<'explain'>>('explain', {
+        resource: `${daemon.ready.http}/never`,
+      });
+      return steps.flatMap((step) => Object.keys(step.facts));
+    };
+    await expect
+      .poll(facts, { timeout: 120_000 })
+      .toEqual(expect.arrayContaining(['height', 'hash', 'weight']));
+  });
+
   it('trending says how long it still learns', async () => {
     expect(METHODS.trending.print?.(await daemon.rpc('trending'))).toMatch(/^learning, 1\d minutes left$/);
   });

@@ -229,8 +229,7 @@ function decisionSteps(
   nameOf: (pop: PopId) => string,
 ): Step[] {
   const at = planned.madeAt || null;
-  if (decided && (decided.agreed || !isAlone))
-    return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at)];
+  if (decided) return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at, isAlone)];
   const verdict = `planned from forecasts of this PoP${isAlone ? '' : ': the cluster has decided nothing yet'}`;
   return [{ step: 'decision', verdict, code: null, at, facts: { epoch: planned.epoch } }];
 }
@@ -258,11 +257,12 @@ function agreedSteps(
   { height, hash, agreed }: DecidedResource,
   { basis }: PlanState,
   at: number | null,
+  isAlone: boolean,
 ): Step[] {
   const use =
     basis === 'agreed' ? 'the plan follows from it' : 'the active plan follows from forecasts of this PoP';
   if (!agreed) {
-    const verdict = `the latest forecast of the cluster does not include it; ${use}`;
+    const verdict = `the latest forecast${isAlone ? '' : ' of the cluster'} does not include it; ${use}`;
     return [{ step: 'decision', verdict, code: null, at, facts: { height, hash } }];
   }
   return agreed.regions.map(({ region, expected }) => {
