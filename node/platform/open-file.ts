@@ -1,7 +1,7 @@
 import { fstatSync, readFileSync, readvSync } from 'node:fs';
 import { PresageError } from '../../protocol/errors.ts';
 import type { ExtentFile, FileStamp, LentFile } from '../../protocol/ports/extents.ts';
-import { isCached, sendFile } from './page-cache.ts';
+import { isCached } from './page-cache.ts';
 
 const USUAL_FILES_MAX = 1_024;
 
@@ -38,6 +38,7 @@ export function stampOf(fd: number): FileStamp {
 export class OpenFile implements ExtentFile {
   readonly #owner: FileOwner;
   #fd: number;
+  #stamp: FileStamp | undefined;
   #holds = 1;
   #isDoubted = false;
   #sharedDoubt: Uint8Array | undefined;
@@ -45,6 +46,7 @@ export class OpenFile implements ExtentFile {
   constructor(fd: number, owner: FileOwner) {
     this.#fd = fd;
     this.#owner = owner;
+    this.#stamp = owner.stamp;
     this.#sharedDoubt = owner.doubt;
   }
 
@@ -63,14 +65,19 @@ export class OpenFile implements ExtentFile {
     if (this.#sharedDoubt) Atomics.store(this.#sharedDoubt, 0, 1);
   }
 
+  /** Reports that the owner has written the last byte, so that any further write is damage. */
+  seal(): void {
+    this.#stamp = { ...stampOf(this.#fd), ctimeMs: undefined };
+  }
+
   /** Compares the file with its stamp. A deleted one still has its bytes. */
   state(): 'same' | 'deleted' | 'changed' {
-    const { stamp } = this.#owner;
+    const stamp = this.#stamp;
     if (!stamp) return 'same';
     const { ctimeMs, mtimeMs, size, nlink } = fstatSync(this.#fd);
     if (mtimeMs !== stamp.mtimeMs || size !== stamp.size) return 'changed';
     if (nlink === 0) return 'deleted';
-    return ctimeMs === stamp.ctimeMs ? 'same' : 'changed';
+    return ctimeMs === (stamp.ctimeMs ?? ctimeMs) ? 'same' : 'changed';
   }
 
   /** Throws `CONTENT_MISMATCH` if the file has changed. */
@@ -104,11 +111,6 @@ export class OpenFile implements ExtentFile {
     this.assertUnchanged();
   }
 
-  send(socket: number, position: number, length: number): number {
-    this.assertUnchanged();
-    return sendFile(socket, this.#fd, position, length);
-  }
-
   async load(position: number, length: number): Promise<Uint8Array> {
     this.hold();
     try {
@@ -121,6 +123,6 @@ export class OpenFile implements ExtentFile {
 
   lend(): LentFile {
     this.#sharedDoubt ??= new Uint8Array(new SharedArrayBuffer(1)).fill(Number(this.#isDoubted));
-    return { fd: this.#fd, stamp: this.#owner.stamp, doubt: this.#sharedDoubt };
+    return { fd: this.#fd, stamp: this.#stamp, doubt: this.#sharedDoubt };
   }
 }

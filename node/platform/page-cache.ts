@@ -11,8 +11,6 @@ const AT_FDCWD = -100;
 /** `struct open_how` with O_RDONLY | O_CLOEXEC, no mode, and RESOLVE_CACHED. */
 const OPEN_IF_CACHED = BigUint64Array.of(0o2000000n, 0n, 0x20n);
 const [PROT_READ, MAP_SHARED] = [1, 1];
-/** MSG_DONTWAIT | MSG_NOSIGNAL | MSG_MORE */
-const SEND_WITH_NEXT = 0x40 | 0x4000 | 0x8000;
 
 const PROTOTYPES = {
   read: 'long preadv64v2(int, const iovec *, int, int64_t, int)',
@@ -23,8 +21,6 @@ const PROTOTYPES = {
   map: 'intptr_t mmap64(intptr_t, size_t, int, int, int, int64_t)',
   mincore: 'int mincore(intptr_t, size_t, void *)',
   unmap: 'int munmap(intptr_t, size_t)',
-  send: 'long send(int, const void *, size_t, int)',
-  sendfile: 'long sendfile64(int, int, void *, size_t)',
 };
 
 type Libc = { readonly [name in keyof typeof PROTOTYPES]?: LibcFunction };
@@ -33,8 +29,8 @@ type Libc = { readonly [name in keyof typeof PROTOTYPES]?: LibcFunction };
 let loaded: Libc = {};
 let loading: Promise<void> | undefined;
 let pageBytes = 0;
-/** The arguments and the result of `cachestat`, and the offset of `sendfile`. */
-const [range, counts, offset] = [new BigUint64Array(2), new BigUint64Array(5), new BigUint64Array(1)];
+/** The arguments and the result of `cachestat`. */
+const [range, counts] = [new BigUint64Array(2), new BigUint64Array(5)];
 
 /** Resolves once the functions of this module do all that they can on this system. */
 export function preparePageCache(): Promise<void> {
@@ -96,14 +92,4 @@ export function isCached(file: number, position: number, length: number): boolea
   const isKnown = mincore(address, pages * pageBytes, states) === 0;
   unmap(address, pages * pageBytes);
   return isKnown && states.every((state) => state & 1);
-}
-
-/** Sends bytes that share a packet with the next ones. Returns how many the socket took. */
-export const sendAhead = (socket: number, bytes: Uint8Array, length: number): number =>
-  Math.max(0, Number(libc().send?.(socket, bytes, length, SEND_WITH_NEXT) ?? 0));
-
-/** Sends a part of a file without copying it. Returns how many bytes the socket took. */
-export function sendFile(socket: number, file: number, position: number, length: number): number {
-  offset[0] = BigInt(position);
-  return Math.max(0, Number(libc().sendfile?.(socket, file, offset, length) ?? 0));
 }

@@ -5,7 +5,8 @@ export const PIECE_BYTES = 256 * 1024;
 
 /** The state of a file in which its bytes were verified. Any write changes it. */
 export interface FileStamp {
-  readonly ctimeMs: number;
+  /** Undefined for a file that is about to be renamed, which changes this time. */
+  readonly ctimeMs: number | undefined;
   readonly mtimeMs: number;
   readonly size: number;
 }
@@ -26,8 +27,6 @@ export interface ExtentFile {
   isReady(position: number, length: number): boolean;
   /** Fills `views`. Throws `CONTENT_MISMATCH` if the file has changed. */
   read(views: readonly Uint8Array[], position: number): void;
-  /** Sends as many bytes as a plain socket takes now, and returns their number. Throws like `read`. */
-  send(socket: number, position: number, length: number): number;
   /** Waits for the disk, and returns at least one of the bytes. Throws `CONTENT_*` or `STORE_IO`. */
   load(position: number, length: number): Promise<Uint8Array>;
   lend(): LentFile;

@@ -63,18 +63,6 @@ export class Transit {
     this.advance(length);
   }
 
-  /** Whether the bytes that are ready can be sent straight from the file. */
-  get isInFile(): boolean {
-    return this.#loaded === undefined;
-  }
-
-  /** Sends bytes that are ready and in the file to a plain socket. Returns how many it took. Throws like `copyTo`. */
-  sendTo(socket: number, length: number): number {
-    const sent = this.extent.file.send(socket, this.extent.position + this.taken, length);
-    this.advance(sent);
-    return sent;
-  }
-
   advance(bytes: number): void {
     this.taken += bytes;
     this.#watcher.progressed?.(this);

@@ -210,6 +210,7 @@ export class ChunkAssembler implements BlobAssembler {
       await writeExactly(this.#file, 0, header);
       await this.#file.truncate(fileBytes(shape));
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
+      this.#followed.seal();
       await this.#host.commit(frame, this.#host.path, this.#reserved);
     } catch (error) {
       await rm(this.#host.path, { force: true }).catch(() => undefined);

@@ -3,7 +3,7 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Piece } from '../../../protocol/ports/extents.ts';
-import type { OpenFile } from '../../platform/open-file.ts';
+import { type OpenFile, stampOf } from '../../platform/open-file.ts';
 import { isCached, readIfCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
 import { type BlobFiles, diskError, frameOf } from './files.ts';
@@ -57,15 +57,18 @@ export class BlobReader {
     });
   }
 
-  /** Takes over a file that has just got its name. Never rejects. */
-  async written(name: BlobName, frame: Frame): Promise<void> {
+  /** Takes over a file that has just got its name, and trusts it unless it was changed after `mtimeMs`. Never rejects. */
+  async written(name: BlobName, frame: Frame, mtimeMs: number): Promise<void> {
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
     if (!file) return;
-    const hasExtents = frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
+    const isUnchanged = () => stampOf(file.fd).mtimeMs === mtimeMs;
+    const hasExtents =
+      isUnchanged() && frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
     if (hasExtents && name.size <= PIECE_BYTES && this.#host.isListed(name)) {
       const bytes = Buffer.allocUnsafeSlow(name.size);
-      if (readIfCached(file.fd, bytes, HEADER_BYTES)) this.#host.memory.add(name.hash, bytes);
+      if (readIfCached(file.fd, bytes, HEADER_BYTES) && isUnchanged())
+        this.#host.memory.add(name.hash, bytes);
     }
     this.#release(name, file);
   }

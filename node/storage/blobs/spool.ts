@@ -106,6 +106,7 @@ export class Spool implements BlobWriter {
         this.#put(fd, [header], 0),
       ]);
       for (const result of results) if (result.status === 'rejected') throw result.reason;
+      this.#file?.seal();
       await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved);
       this.#file?.release();
       return manifest;

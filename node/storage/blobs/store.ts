@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { rm } from 'node:fs/promises';
+import { rm, stat } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import {
@@ -271,10 +271,11 @@ class FileBlobs implements Blobs {
       this.#space.release(reserved);
       return;
     }
+    const { mtimeMs } = await stat(from);
     await this.#files.commit(from, name);
     this.#index.set(hash, name);
     if (before) this.#reader.forget(before);
-    await this.#reader.written(name, frame);
+    await this.#reader.written(name, frame, mtimeMs);
     if (before) {
       await this.#files.remove(before);
       this.#space.release(fileBytes(before));

@@ -122,7 +122,7 @@ export class VerifiedFiles {
   #adopt(name: BlobName, fd: number): OpenFile {
     const stamp = stampOf(fd);
     const known = this.#verified.get(name)?.stamp;
-    if (known?.ctimeMs !== stamp.ctimeMs || known.size !== stamp.size) this.#begin(name, stamp);
+    if (!known || known.ctimeMs !== stamp.ctimeMs || known.size !== stamp.size) this.#begin(name, stamp);
     const file: OpenFile = new OpenFile(fd, {
       stamp,
       load: (position, length) => this.#load(file, name, position, length),

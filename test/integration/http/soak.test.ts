@@ -114,11 +114,11 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
   };
   const vandal = async () => {
     while (going()) {
-      await pause(25);
+      await pause(5);
       const path = `/${Math.floor(random.float() * PATHS)}`;
       const key16 = key16Of(`127.0.0.1:${under.port}${path}` as ResourceKey, under.site.secret);
       if (chance(0.3)) under.index.purge(key16, chance(0.5));
-      under.demand.push(100);
+      under.demand.push(20);
       const unused = [...under.blobs.list()].filter(
         ({ hash }) => ![...under.index.replicas.values()].flat().some(({ content }) => content === hash),
       );
