@@ -2,13 +2,14 @@ import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
-const SLOW = /\/(real|fronts|docs|cluster|rules|agreement)\/[^/]+$|\/(demo|dashboard|install|faults)\.test/;
+const SLOW =
+  /\/(real|fronts|docs|cluster|rules|agreement)\/[^/]+$|\/(demo|dashboard|install|faults|state)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification) =>
-      Number(!(['system', 'sim'].includes(project.name) && SLOW.test(moduleId)));
+      Number(!(['system', 'sim', 'releases'].includes(project.name) && SLOW.test(moduleId)));
     return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
   }
 }
