@@ -43,7 +43,3 @@ export function networkSet(cidrs: readonly string[]): (address: readonly number[
 /** Returns the bytes of an address, 4 for an IPv4-mapped one, and none for other text. */
 export const addressBytes = (text: string): readonly number[] =>
   isAddress(text) ? ipaddr.process(text).toByteArray() : [];
-
-export const isInNetwork = (address: readonly number[], { bytes, length }: Network): boolean =>
-  address.length === bytes.length &&
-  bytes.every((byte, at) => (byte ^ address[at]!) >> Math.min(8, Math.max(0, 8 * (at + 1) - length)) === 0);
