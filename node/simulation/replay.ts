@@ -9,7 +9,7 @@ import {
   disruptionsOf,
 } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
-import { type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
+import { type Delivery, type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
 import type { Trace } from './trace.ts';
 
 /** Capacities, distances and settings of the replayed PoPs. */
@@ -65,7 +65,7 @@ export interface PolicyOutcome {
   readonly coldMissesAvoided: number;
   readonly originBytes: number;
   readonly peerBytes: number;
-  /** Bytes that were copied before a client requested them at that PoP, and those that no client requested later. */
+  /** Bytes that were copied before a client requested them at that PoP, and those that none requested before their eviction. */
   readonly prefetchedBytes: number;
   readonly wastedBytes: number;
   readonly latencyMs: {
@@ -245,7 +245,8 @@ export class Replay {
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
     const size = trace.sizes[resource] ?? 0;
-    const isCopied = this.#unused[pop]?.delete(resource);
+    // A copy that was evicted before this request has served nobody.
+    const isCopied = this.#unused[pop]?.delete(resource) && this.has(pop, resource);
     const waitMs = this.#obtain(pop, resource, size);
     const isHit = waitMs === undefined;
     const pair = resource * trace.pops + pop;
@@ -278,9 +279,7 @@ export class Replay {
     const isStored = cache.has(resource);
     if (isStored) cache.order.used(resource);
     const leftMs = 1000 * (cache.readyAt(resource) - now);
-    // A client does not queue behind copies.
-    if (cache.ordered.has(resource))
-      return leftMs > 0 ? Math.min(leftMs, fetchMs(this.sources.origin(pop), size)) : undefined;
+    if (cache.ordered.has(resource)) return leftMs > 0 ? this.#raceCopy(pop, resource, leftMs) : undefined;
     if (leftMs > 0) return leftMs;
     if (isStored && now < cache.expiresAt(resource)) return undefined;
     // A log does not tell when a file has changed, so every revalidation succeeds.
@@ -289,10 +288,22 @@ export class Replay {
     return ms;
   }
 
+  /** A client does not queue behind a slow copy, but asks the origin. Returns how long it waits, ms. */
+  #raceCopy(pop: number, resource: number, leftMs: number): number {
+    const size = this.trace.sizes[resource] ?? 0;
+    if (leftMs <= fetchMs(this.sources.origin(pop), size)) return leftMs;
+    const cache = this.#caches[pop]!;
+    const need = { pop, resource, size, at: this.now, isPatient: false };
+    const ms = this.#fetch(need, this.sources.direct(need));
+    cache.ordered.delete(resource);
+    cache.store(resource);
+    return ms;
+  }
+
   /** Counts a transfer and returns its duration, ms. */
-  #fetch(need: Need): number {
+  #fetch(need: Need, delivery: Delivery = this.sources.fetch(need)): number {
     const { pop, resource, size, at } = need;
-    const { ms, asksOrigin, isFromCache, expiresAt } = this.sources.fetch(need);
+    const { ms, asksOrigin, isFromCache, expiresAt } = delivery;
     this.#caches[pop]!.expect(resource, at + ms / 1000, expiresAt);
     if (isFromCache) this.totals.peerBytes += size;
     if (asksOrigin) {

@@ -121,6 +121,11 @@ export class Sources {
     return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need, 0);
   }
 
+  /** Asks the origin, whatever other caches have. */
+  direct(need: Need): Delivery {
+    return this.#fromOrigin(need, 0);
+  }
+
   #fromOrigin({ pop, size, at }: Need, delayMs: number, way?: Shield): Delivery {
     const expiresAt = at + delayMs / 1000 + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
     const ms = way ? shieldedMs(way, size) : this.#windows.fetch(pop, this.origin(pop), size, at);

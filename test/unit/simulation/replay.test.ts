@@ -4,7 +4,7 @@ import { byLongitude } from '../../../node/simulation/longitudes.ts';
 import { partsOf } from '../../../node/simulation/parts.ts';
 import { REACTIVE_POLICIES } from '../../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../../node/simulation/presage.ts';
-import { Replay, type ReplayOptions } from '../../../node/simulation/replay.ts';
+import { type Policy, Replay, type ReplayOptions } from '../../../node/simulation/replay.ts';
 import { type Trace, TraceBuilder } from '../../../node/simulation/trace.ts';
 
 const [NEAR, FAR, BESIDE_FAR] = [0, 1, 2];
@@ -91,6 +91,28 @@ describe('A replayed miss', () => {
 
   it('knows nothing of a peer that is still fetching, without a home PoP', () => {
     expect(lastWait('cooperative', twice(FAR, BESIDE_FAR, 200), { shield: 'off' })).toBe(230);
+  });
+});
+
+describe('A replayed copy', () => {
+  /** Copies the first file to the far PoP after the first request. */
+  function replayed(rows: readonly Row[], changes: Partial<ReplayOptions>) {
+    const policy: Policy = {
+      ...REACTIVE_POLICIES.find(({ name }) => name === 'reactive-lru')!,
+      served: (index, replay) => (index === 0 ? replay.copy(FAR, 0) : undefined),
+    };
+    return new Replay(traceOf(rows), { ...OPTIONS, ...changes }, policy).run();
+  }
+
+  it('costs the origin one more response if clients overtake it', () => {
+    const rows: Row[] = [...twice(NEAR, FAR), [5_100, FAR], [6_000, FAR]];
+    expect(replayed(rows, {}).originBytes).toBe(2_000);
+    expect(replayed(rows, { bandwidth: 10 })).toMatchObject({ originBytes: 3_000, hitRatio: 0.25 });
+  });
+
+  it('is unused if it was evicted before its first request', () => {
+    const rows: Row[] = [...twice(NEAR, FAR), [1_000, FAR, '/other']];
+    expect([2_000, 1_000].map((storage) => replayed(rows, { storage }).wastedBytes)).toEqual([0, 1_000]);
   });
 });
 
