@@ -89,3 +89,20 @@ export const PACKAGES_XZ = Buffer.from(
   '/Td6WFoAAATm1rRGAgAhARYAAAB0L+Wj4AENAJJdACgYSGbb2jCF/hbkTlwgqp+x8gstlYrNw5c1JyheY29SlvBH04tQmQcFm7tZYsvE7N8vA8mijQVjB9iV2T6KEZVKlacdsWEgfFyakCOKyPoVYg3PlWxqLP0yzl7c3d0ki+cVOincNFQHzLC9yP92BKCABT4hQ3K1VbQG93aTXM4TC1nF29JUjDs8HjoH5rgXL2WpAAAAVKRxYaoFJzMAAa4BjgIAAJWYIdOxxGf7AgAAAAAEWVo=',
   'base64',
 );
+
+/** The same in two streams with padding: one from `xz --check=sha256 --block-size=110`, and one with CRC32. */
+export const PACKAGES_XZ_IN_PARTS = Buffer.from(
+  '/Td6WFoAAArh+wyhAgAhAQwAAACPmEGc4ABtAGRdACgYSGbb2jCF/hbkTgQINrPx38tBu2HakiwrBs8sEMmhsvVKcbIieJ7X0wrukqqc6drE94ZuJnVQeGdO9M4P6LKeHELMIt2XFklypqsGyocbfYMATcfyJN9aB/WqMOOz3ZWWIAAAtJSoKaXrya4K1KBF9sIsrVzBlZLzkCAc/726FyPONVcCACEBDAAAAI+YQZzgAFkAJF0ANpkCwZC8MOxWtt/2T/7gG6s63XqLK6jihf1yzBdwVpox0oAAADE3/DgLpAC3N01w0Ky5tuPmLRWD3DUMsJ0kGnZUrhguAAKYAW5YWgA4OerHtunfHAIAAAAACllaAAAAAP03elhaAAABaSLeNgIAIQEMAAAAj5hBnAEARWFhCgpQYWNrYWdlOiB6aXAKQXJjaGl0ZWN0dXJlOiBhbGwKRmlsZW5hbWU6IHBvb2wvbWFpbi96L3ppcF8zX2FsbC5kZWIAAAAJkp5IAAFaRlDkbf+QQpkNAQAAAAABWVo=',
+  'base64',
+);
+
+export const JSON_FEED = JSON.stringify({
+  items: [
+    { id: 1, url: '/one', external_url: '/not', attachments: [{ url: '/one.mp3' }] },
+    { id: 'http://site.test/two' },
+    { id: '3' },
+  ],
+  version: 'https://jsonfeed.org/version/1.1',
+});
+
+export const TEXT_SITEMAP = 'http://site.test/a\r\n\r\n http://site.test/b?c=1&d=2';

@@ -24,7 +24,7 @@ import { backgroundRequest, commonFields } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import { codingOf, type Fields } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import type { UsualScheme } from './usual-scheme.ts';
 
@@ -136,8 +136,7 @@ export class ListedFiles {
     // The store has named a blob of one chunk by its SHA-256.
     const isNamed = !stored.file && size <= CHUNK_BYTES && algorithm === 'sha256';
     const coded = isNamed ? { sha256: content, listed: content } : await hashesOf(read(), algorithm);
-    const coding = firstOf(stored.headers, 'content-encoding')?.toLowerCase() ?? 'identity';
-    const decoder = DECODERS.get(coding);
+    const decoder = DECODERS.get(codingOf(stored.headers));
     if (!decoder || coded.listed === file.hash) return coded;
     return pipeline(read(), decoder(), (decoded) => hashesOf(decoded, algorithm)).catch((error: unknown) => {
       // Any other error is that of the decoder.

@@ -11,7 +11,7 @@ import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
 import { scanLinks } from '../formats/links.ts';
 import { absolute, Outline } from '../formats/outline.ts';
 import { readText } from '../formats/text.ts';
-import { firstOf, linesOf } from '../semantics/fields.ts';
+import { codingOf, linesOf } from '../semantics/fields.ts';
 
 /** Time after which a scan yields to the event loop, and after which it stops, ms. */
 const SLICE_MS = 2;
@@ -103,7 +103,7 @@ export class Reader {
     const outline = new Outline(`http://${resolved.key}`, wanted);
     scanLinks(linesOf(headers, 'link'), outline);
     if (format !== 'link') {
-      const { text, isWhole } = await readText(read(), firstOf(headers, 'content-encoding'));
+      const { text, isWhole } = await readText(read(), codingOf(headers));
       // The start of a page is useful, but a truncated playlist would seem to be live.
       if (!isWhole && format !== 'html' && format !== 'css') return undefined;
       const scan = await SCANNERS[format]();

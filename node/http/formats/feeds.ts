@@ -1,17 +1,36 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import { type IndexParser, type Listed, listed } from './listing.ts';
+import * as v from 'valibot';
+import { jsonParser } from './json.ts';
+import { byLines, type IndexParser, type Listed, listed, malformed, noIndex } from './listing.ts';
 import { type Attributes, MarkupParser } from './markup.ts';
 import { absolute } from './outline.ts';
 
 const ROOTS = new Set(['rss', 'RDF', 'feed', 'urlset', 'sitemapindex']);
-/** The element of one post, page or sitemap. */
-const ENTRIES = new Set(['item', 'entry', 'url', 'sitemap']);
+/** The element of one post, page or sitemap, after its parent. */
+const ENTRIES = new Set([
+  'channel item',
+  'rss item',
+  'RDF item',
+  'feed entry',
+  'urlset url',
+  'sitemapindex sitemap',
+]);
+const COMPLETE_URL = /^https?:\/\//i;
+const WITHOUT_LINKS = 'none of its entries has a link';
 
 interface Element {
   /** Without the prefix, if that is the one of the root. */
   readonly name: string;
   readonly attributes: Attributes;
   readonly base: string;
+  readonly isEntry: boolean;
+}
+
+/** What is known about the entry that is being read. */
+interface Entry {
+  hasLink?: boolean;
+  /** The URL of a sitemap, or one that stands in for the link of a post. */
+  reference?: string;
+  modified?: string;
 }
 
 /** Finds the posts and enclosures of a feed (RSS 1.0 and 2.0, Atom), or the entries of a sitemap or sitemap index. */
@@ -19,36 +38,39 @@ export function feedParser(url: string): IndexParser {
   const markup = new MarkupParser({ xmlMode: true });
   const open: Element[] = [];
   let prefix: string | undefined;
-  let sitemap: { loc?: string; lastmod?: string } = {};
+  let entry: Entry = {};
+  let hasEntries = false;
+  let hasFiles = false;
 
   function opened(written: string, attributes: Attributes): void {
     const isRoot = prefix === undefined;
     prefix ??= written.slice(0, written.indexOf(':') + 1);
     const name = written.startsWith(prefix) ? written.slice(prefix.length) : written;
-    if (isRoot && !ROOTS.has(name)) throw malformed('it is neither a feed nor a sitemap');
+    if (isRoot && !ROOTS.has(name)) throw noIndex('it is neither a feed nor a sitemap');
     const outer = open.at(-1)?.base ?? url;
-    open.push({ name, attributes, base: absolute(attributes['xml:base'], outer)?.href ?? outer });
+    const isEntry = ENTRIES.has(`${open.at(-1)?.name} ${name}`);
+    if (isEntry) entry = {};
+    hasEntries ||= isEntry;
+    open.push({ name, attributes, isEntry, base: absolute(attributes['xml:base'], outer)?.href ?? outer });
   }
 
   function closed(text: string): Listed[] {
     const element = open.pop();
     if (!element) return [];
-    const { name, attributes, base } = element;
-    const parent = open.at(-1)?.name ?? '';
-    if (name === 'sitemap' && parent === 'sitemapindex') {
-      const { loc, lastmod } = sitemap;
-      sitemap = {};
-      return listed(loc, base, { isIndex: true, modified: lastmod?.slice(0, 64) });
-    }
-    if (!ENTRIES.has(parent)) return [];
-    if (parent === 'sitemap') {
-      if (name === 'loc' || name === 'lastmod') sitemap[name] = text;
-      return [];
-    }
-    if (name === 'loc') return listed(text, base);
+    const { name, attributes, base, isEntry } = element;
+    if (isEntry && name === 'sitemap')
+      return listed(entry.reference, base, { isIndex: true, modified: entry.modified });
+    if (isEntry) return entry.hasLink ? [] : listed(entry.reference ?? attributes['rdf:about'], base);
+    if (!open.at(-1)?.isEntry) return [];
+    const isPermalink =
+      name === 'guid' && attributes.isPermaLink?.toLowerCase() !== 'false' && COMPLETE_URL.test(text);
+    if (name === 'loc' || isPermalink) entry.reference = text;
+    if (name === 'lastmod') entry.modified = text.slice(0, 64);
     if (name === 'enclosure') return listed(attributes.url, base);
     const { href = text, rel = 'alternate' } = attributes;
-    return name === 'link' && (rel === 'alternate' || rel === 'enclosure') ? listed(href, base) : [];
+    if (name !== 'link' && name !== 'atom:link') return [];
+    entry.hasLink ||= rel === 'alternate' && href !== '';
+    return rel === 'alternate' || rel === 'enclosure' ? listed(href, base) : [];
   }
 
   return {
@@ -58,13 +80,51 @@ export function feedParser(url: string): IndexParser {
         return event.type === 'close' ? closed(event.text.trim()) : [];
       });
       if (markup.isTooDeep) throw malformed('its elements are nested too deeply');
+      hasFiles ||= files.length > 0;
       return files;
     },
     end() {
       if (prefix === undefined || open.length > 0) throw malformed('it is incomplete');
+      if (hasEntries && !hasFiles) throw malformed(WITHOUT_LINKS);
       return [];
     },
   };
 }
 
-const malformed = (why: string) => new PresageError('INPUT_MALFORMED', why);
+const optionalText = v.fallback(v.optional(v.string()), undefined);
+const JSON_ITEM = v.object({
+  id: optionalText,
+  url: optionalText,
+  attachments: v.fallback(v.array(v.object({ url: optionalText })), []),
+});
+
+/** Finds the posts and attachments of a JSON Feed. */
+export function jsonFeedParser(url: string): IndexParser {
+  let isFeed = false;
+  let hasEntries = false;
+  let hasFiles = false;
+  const json = jsonParser(['$.version', '$.items.*'], (value, [field]) => {
+    isFeed ||= field === 'version' && typeof value === 'string' && value.includes('jsonfeed.org/');
+    const { success, output: item } = v.safeParse(JSON_ITEM, value);
+    if (!success) return [];
+    const link = item.url ?? (COMPLETE_URL.test(item.id ?? '') ? item.id : undefined);
+    const files = [link, ...item.attachments.map((file) => file.url)].flatMap((one) => listed(one, url));
+    hasEntries = true;
+    hasFiles ||= files.length > 0;
+    return files;
+  });
+  return {
+    write: json.write,
+    end() {
+      if (!isFeed) throw noIndex('it is no JSON Feed');
+      if (hasEntries && !hasFiles) throw malformed(WITHOUT_LINKS);
+      return json.end();
+    },
+  };
+}
+
+/** Finds the pages of a sitemap that has one complete URL in each line. */
+export function textSitemapParser(url: string): IndexParser {
+  const { write, end } = byLines((line) => (COMPLETE_URL.test(line.trim()) ? listed(line, url) : []));
+  return { write: (piece) => write(piece.replaceAll('\r', '\n')), end };
+}

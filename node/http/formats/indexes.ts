@@ -1,8 +1,16 @@
-import { Readable } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import { utf16Of } from '../../config/written-text.ts';
+import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { isManifest } from '../semantics/named-content.ts';
-import { INDEX_STEP, type IndexParser, type Listed, MANIFEST_TYPES } from './listing.ts';
+import {
+  INDEX_STEP,
+  type IndexParser,
+  type Listed,
+  MANIFEST_TYPES,
+  malformed,
+  noIndex,
+  type Probe,
+} from './listing.ts';
 import { type Body, decompressed } from './text.ts';
 
 /** Maximum size of an index, both before and after decompression, bytes. A sitemap may have 50 MiB. */
@@ -10,7 +18,9 @@ export const INDEX_BYTES_MAX = 128 * 1024 * 1024;
 /** Maximum number of files in an index. */
 export const LISTED_MAX = 150_000;
 /** Bytes at the start of a body that tell its compression and its format. */
-const START_BYTES = 256;
+const START_BYTES = 16_384;
+/** Compressions that cannot be read, by their first bytes. */
+const UNKNOWN_PACKERS = { '425a68': 'bzip2', '04224d18': 'lz4', '5d0000': 'lzma' };
 
 /** Returns the value of Accept with which to request an index. A registry withholds the types that it does not name. */
 export const acceptOfIndex = (path: string): string =>
@@ -23,16 +33,22 @@ export const acceptOfIndex = (path: string): string =>
  * Each list is the result of one short step, so the caller can pause between them. Throws `INPUT_MALFORMED` if the body
  * is no such index, is incomplete, or exceeds a limit; the files before that may have been yielded.
  */
-export async function* readIndex(url: string, headers: Fields, body: Body): AsyncGenerator<Listed[]> {
+export async function* readIndex(
+  url: string,
+  headers: Fields,
+  body: Body,
+  probe?: Probe,
+): AsyncGenerator<Listed[]> {
   try {
-    const decoded = decompressed(bounded(body), firstOf(headers, 'content-encoding') ?? 'identity');
+    const decoded = decompressed(bounded(body), codingOf(headers));
     const { start, whole } = await peek(bounded(await unpacked(bounded(decoded))));
     let parser: IndexParser | undefined;
     let count = 0;
-    const decoder = new TextDecoder();
+    const encoding = encodingOf(start, headers);
+    const decoder = new TextDecoder(encoding);
     for await (const bytes of whole) {
       // Within the loop, so that a failure releases the body.
-      parser ??= await parserFor(url, start);
+      parser ??= await parserFor(url, new TextDecoder(encoding).decode(start).trimStart(), probe);
       for (let at = 0; at < bytes.length; at += INDEX_STEP) {
         const files = parser.write(decoder.decode(bytes.subarray(at, at + INDEX_STEP), { stream: true }));
         count += files.length;
@@ -47,16 +63,41 @@ export async function* readIndex(url: string, headers: Fields, body: Body): Asyn
 }
 
 /** Goes by the content, because origins send all kinds of media types. Parsers are loaded on first use. */
-async function parserFor(url: string, start: Buffer): Promise<IndexParser> {
+async function parserFor(url: string, text: string, probe: Probe | undefined): Promise<IndexParser> {
   const { pathname } = new URL(url);
-  const text = start.toString().trimStart();
   if (text.startsWith('<')) return (await import('./feeds.ts')).feedParser(url);
   if (text.startsWith('{') && isManifest(pathname)) return (await import('./oci.ts')).manifestParser(url);
+  if (text.startsWith('{') && isJsonFeed(text)) return (await import('./feeds.ts')).jsonFeedParser(url);
   if (text.startsWith('{')) return (await import('./npm.ts')).packumentParser(url);
   if (/\/(?:In)?Release$/.test(pathname)) return (await import('./apt.ts')).releaseParser(url);
   if (/^package:/i.test(text) || /\/(?:Packages(?:\.\w+)?$|by-hash\/)/.test(pathname))
-    return (await import('./apt.ts')).packagesParser(url);
-  throw malformed('it is no feed, sitemap, apt index, npm package or manifest');
+    return (await import('./apt.ts')).packagesParser(url, text, probe);
+  if (/^(?:#.*[\r\n]\s*)*https?:\/\//i.test(text)) return (await import('./feeds.ts')).textSitemapParser(url);
+  throw noIndex('it is no feed, sitemap, apt index, npm package or manifest');
+}
+
+/** The version comes last if the keys are sorted. */
+const isJsonFeed = (start: string): boolean =>
+  /"version"\s*:\s*"https?:[\\/]+jsonfeed|"items"\s*:\s*\[/.test(start) &&
+  !/"(?:dist-tags|versions)"\s*:/.test(start);
+
+/** XML may have any encoding. Its own word counts before Content-Type, to which servers add their default. */
+function encodingOf(start: Buffer, headers: Fields): string {
+  const text = start.toString('latin1', 0, 256).trimStart();
+  const utf16 = utf16Of(start);
+  if (utf16 || !text.startsWith('<')) return utf16 ?? 'utf-8';
+  const [, label] =
+    /^<\?xml[^>]*\sencoding\s*=\s*["']([\w.:-]+)/.exec(text) ??
+    /charset="?([\w.:-]+)/i.exec(firstOf(headers, 'content-type') ?? '') ??
+    [];
+  try {
+    const { encoding } = new TextDecoder(label);
+    // Programs declare the encoding of their strings, and then send UTF-8.
+    return encoding.startsWith('utf-16') ? 'utf-8' : encoding;
+  } catch {
+    // Most URLs are in ASCII. A check reports the others.
+    return 'utf-8';
+  }
 }
 
 /** Undoes the compression of a file such as `Packages.xz` or `sitemap.xml.gz`. */
@@ -65,9 +106,13 @@ async function unpacked(body: Body): Promise<Body> {
   const magic = start.toString('hex', 0, 6);
   if (magic.startsWith('1f8b')) return decompressed(whole, 'gzip');
   if (magic.startsWith('28b52ffd')) return decompressed(whole, 'zstd');
-  if (magic !== 'fd377a585a00') return whole;
-  const { XzReadableStream } = (await import('xz-decompress')).default;
-  return new XzReadableStream(Readable.toWeb(Readable.from(whole)) as ReadableStream<Uint8Array>);
+  if (magic === 'fd377a585a00') return (await import('./xz.ts')).unpackedXz(whole);
+  const [, packer] = Object.entries(UNKNOWN_PACKERS).find(([first]) => magic.startsWith(first)) ?? [];
+  // Within a loop, so that the body is released.
+  if (packer)
+    for await (const _ of whole)
+      throw malformed(`it is compressed with ${packer}; publish it with gzip, xz or zstd too`);
+  return whole;
 }
 
 /** Returns the start of a body, and the body including it. */
@@ -100,5 +145,3 @@ async function* bounded(body: Body): AsyncGenerator<Uint8Array> {
     yield piece;
   }
 }
-
-const malformed = (why: string) => new PresageError('INPUT_MALFORMED', why);

@@ -1,10 +1,12 @@
+import { PresageError } from '../../../protocol/errors.ts';
+import { TARGET_MAX } from '../../../protocol/sites/key.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { NamedHash } from '../semantics/named-content.ts';
 import { absolute } from './outline.ts';
 
 /** A file that an index names. */
 export interface Listed {
-  /** Absolute. It may belong to another host. */
+  /** Absolute. It may belong to another host, or be too long to be stored. */
   readonly url: string;
   /** Size in bytes, and hash, if the index states them. */
   readonly size?: number | undefined;
@@ -17,7 +19,23 @@ export interface Listed {
   readonly fields?: Fields | undefined;
   /** Time of the last change, as a sitemap spells it. */
   readonly modified?: string | undefined;
+  /** Other forms of an index, which clients try in this order if the origin lacks this one. */
+  readonly fallbacks?: readonly Listed[];
+  /** Whether a mirror may leave this index out, like the packages of an architecture. */
+  readonly isOptional?: boolean;
 }
+
+/** Returns the status with which the origin of an index responds to HEAD for a URL. */
+export type Probe = (url: string) => Promise<number>;
+
+/** Whether a status means that the origin lacks a file. A bucket says 403 to those who may not list it. */
+export const isLacking = (status: unknown): boolean => status === 403 || status === 404 || status === 410;
+
+export const malformed = (why: string): PresageError => new PresageError('INPUT_MALFORMED', why);
+
+/** The error for a file that is no index at all. Unlike a broken index, it is no failure if a pattern has matched it. */
+export const noIndex = (why: string): PresageError =>
+  new PresageError('INPUT_MALFORMED', why, { isNoIndex: true });
 
 /** Reads the text of an index piece by piece. Both functions return the files that they have found, or throw. */
 export interface IndexParser {
@@ -36,6 +54,9 @@ export const MANIFEST_TYPES = [
   'application/vnd.docker.distribution.manifest.v2+json',
 ].join(', ');
 
+/** Longer lines and references are cut, characters. What is left of a URL is still too long, and is reported. */
+const LINE_MAX = 2 * TARGET_MAX;
+
 const HEX_LENGTHS: Readonly<Record<string, number>> = { sha1: 40, sha256: 64, sha512: 128 };
 
 /** Returns the file as a list of one, or an empty list if the reference is invalid. */
@@ -44,7 +65,7 @@ export function listed(
   base: string,
   facts: Omit<Listed, 'url'> = {},
 ): Listed[] {
-  const url = absolute(reference, base);
+  const url = absolute(reference?.slice(0, LINE_MAX), base, Number.POSITIVE_INFINITY);
   return url ? [{ ...facts, url: url.href }] : [];
 }
 
@@ -56,6 +77,17 @@ export function hashOf(algorithm: string, hex = ''): NamedHash | undefined {
 }
 
 export const sizeOf = (text = ''): number | undefined => (/^\d{1,15}$/.test(text) ? Number(text) : undefined);
+
+/** Returns a parser that calls `read` for each line, and at the end for an empty one. */
+export function byLines(read: (line: string) => Listed[]): IndexParser {
+  let rest = '';
+  const write = (piece: string) => {
+    const lines = (rest + piece).split('\n');
+    rest = (lines.pop() ?? '').slice(0, LINE_MAX);
+    return lines.flatMap((line) => read(line.slice(0, LINE_MAX).trimEnd()));
+  };
+  return { write, end: () => write('\n\n') };
+}
 
 /** Passes a whole text to a parser in short steps, and returns the files. */
 export function* parsedInSteps(text: string, parser: IndexParser): Generator<void, Listed[]> {

@@ -1,10 +1,9 @@
 import Range from 'semver/classes/range.js';
 import parseVersion from 'semver/functions/parse.js';
 import * as v from 'valibot';
-import { PresageError } from '../../../protocol/errors.ts';
 import type { NamedHash } from '../semantics/named-content.ts';
 import { jsonParser } from './json.ts';
-import { hashOf, type IndexParser, type Listed, listed } from './listing.ts';
+import { hashOf, type IndexParser, type Listed, listed, noIndex } from './listing.ts';
 import type { Outline } from './outline.ts';
 
 const NAME = /^(?:@[\w.~-]+\/)?[\w~-][\w.~-]*$/;
@@ -50,7 +49,7 @@ export function packumentParser(url: string): IndexParser {
   return {
     write: json.write,
     end() {
-      if (!isPackument) throw new PresageError('INPUT_MALFORMED', 'it is not the document of a package');
+      if (!isPackument) throw noIndex('it is not the document of a package');
       return json.end();
     },
   };

@@ -72,10 +72,10 @@ export class Outline {
 }
 
 /** Resolves a reference to an HTTP URL. Returns undefined for other schemes, credentials and mere fragments. */
-export function absolute(reference: string | undefined, base: string): URL | undefined {
-  if (!reference || reference.length > URL_MAX || reference.startsWith('#')) return undefined;
+export function absolute(reference: string | undefined, base: string, lengthMax = URL_MAX): URL | undefined {
+  if (!reference || reference.length > lengthMax || reference.startsWith('#')) return undefined;
   const url = URL.parse(reference, base);
   if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password) return undefined;
   url.hash = '';
-  return url.href.length <= URL_MAX ? url : undefined;
+  return url.href.length <= lengthMax ? url : undefined;
 }

@@ -134,3 +134,7 @@ export function endToEnd(
   }
   return named ? fields.filter(([name]) => !named.has(name)) : fields;
 }
+
+/** Returns the content coding of a response, in lower case. Buckets send an empty field for none. */
+export const codingOf = (headers: Fields): string =>
+  firstOf(headers, 'content-encoding')?.toLowerCase() || 'identity';

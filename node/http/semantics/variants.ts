@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { particularPart } from '../../../protocol/replica.ts';
-import { type Fields, firstOf, linesOf } from './fields.ts';
+import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
 
 /**
@@ -69,7 +69,7 @@ export function withImpliedVary(response: Fields, request: Fields, stored: Field
     allowed !== undefined &&
     allowed !== unkeyedCorsOrigin(stored) &&
     linesOf(request, 'origin').some((origin) => allowed.includes(origin));
-  const isCoded = (firstOf(response, 'content-encoding')?.toLowerCase() ?? 'identity') !== 'identity';
+  const isCoded = codingOf(response) !== 'identity';
   const implied = [
     ...(isCoded && !names.includes('accept-encoding') ? ['Accept-Encoding'] : []),
     ...(repeatsOrigin ? ['Origin'] : []),

@@ -1,5 +1,5 @@
 import { memoized } from '../../../protocol/memoized.ts';
-import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
+import { codingOf, type Fields, linesOf, membersOf } from './fields.ts';
 
 /** Content codings that the edge requests from origins. */
 const ENCODINGS = ['br', 'gzip'] as const;
@@ -100,7 +100,7 @@ export function preferredLanguage(lines: readonly string[]): string | undefined 
  * same key might not accept that coding.
  */
 export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean {
-  const coding = firstOf(headers, 'content-encoding')?.toLowerCase() ?? 'identity';
+  const coding = codingOf(headers);
   if (coding === 'identity') return false;
   const isKnown = ENCODINGS.some((known) => known === coding);
   return !isKnown || !memoizedPart('accept-encoding', lines).includes(coding);

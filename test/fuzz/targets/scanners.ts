@@ -48,7 +48,7 @@ const indexTarget = (name: string, path: string, seeds: string[]): Target => ({
   async run(input) {
     for await (const files of readIndex(`http://site.test${path}`, [], [input]))
       for (const { url, size = 0 } of files)
-        mustHold(/^https?:\/\/[!-~]+$/.test(url) && url.length <= URL_MAX && size >= 0, 'invalid file');
+        mustHold(/^https?:\/\/[!-~]+$/.test(url) && size >= 0, 'invalid file');
   },
 });
 
@@ -60,6 +60,14 @@ export const scannerTargets: readonly Target[] = [
   target('dash', stepwise(scanDash), [DASH, DASH_LIVE]),
   target('link', (text, outline) => scanLinks([text], outline), [LINK]),
   indexTarget('xml', '/feed', [indexes.RSS, indexes.ATOM, indexes.SITEMAP, indexes.SITEMAP_INDEX]),
+  indexTarget('json-feed', '/feed', [indexes.JSON_FEED]),
+  indexTarget('text', '/sitemap.txt', [indexes.TEXT_SITEMAP]),
+  indexTarget('flat', '/a/pool/Packages', [indexes.PACKAGES]),
+  {
+    ...indexTarget('xz', '/dists/a/Packages', []),
+    shape: 'bytes',
+    seeds: [indexes.PACKAGES_XZ, indexes.PACKAGES_XZ_IN_PARTS],
+  },
   indexTarget('apt', '/dists/a/InRelease', [indexes.RELEASE]),
   indexTarget('packages', '/dists/a/Packages', [indexes.PACKAGES]),
   indexTarget('npm', '/a', [indexes.PACKUMENT]),

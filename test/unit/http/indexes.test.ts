@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { readIndex } from '../../../node/http/formats/indexes.ts';
@@ -22,12 +23,33 @@ async function read(path: string, body: string | Buffer, headers: Fields = []) {
   return files.map((file) => ({ ...file, url: file.url.replace(SITE, '') }));
 }
 
+function withWrongCheck(): Buffer {
+  const file = Buffer.from(samples.PACKAGES_XZ_IN_PARTS);
+  const at = file.indexOf(hash('sha256', samples.PACKAGES.slice(0, 110), 'buffer'));
+  return file.fill(0, at, at + 32);
+}
+
 describe('Indexes', () => {
   it.each([
     ['RSS', '/feed/', samples.RSS, '/new/?a=1&b=2 /new.mp3 /old/'],
     ['RSS 1.0', '/feed', '<rdf:RDF><channel/><item><link>/one</link></item></rdf:RDF>', '/one'],
     ['Atom', '/atom.xml', samples.ATOM, '/blog/one /blog/one.ogg'],
     ['a sitemap', '/sitemap.xml', `\ufeff${samples.SITEMAP}`, '/a /b'],
+    ['a text sitemap', '/sitemap.txt', `\ufeff${samples.TEXT_SITEMAP}`, '/a /b?c=1&d=2'],
+    ['JSON Feed', '/feed.json', samples.JSON_FEED, '/one /one.mp3 /two'],
+    [
+      'RSS with a guid in place of a link',
+      '/feed',
+      `<rss><channel><item><guid>${SITE}/a</guid></item><item><guid>${SITE}/?p=2</guid><link>/b</link></item>
+      <item><guid isPermaLink="false">${SITE}/c</guid></item><item><guid>4</guid></item></channel></rss>`,
+      '/a /b',
+    ],
+    [
+      'a flat repository in a folder',
+      '/debian/binary/Packages',
+      'Package: a\nFilename: binary/a.deb\n',
+      '/debian/binary/a.deb',
+    ],
     ['a flat repository', '/flat/Packages', 'Package: a\r\nFilename: ./a.deb\r\n\r\n', '/flat/a.deb'],
     [
       'a manifest',
@@ -64,6 +86,8 @@ describe('Indexes', () => {
     ['plain', samples.PACKAGES, []],
     ['gzip', gzipSync(samples.PACKAGES), []],
     ['xz', samples.PACKAGES_XZ, []],
+    ['xz with several streams, blocks and checks', samples.PACKAGES_XZ_IN_PARTS, []],
+    ['an empty content coding', samples.PACKAGES, [['content-encoding', '']]],
     ['zstd', zstdCompressSync(samples.PACKAGES), []],
     ['xz within a content coding', gzipSync(samples.PACKAGES_XZ), [['content-encoding', 'gzip']]],
   ] as const)('name packages as apt requests them, from %s', async (_, body, headers) => {
@@ -76,6 +100,33 @@ describe('Indexes', () => {
       },
       { url: '/debian/pool/main/z/zip_3_all.deb', series: 'zip all' },
     ]);
+  });
+
+  const declared = (encoding: string) => `<?xml version="1.0" encoding="${encoding}"?>`;
+  const CAFE = '<urlset><url><loc>/café</loc></url></urlset>';
+  it.each([
+    ['ISO-8859-1', Buffer.from(declared('ISO-8859-1') + CAFE, 'latin1'), 'utf-8'],
+    ['the charset of the response', Buffer.from(CAFE, 'latin1'), 'windows-1252'],
+    ['UTF-16LE', Buffer.from(`\ufeff${CAFE}`, 'utf16le'), 'utf-8'],
+    ['UTF-16BE without a mark', Buffer.from(CAFE, 'utf16le').swap16(), 'utf-8'],
+    ['UTF-8 that claims to be UTF-16', declared('utf-16') + CAFE, 'utf-8'],
+  ])('are read in %s', async (_, body, charset) => {
+    expect(await read('/', body, [['content-type', `text/xml; charset=${charset}`]])).toEqual([
+      { url: '/caf%C3%A9' },
+    ]);
+  });
+
+  it('name a list by its strongest hash, and then as apt falls back', async () => {
+    const strong = `SHA512:\n ${hex('5') + hex('5')} 1 Packages.gz\n`;
+    const weak = `SHA256:\n ${hex('2')} 1 Packages.gz\n`;
+    for (const hashes of [strong, strong + weak, weak + strong])
+      expect(await read('/Release', `Acquire-By-Hash: yes\n${hashes}`)).toMatchObject([
+        {
+          url: `/by-hash/SHA512/${hex('5') + hex('5')}`,
+          hash: { algorithm: 'sha512' },
+          fallbacks: [{ url: `${SITE}/Packages.gz` }],
+        },
+      ]);
   });
 
   it('may be empty', async () => {
@@ -94,7 +145,11 @@ describe('Indexes', () => {
     ['other JSON', '/', '{"a":1}', 'not the document of a package'],
     ['half a feed', '/', samples.RSS.slice(0, -20), 'incomplete'],
     ['half a package', '/a', samples.PACKUMENT.slice(0, -2), 'incomplete'],
-    ['half an xz file', PACKAGES, samples.PACKAGES_XZ.subarray(0, -30), 'failed'],
+    ['half an xz file', PACKAGES, samples.PACKAGES_XZ.subarray(0, -30), 'incomplete'],
+    ['xz with a wrong SHA-256', PACKAGES, withWrongCheck(), 'corrupt'],
+    ['bzip2', PACKAGES, 'BZh91AY&SY', 'bzip2'],
+    ['an error message', PACKAGES, 'Not found', 'no list of packages'],
+    ['a feed without links', '/', '<feed><entry><id>1</id></entry></feed>', 'has a link'],
     ['half a gzip file', PACKAGES, gzipSync(samples.PACKAGES).subarray(0, -30), 'end of file'],
     ['deep XML', '/', `<rss>${'<a>'.repeat(600)}`, 'too deeply'],
     ['deep JSON', '/', `{"a":${'['.repeat(100)}`, 'too deeply'],
