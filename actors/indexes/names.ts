@@ -1,39 +1,95 @@
+import { hash } from 'node:crypto';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { NAMES_BYTES_MAX } from '../../protocol/demand/watch.ts';
-import { PresageError } from '../../protocol/errors.ts';
 import type { ResourceKey } from '../../protocol/ids.ts';
 
-/** Maximum size of the names before compression, bytes. */
+/** Maximum size of the names as text, bytes. */
 const TEXT_BYTES_MAX = 24 * 1024 * 1024;
+/** Maximum number of files with those that `follow` keeps. Their records always fit into a version. */
+const FILES_MAX = 250_000;
+/** Number of removed files whose marks are kept. A publisher may replace a package by removing it and adding it again. */
+const REMOVED_MAX = 2_048;
+const ID_BYTES = 6;
+const RECORD_BYTES = ID_BYTES + 4;
+/** Files per step. */
+const STEP = 512;
+/** First bytes of the forms other than text in zstd. Releases up to 27ecf3a2 take these forms for no version. */
+const RECORDS = 1;
+const REMARKED = 2;
+const REMARK_MAX = 400;
+/** A file with its series and its mark, or the id and mark of a removed one. Old releases skip lines without a blank. */
+const LINES = /^(?:(\S+) (.*)(?:\n#([\da-f]{1,8}))?|-([\da-f]{1,12})#([\da-f]{1,8}))$/gm;
 
-/** The files of one version of an index. */
+/** Returns the number that stands for a file. */
+export const idOf = (key: ResourceKey): number =>
+  Number.parseInt(hash('sha256', key).slice(0, 2 * ID_BYTES), 16);
+
+/** Shortens the hash of a content to 32 bits, of which the last four tell the algorithm. Returns 0 for no hash. */
+export const markOf = (hex: string | undefined): number =>
+  hex ? 16 * Number.parseInt(hex.slice(0, 7), 16) + (hex.length >> 5) : 0;
+
+/**
+ * The files of one version of an index. If their names are too large for a version, it has only their ids. It then
+ * still tells which files are new or replaced, but not which ones came before them.
+ */
 export class Names {
-  /** The series of each file, or an empty text. */
-  readonly #series = new Map<ResourceKey, string>();
+  /** The mark of each file, by id. */
+  readonly #marks = new Map<number, number>();
+  readonly #removed = new Map<number, number>();
   readonly #last = new Map<string, ResourceKey>();
+  /** The text for each file, by id; undefined if that is too large. */
+  #lines: Map<number, string> | undefined = new Map();
   #length = 0;
 
   /** Yields between short steps. Damaged bytes count as no version. */
   static *unpack(packed: Uint8Array): Generator<void, Names | undefined> {
     const names = new Names();
+    const { files } = partsOf(packed);
     try {
-      const text = zstdDecompressSync(packed, { maxOutputLength: TEXT_BYTES_MAX }).toString();
-      for (const [, key, series] of text.matchAll(/^(\S+) (.*)$/gm)) {
-        names.add(key as ResourceKey, series);
-        if (names.size % 512 === 0) yield;
-      }
+      yield* files[0] === RECORDS ? names.#readRecords(files) : names.#readText(files);
       return names;
     } catch {
       return undefined;
     }
   }
 
-  get size(): number {
-    return this.#series.size;
+  *#readText(packed: Buffer): Generator<void, void> {
+    const text = zstdDecompressSync(packed, { maxOutputLength: TEXT_BYTES_MAX }).toString();
+    let count = 0;
+    for (const [, key, series, mark = '0', id = '', lastMark = ''] of text.matchAll(LINES)) {
+      if (key) this.add(key as ResourceKey, series, Number.parseInt(mark, 16));
+      else this.#removed.set(Number.parseInt(id, 16), Number.parseInt(lastMark, 16));
+      if (++count > FILES_MAX + REMOVED_MAX) throw new RangeError('too many files');
+      if (count % STEP === 0) yield;
+    }
   }
 
-  has(key: ResourceKey): boolean {
-    return this.#series.has(key);
+  *#readRecords(packed: Buffer): Generator<void, void> {
+    this.#lines = undefined;
+    const removed = packed.readUInt16BE(1);
+    for (let at = 3, count = 0; at < packed.length; at += RECORD_BYTES) {
+      const marks = count < removed ? this.#removed : this.#marks;
+      marks.set(packed.readUIntBE(at, ID_BYTES), packed.readUInt32BE(at + ID_BYTES));
+      if (++count % STEP === 0) yield;
+    }
+  }
+
+  get size(): number {
+    return this.#marks.size;
+  }
+
+  ids(): Iterable<number> {
+    return this.#marks.keys();
+  }
+
+  has(id: number): boolean {
+    return this.#marks.has(id);
+  }
+
+  /** Whether a file is known with other content. */
+  contradicts(id: number, mark: number): boolean {
+    const known = this.#marks.get(id) ?? this.#removed.get(id) ?? 0;
+    return known !== mark && known % 16 === mark % 16;
   }
 
   /** Returns the file of a series that was listed last. */
@@ -41,28 +97,68 @@ export class Names {
     return series ? this.#last.get(series) : undefined;
   }
 
-  /** Throws `CONTENT_TOO_LARGE`. */
-  add(key: ResourceKey, series = ''): void {
-    this.#length += key.length + Buffer.byteLength(series) + 2;
-    if (this.#length > TEXT_BYTES_MAX) throw tooLarge();
-    this.#series.set(key, series);
-    this.#last.set(series, key);
+  add(key: ResourceKey, series = '', mark = 0, id = idOf(key)): void {
+    this.#set(id, mark, `${key} ${series}${mark ? `\n#${mark.toString(16)}` : ''}`);
+    if (this.#lines) this.#last.set(series, key);
   }
 
-  /** Adds the files of an earlier version that this one lacks. */
-  keep(earlier: Names): void {
-    for (const [key, series] of earlier.#series) if (!this.has(key)) this.add(key, series);
+  #set(id: number, mark: number, line: string | undefined): void {
+    this.#marks.set(id, mark);
+    this.#length += Buffer.byteLength(line ?? '') + 1;
+    if (line === undefined || this.#length > TEXT_BYTES_MAX) this.#lines = undefined;
+    else this.#lines?.set(id, line);
   }
 
-  /** Throws `CONTENT_TOO_LARGE`. */
+  /** Takes over what must be remembered of the version before. Returns the ids of the files that have gone. */
+  *follow(earlier: Names): Generator<void, number[]> {
+    // An index that is being rebuilt may be nearly empty for a while. Its files are not new when they return.
+    const isRebuilt = this.size < earlier.size / 2 && this.size + earlier.size <= FILES_MAX;
+    const gone: number[] = [];
+    let count = 0;
+    for (const [id, mark] of earlier.#marks) {
+      if (++count % STEP === 0) yield;
+      if (this.has(id)) continue;
+      gone.push(id);
+      if (isRebuilt) this.#set(id, mark, earlier.#lines?.get(id));
+      else this.#noteRemoved(id, mark);
+    }
+    for (const [id, mark] of earlier.#removed) if (!this.has(id)) this.#noteRemoved(id, mark);
+    return gone;
+  }
+
+  #noteRemoved(id: number, mark: number): void {
+    if (mark !== 0 && this.#removed.size < REMOVED_MAX) this.#removed.set(id, mark);
+  }
+
+  /** Leaves room for a remark. */
   pack(): Uint8Array {
-    const packed = zstdCompressSync(
-      Array.from(this.#series, ([key, series]) => `${key} ${series}`).join('\n'),
-    );
-    if (packed.length > NAMES_BYTES_MAX) throw tooLarge();
-    return packed;
+    const removed = Array.from(this.#removed, ([id, mark]) => `-${id.toString(16)}#${mark.toString(16)}`);
+    const text = this.#lines && Buffer.from([...this.#lines.values(), ...removed].join('\n'));
+    const packed = text && text.length <= TEXT_BYTES_MAX && zstdCompressSync(text);
+    if (packed && packed.length <= NAMES_BYTES_MAX - 4 * REMARK_MAX) return packed;
+    const records = Buffer.alloc(3 + RECORD_BYTES * (this.#removed.size + this.size), RECORDS);
+    let at = records.writeUInt16BE(this.#removed.size, 1);
+    for (const marks of [this.#removed, this.#marks])
+      for (const [id, mark] of marks) at = records.writeUInt32BE(mark, records.writeUIntBE(id, at, ID_BYTES));
+    return records;
   }
 }
 
-const tooLarge = () =>
-  new PresageError('CONTENT_TOO_LARGE', 'the index names too many files to remember them');
+/** Adds to packed names why some files of the index are missing in them. That stays true while the index is unchanged. */
+export const withRemark = (packed: Uint8Array, remark: string | undefined): Uint8Array =>
+  remark === undefined
+    ? packed
+    : Buffer.concat([
+        Buffer.of(REMARKED),
+        Buffer.from(`${remark.slice(0, REMARK_MAX).replaceAll('\n', ' ')}\n`),
+        packed,
+      ]);
+
+export const remarkOf = (packed: Uint8Array): string | undefined => partsOf(packed).remark;
+
+function partsOf(packed: Uint8Array): { readonly remark?: string; readonly files: Buffer } {
+  const all = Buffer.from(packed.buffer, packed.byteOffset, packed.length);
+  if (all[0] !== REMARKED) return { files: all };
+  const end = all.indexOf('\n');
+  return { remark: all.toString('utf8', 1, end).slice(0, REMARK_MAX), files: all.subarray(end + 1) };
+}

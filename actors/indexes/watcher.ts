@@ -144,6 +144,12 @@ export function createWatcher(deps: WatcherDeps, watching: Watching | undefined)
   };
 }
 
+/** Whether a failure is no news to the operator. A refusal is, unless the file is only known from a user's upload. */
+function isNoIndex(failure: PresageError | undefined, { uploadedAt }: Watch): boolean {
+  if (failure?.code !== 'CONTENT_UNCACHEABLE') return failure?.data.isNoIndex === true;
+  return uploadedAt > 0 || failure.data.status === 404 || failure.data.status === 410;
+}
+
 /** The watcher of a PoP that makes no requests of its own. The next PoP checks its indexes. */
 function passiveWatcher({ streams }: WatcherDeps): Behavior<Message> {
   streams.handle(WATCH_PROTOCOL, () => Promise.reject(new PresageError('PEER_INCOMPATIBLE')));
@@ -456,7 +462,10 @@ class Watcher implements Behavior<Message> {
     const index = key.split('?', 1)[0];
     if (published > 0) log.info('an index names new files', { index, files: published });
     // A pattern of `watch` can also match private files, and files that are not indexes.
-    if (!this.#entries.has(key) || (isMissing && wasNeverRead && !isNamedInWatch(site, key))) {
+    if (
+      !this.#entries.has(key) ||
+      (isNoIndex(failure, entry.watch) && wasNeverRead && !isNamedInWatch(site, key))
+    ) {
       this.#forget(key);
       return;
     }

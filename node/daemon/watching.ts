@@ -1,37 +1,75 @@
+import { hash } from 'node:crypto';
 import { IndexVersions } from '../../actors/indexes/versions.ts';
 import type { Watching } from '../../actors/indexes/watcher.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
+import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { PresageError } from '../../protocol/errors.ts';
 import type { Database } from '../../protocol/ports/database.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import { Check, type CheckDeps } from '../http/watching/check.ts';
 import { INDEX_VERSIONS, WATCHES } from '../storage/index-tables.ts';
+import type { Store } from '../storage/storage.ts';
 
 /** Longest wait for the new files of an index to be on disk, real ms. */
 const PUBLISH_MS = 30_000;
+/** Above this number of replaced files in one index, the PoPs revalidate their common folder instead. */
+const PURGES_MAX = 64;
+/** Least time between two purges of the same files, real ms. A purge causes a check, which must not go on for ever. */
+const REPEAT_MS = 30_000;
 
 interface Parts extends Pick<CheckDeps, 'origin'> {
   readonly edge: Edge;
   readonly database: Database;
-  actors(): Pick<Actors, 'newFiles'>;
+  readonly store: Pick<Store, 'purges'>;
+  actors(): Pick<Actors, 'newFiles' | 'notices'>;
 }
 
 /** Gives the watcher its tables, and its way to the origin. Returns undefined if this PoP makes no requests of its own. */
 export async function openWatching(
-  { database, origin, edge, actors }: Parts,
+  { database, origin, edge, store, actors }: Parts,
   { http }: Pick<Config, 'http'>,
-  { clock, metrics }: World,
+  world: World,
 ): Promise<Watching | undefined> {
   if (http.ownRequests !== 'on') return undefined;
+  const { clock, metrics } = world;
   const { via } = edge.core.context;
   const versions = await IndexVersions.open(database.table(INDEX_VERSIONS), metrics);
   const publish: CheckDeps['publish'] = (publication) =>
     actors().newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS);
+  const purge = replacedFilesPurger({ store, actors }, world);
   return {
     table: database.table(WATCHES),
     versions,
     check: (site, watch, signal) =>
-      new Check({ clock, origin, via, versions, publish }, site, watch, signal).run(),
+      new Check({ clock, origin, via, versions, publish, purge }, site, watch, signal).run(),
   };
+}
+
+function replacedFilesPurger(
+  { store: { purges }, actors }: Pick<Parts, 'store' | 'actors'>,
+  { clock, log }: World,
+): CheckDeps['purge'] {
+  const notBefore = new BoundedMap<string, number>(1_024);
+  return async ({ id: site }, keys) => {
+    const name = hash('sha256', keys.join(' '));
+    // The next check on the schedule finds the same files again.
+    if (clock.monotonic() < (notBefore.get(name) ?? 0))
+      throw new PresageError('ORIGIN_PROTOCOL', 'the hashes of its files keep changing');
+    notBefore.set(name, clock.monotonic() + REPEAT_MS);
+    const bodies =
+      keys.length <= PURGES_MAX
+        ? keys.flatMap((key) => purges.purgesFor(site, { kind: 'url', key }, false))
+        : purges.purgesFor(site, { kind: 'prefix', prefix: commonFolderOf(keys) }, true);
+    const request = { kind: purges.name, bodies, wait: false };
+    await actors().notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), PUBLISH_MS);
+    log.info('purged files for which an index states a new hash', { site, files: keys.length });
+  };
+}
+
+function commonFolderOf(keys: readonly string[]): string {
+  let folder = (keys[0] ?? '').replace(/[^/?]*(?:\?.*)?$/, '');
+  for (const key of keys) while (!key.startsWith(folder)) folder = folder.replace(/[^/]*\/$/, '');
+  return folder;
 }

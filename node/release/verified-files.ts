@@ -179,6 +179,8 @@ export class VerifiedFiles {
   /** Keeps a response with its slices, and hashes it. Returns undefined if a slice is missing. */
   async #verify(file: SiteFile, stored: StoredResponse, getSlice: GetSlice): Promise<Outcome | undefined> {
     const { files, store } = this.#parts;
+    const missed = files.missedBy(file, stored.headers);
+    if (missed) return failed(missed);
     const { kept: keptReplicas } = store.replicas.catalogue;
     const owner = nameOf(this.#release);
     const kept = new Map<VariantId, number>();

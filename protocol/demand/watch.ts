@@ -32,13 +32,14 @@ export interface IndexVersion {
    * index itself, the hash of `Watch.lists`.
    */
   readonly revision: string;
-  /** The keys of the files with their series, packed. */
+  /** The files, as `Names` packs them. */
   readonly names: Uint8Array;
 }
 
 /** Maximum size of `IndexVersion.names`, bytes. Debian's 63,000 packages need about a third. */
 export const NAMES_BYTES_MAX = 3 * 1024 * 1024;
 const LISTS_MAX = 64;
+export const LIST_LENGTH_MAX = 128;
 /** Maximum length of a validator, characters. */
 export const VALIDATOR_MAX = 256;
 
@@ -49,7 +50,7 @@ const key = v.pipe(
 const validator = v.pipe(text(VALIDATOR_MAX), v.regex(/^[ -~]*$/, 'field value'));
 
 export const WATCH = v.pipe(
-  v.strictTuple([key, v.boolean(), uint(), uint(), rows(text(128), LISTS_MAX)]),
+  v.strictTuple([key, v.boolean(), uint(), uint(), rows(text(LIST_LENGTH_MAX), LISTS_MAX)]),
   v.transform(
     ([key, isHttps, usedAt, uploadedAt, lists]): Watch => ({ key, isHttps, usedAt, uploadedAt, lists }),
   ),

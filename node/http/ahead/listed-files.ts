@@ -24,8 +24,9 @@ import { backgroundRequest, commonFields } from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
-import { codingOf, type Fields } from '../semantics/fields.ts';
+import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
+import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
 
 /** The codings that `commonFields` accepts. */
@@ -33,6 +34,13 @@ const DECODERS = new Map([
   ['gzip', createUnzip],
   ['br', createBrotliDecompress],
 ]);
+
+/** Request fields in which all clients differ from a made-up request, and those in which browsers do. */
+const OF_CLIENTS = /^(?:user-agent|x-forwarded-for)$/;
+const OF_BROWSERS =
+  /^(?:accept-language|referer|sec-(?:fetch-(?:dest|mode|site)|ch-ua(?:-mobile|-platform)?|purpose))$/;
+/** The types for which browsers send an Accept of their own. */
+const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
 
 /** A file of a list, with its site. */
 export interface SiteFile extends ListedFile {
@@ -86,6 +94,29 @@ export class ListedFiles {
     return needsClient(settings)
       ? failure('uncacheable', "the origin needs a client's credentials")
       : undefined;
+  }
+
+  /** Returns why the clients of a file would not get the response with these `headers`, if they would not. */
+  missedBy(file: SiteFile, headers: Fields): Failure | undefined {
+    const { resolved, lines } = this.#requestFor(file);
+    if (hasUnkeyedCoding(headers, lines) && !DECODERS.has(codingOf(headers)))
+      return failure(
+        'uncacheable',
+        `its Content-Encoding is "${codingOf(headers)}", which no client has asked for`,
+      );
+    const { requestHeaders = {} } = resolved.ruling.settings;
+    const isForBrowsers = file.accept === undefined && file.acceptEncoding === undefined;
+    const isNegotiated = NEGOTIATED_TYPES.test(firstOf(headers, 'content-type') ?? '');
+    const differs = (name: string) =>
+      OF_CLIENTS.test(name) || (isForBrowsers && (name === 'accept' ? isNegotiated : OF_BROWSERS.test(name)));
+    const name = [...varyNames(headers)].find(
+      (name) => differs(name) && !Object.hasOwn(requestHeaders, name),
+    );
+    if (name === undefined) return undefined;
+    return failure(
+      'uncacheable',
+      `clients would miss it, because it varies by ${name}; if it is the same for all, set that header in \`requestHeaders\` of a rule`,
+    );
   }
 
   /** Returns the stored response, which is only the head if the file is sliced. */
@@ -154,7 +185,7 @@ export class ListedFiles {
   async probe(
     file: SiteFile,
     signal: AbortSignal,
-  ): Promise<{ size?: number | undefined; failure?: Failure }> {
+  ): Promise<{ status: number; size?: number | undefined; failure?: Failure | undefined }> {
     const request = this.#requestFor(file);
     const response = await this.#context.deps.origin.fetch({
       ...underRules(request.resolved, request.path, request.headers),
@@ -166,10 +197,14 @@ export class ListedFiles {
     response.body.resume();
     const { status, length, receivedAt } = response;
     // Many servers refuse HEAD alone, or leave out fields.
-    if (status === 404 || status === 410) return { size: 0, failure: failureOf(status, 'status') };
-    if (status !== 200) return {};
+    if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
+    if (status !== 200) return { status };
     const why = whyNotStored(request, this.#context.termsOf(request.resolved, response, receivedAt));
-    return why ? { size: length, failure: failureOf(status, why) } : { size: length };
+    return {
+      status,
+      size: length,
+      failure: why ? failureOf(status, why) : this.missedBy(file, response.headers),
+    };
   }
 
   /** Returns the current content of an index from the origin, and stores it if it can. Throws unless that is a success. */
@@ -185,12 +220,13 @@ export class ListedFiles {
       const { status, headers, body } = outcome.response;
       if (status === 200) return { headers, body, isReusable: false };
       body.destroy();
-      throw new PresageError('INPUT_UNREADABLE', `the origin responds with status ${status}`);
+      throw unreadable(status);
     }
     if (outcome.kind === 'streaming') outcome.body.hurry();
     const replica = await fill.done;
     if (!replica) throw new PresageError('ORIGIN_UNREACHABLE', 'the response broke off, or was not stored');
     const stored = this.#context.stored(replica, file.site);
+    if (stored.status !== 200) throw unreadable(stored.status);
     return { headers: stored.headers, body: this.#download(request, stored), isReusable: stored.isReusable };
   }
 
@@ -215,6 +251,9 @@ export class ListedFiles {
     return backgroundRequest(this.#context.via, site, { key, key16: key16Of(key, site.secret) }, [...fields]);
   }
 }
+
+const unreadable = (status: number) =>
+  new PresageError('INPUT_UNREADABLE', `the origin responds with status ${status}`, { status });
 
 async function hashesOf(pieces: AsyncIterable<Uint8Array>, algorithm: string): Promise<Hashes> {
   const own = createHash('sha256');

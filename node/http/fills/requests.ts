@@ -98,8 +98,9 @@ export function backgroundRequest(
   const { host, path, ruling } = resolved;
   const { requestHeaders = {} } = ruling.settings;
   // As for clients, a header that a rule replaces selects no variant.
-  const own = selecting.filter(([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name));
-  const fields: Fields = [...own, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])];
+  const fields: Fields = [...selecting, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])].filter(
+    ([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name),
+  );
   const lines: RequestLines = (name) =>
     name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {

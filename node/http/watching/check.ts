@@ -1,48 +1,54 @@
 import { createHash, hash } from 'node:crypto';
-import { Names } from '../../../actors/indexes/names.ts';
+import { idOf, Names, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import type { IndexVersions } from '../../../actors/indexes/versions.ts';
 import type { CheckOutcome } from '../../../actors/indexes/watcher.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { sleep } from '../../../protocol/ports/waiting.ts';
-import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import { isExcepted, isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
+import { isNamedInWatch } from '../../../protocol/sites/watching.ts';
 import { keyOf } from '../ahead/reader.ts';
-import { backgroundRequest } from '../fills/requests.ts';
-import { acceptOfIndex, readIndex } from '../formats/indexes.ts';
-import { hashOf, type Listed, MANIFEST_TYPES } from '../formats/listing.ts';
-import { discard } from '../origins/bodies.ts';
-import type { OriginClient, OriginResponse } from '../origins/origin.ts';
-import { underRules } from '../proxy/origin-request.ts';
+import { readIndex } from '../formats/indexes.ts';
+import { hashOf, isLacking, type Listed, MANIFEST_TYPES, type Probe } from '../formats/listing.ts';
+import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { isManifest, namedHashOf } from '../semantics/named-content.ts';
+import { isManifest } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
+import {
+  Comparison,
+  type File,
+  INNER_MAX,
+  isPackageList,
+  NEW_MAX,
+  stablePathOf,
+  TOO_MANY_INDEXES,
+} from './comparison.ts';
+import { IndexRequests, type RequestDeps } from './requests.ts';
 
-/** Maximum number of indexes that are read for one that names them. */
-const INNER_MAX = 1_024;
 /** Of a suite with more package lists, only those that clients use are read. Debian has ten architectures. */
 const FEW_LISTS = 4;
-/** Maximum number of new files in one version of an index. The first ones count, because feeds begin with the newest. */
-const NEW_MAX = 20_000;
+/** Maximum number of sitemap indexes above a sitemap. */
+const DEPTH_MAX = 4;
+/** Maximum number of pages that are recognized when they move to another sitemap. */
+const MOVED_MAX = 500_000;
+/** Maximum number of sitemaps whose new pages wait for the other sitemaps. */
+const WAITING_MAX = 32;
 /** Time after which a check yields to the event loop, ms. */
 const SLICE_MS = 2;
+/** The `revision` of a sitemap index within another. Each check reads it, to learn which sitemaps it names. */
+const NESTED = 'nested';
 
-export interface CheckDeps {
+export interface CheckDeps extends RequestDeps {
   readonly clock: Clock;
-  readonly origin: OriginClient;
-  /** This PoP's entry in Via. */
-  readonly via: string;
   readonly versions: IndexVersions;
   /** Resolves when the names are on disk. */
   publish(publication: Publication): Promise<void>;
+  /** Takes back files for which an index now states another hash. Resolves when that is on disk. */
+  purge(site: Site, keys: readonly ResourceKey[]): Promise<void>;
 }
-
-/** A file of the site that an index lists. */
-type File = Listed & { readonly key: ResourceKey };
 
 /** One index to read. */
 interface Reading {
@@ -52,16 +58,16 @@ interface Reading {
   readonly family: ResourceKey;
   /** Whether the files are new if no earlier version is known. */
   readonly isNew: boolean;
-  /** The entry in the outer index. */
+  /** The number of indexes above it, and its entry in the nearest one. */
+  readonly depth: number;
   readonly listed?: Listed;
 }
 
-/**
- * One comparison of a watched index with its last version. It asks the origin itself: an index that cannot be stored
- * can still be watched, and no client gets a response that was fetched for a check.
- */
+/** The form of an index that the origin has. */
+type Fetched = Pick<Reading, 'key' | 'listed'> & { readonly response: OriginResponse };
+
+/** One comparison of a watched index, and of those that it names, with their last versions. */
 export class Check {
-  #requests = 0;
   #newFiles = 0;
   #isChanged = false;
   readonly #deps: CheckDeps;
@@ -69,8 +75,24 @@ export class Check {
   readonly #watch: Watch;
   readonly #signal: AbortSignal;
   readonly #scheme: string;
+  readonly #host: string;
   readonly #readAt: number;
+  readonly #requests: IndexRequests;
   #pauseAt = 0;
+  /** The inner indexes that had a version before this check, and those that it has come across. */
+  readonly #stored: ReadonlySet<string>;
+  readonly #named = new Set(['']);
+  /** The first failure of an inner index, which must not hide the changes of the others. */
+  #failure: PresageError | undefined;
+  /** The first reason why some files are not copied. */
+  #remark: string | undefined;
+  /** Whether an inner index may change while the watched one stays the same. */
+  #hidesChanges = false;
+  /** Ids of the pages that have left a sitemap, or whose sitemap has gone. They are not new in another one. */
+  readonly #moved = new Set<number>();
+  #hasRecalled = false;
+  /** The changed sitemaps, until it is known which of their pages have only moved. */
+  readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
   constructor(deps: CheckDeps, site: Site, watch: Watch, signal: AbortSignal) {
     this.#deps = deps;
@@ -78,125 +100,240 @@ export class Check {
     this.#watch = watch;
     this.#signal = signal;
     this.#scheme = watch.isHttps || site.httpsRedirect ? 'https' : 'http';
+    this.#host = watch.key.slice(0, watch.key.indexOf('/'));
     this.#readAt = Math.max(Math.floor(deps.clock.now()), deps.versions.readAt(watch.key) + 1);
+    this.#requests = new IndexRequests(deps, site, this.#scheme, signal);
+    this.#stored = new Set(deps.versions.since(watch.key, 0));
   }
 
   async run(): Promise<CheckOutcome> {
-    const { key, uploadedAt } = this.#watch;
-    // All tags of an image have the same clients.
-    const family = key.replace(/\/manifests\/[^/]+$/, '/tags/list') as ResourceKey;
-    const reading = this.#read({ key, inner: '', family, isNew: uploadedAt > 0 });
-    const failure = await reading.then(() => undefined, coded);
-    return { requests: this.#requests, published: this.#newFiles, isChanged: this.#isChanged, failure };
+    const failure = await this.#readWatched().then(
+      () =>
+        this.#failure ?? (this.#remark ? new PresageError('CONTENT_UNCACHEABLE', this.#remark) : undefined),
+      coded,
+    );
+    return { requests: this.#requests.count, published: this.#newFiles, isChanged: this.#isChanged, failure };
   }
 
-  async #read(reading: Reading): Promise<void> {
-    const { versions, publish } = this.#deps;
-    const { key, inner, family, listed } = reading;
-    const last = await versions.get(this.#watch.key, inner);
-    const stated = listed && revisionOf(listed);
-    if (stated && stated === last?.revision) return;
-    const revision = listed ? (stated ?? '') : hash('sha256', this.#watch.lists.join());
-    const response = await this.#fetchIfChanged(key, revision === last?.revision ? last : undefined);
-    if (!response) return;
-    const { earlier, names, added, indexes } = await this.#compare(reading, response, last).finally(() =>
-      response.body.destroy(),
+  async #readWatched(): Promise<void> {
+    const { key, uploadedAt, lists } = this.#watch;
+    // All tags of an image have the same clients.
+    const family = key.replace(/\/manifests\/[^/]+$/, '/tags/list') as ResourceKey;
+    const reading = { key, inner: '', family, isNew: uploadedAt > 0, depth: 0 };
+    const last = await this.#deps.versions.get(key, '');
+    const revision = hash('sha256', lists.join());
+    const found = await this.#read(reading, last, revision);
+    if (!found) return;
+    await this.#publish({ index: family, files: found.files });
+    await this.#readNamed(reading, found.indexes, found.wasKnown || reading.isNew);
+    await this.#finishSitemaps();
+    await this.#prune();
+    const validators = this.#failure || this.#hidesChanges ? [] : found.headers;
+    const version = this.#versionOf('', revision, withRemark(found.names, this.#remark), validators);
+    if (this.#isChanged || !isSame(last, version)) await this.#put(version);
+  }
+
+  /** Reads the indexes that an `outer` one names. */
+  async #readNamed(outer: Reading, indexes: readonly File[], isNew: boolean): Promise<void> {
+    const unmirrored: { listed: File; failure: PresageError }[] = [];
+    for (const listed of indexes.filter((index) => this.#isFirstMention(index))) {
+      const inner = innerOf(listed);
+      // Each architecture has clients of its own, and its packages are not new when the first one comes.
+      const isList = isPackageList(listed);
+      const family = isList
+        ? ((this.#host + stablePathOf(listed, `http://${outer.key}`)) as ResourceKey)
+        : outer.family;
+      const last = await this.#deps.versions.get(this.#watch.key, inner);
+      const reading = {
+        key: listed.key,
+        inner,
+        family,
+        isNew: isNew && !last && !isList,
+        depth: outer.depth + 1,
+        listed,
+      };
+      const failure = await this.#readInner(reading, last).then(() => undefined, coded);
+      this.#signal.throwIfAborted();
+      if (!failure) continue;
+      if (isLacking(failure.data.status) && listed.isOptional && !wasRead(last) && !this.#isUsed(listed)) {
+        unmirrored.push({ listed, failure });
+        continue;
+      }
+      this.#failure ??= failure.data.status
+        ? failure
+        : new PresageError(failure.code, about(listed.key, failure.message));
+      // Its files must not be new when it can be read.
+      if (!last && !isNew) await this.#put(this.#versionOf(inner, '', UNREAD));
+    }
+    if (unmirrored.length === indexes.length) this.#failure ??= unmirrored[0]?.failure;
+    // They are tried again when they change, or when a client uses them.
+    else
+      for (const { listed } of unmirrored)
+        await this.#put(this.#versionOf(innerOf(listed), revisionOf(listed) ?? '', UNREAD));
+  }
+
+  #isFirstMention(index: File): boolean {
+    if (this.#named.has(innerOf(index))) return false;
+    if (this.#named.size > INNER_MAX) this.#remark ??= TOO_MANY_INDEXES;
+    else this.#named.add(innerOf(index));
+    return this.#named.has(innerOf(index));
+  }
+
+  async #readInner(reading: Required<Reading>, last: IndexVersion | undefined): Promise<void> {
+    const { key, inner, family, isNew, depth, listed } = reading;
+    const stated = revisionOf(listed);
+    this.#hidesChanges ||= !stated;
+    if (stated && stated === last?.revision && (wasRead(last) || !this.#isUsed(listed))) {
+      this.#remark ??= remarkOf(last.names);
+      return;
+    }
+    const isSitemap = listed.series === undefined;
+    if (isSitemap && isNew) await this.#recallUnnamed();
+    const found = await this.#read(reading, last, stated ?? '');
+    if (!found) return;
+    const { files, indexes, headers } = found;
+    const names = withRemark(found.names, found.remark);
+    const isNested = isSitemap && indexes.length > 0;
+    this.#hidesChanges ||= isNested;
+    if (isNested && depth >= DEPTH_MAX)
+      this.#remark ??= about(key, `it lies within ${DEPTH_MAX} other sitemap indexes`);
+    else if (isNested) await this.#readNamed(reading, indexes, isNew || last?.revision === NESTED);
+    const version = isNested
+      ? this.#versionOf(inner, NESTED, names)
+      : this.#versionOf(inner, stated ?? '', names, headers);
+    if (isSitemap && files.length > 0) {
+      this.#waiting.push({ index: family, files, version });
+      const pages = this.#waiting.reduce((sum, one) => sum + one.files.length, 0);
+      if (this.#waiting.length >= WAITING_MAX || pages >= NEW_MAX) await this.#finishSitemaps();
+      return;
+    }
+    await this.#publish({ index: family, files });
+    if (!isSame(last, version)) await this.#put(version);
+  }
+
+  /** Returns undefined if the index has not changed. */
+  async #read(reading: Reading, last: IndexVersion | undefined, revision: string) {
+    const fetched = await this.#fetch(reading, revision === last?.revision ? last : undefined);
+    if (!fetched) {
+      this.#remark ??= last && remarkOf(last.names);
+      return undefined;
+    }
+    const { body, headers } = fetched.response;
+    const { earlier, comparison } = await this.#compare(fetched, last, reading.isNew).finally(() =>
+      body.destroy(),
     );
+    const { names, added, replaced, indexes } = comparison;
+    const remark =
+      reading.listed && comparison.remark ? about(reading.key, comparison.remark) : comparison.remark;
+    this.#remark ??= remark;
+    if (replaced.length > 0) await this.#deps.purge(this.#site, replaced);
     // Of an uploaded package, only the last version is new.
     const isLast = ({ key, series }: File) => !series || names.lastOf(series) === key;
     const files = (earlier ? added : added.filter(isLast)).map((file) => this.#published(file, earlier));
-    if (files.length > 0) await publish({ index: family, files });
-    this.#newFiles += files.length;
-    // An index that is being rebuilt may be nearly empty for a while. Its files are not new when they return.
-    if (earlier && names.size < earlier.size / 2) names.keep(earlier);
-    const failure = await this.#readInner(reading, indexes, earlier !== undefined || reading.isNew);
-    const isSettled = !failure && indexes.every(revisionOf);
-    const validator = (name: string) => (isSettled ? validatorOf(response.headers, name) : '');
-    const version = {
-      inner,
-      readAt: this.#readAt,
-      etag: validator('etag'),
-      lastModified: validator('last-modified'),
-      revision,
-      names: names.pack(),
-    };
-    if (!last || !isSame(last, version) || (inner === '' && this.#isChanged)) {
-      await versions.put(this.#watch.key, version);
-      this.#isChanged = true;
-    }
-    if (failure) throw failure;
+    const gone = earlier ? await this.#inSteps(names.follow(earlier)) : [];
+    if (reading.listed?.series === undefined) this.#noteMoved(gone);
+    return { files, indexes, headers, remark, names: names.pack(), wasKnown: earlier !== undefined };
   }
 
-  async #compare({ key, isNew, listed }: Reading, response: OriginResponse, last: IndexVersion | undefined) {
-    const earlier = last && (await this.#inSteps(Names.unpack(last.names)));
-    const host = key.slice(0, key.indexOf('/'));
-    const url = `${this.#scheme}://${key}`;
-    const names = new Names();
-    const added: File[] = [];
-    const indexes: File[] = [];
-    const add = (file: Listed) => {
-      const own = keyOf(new URL(file.url), { host, site: this.#site });
-      if (!own || names.has(own) || isNeverCached(this.#site, own)) return;
-      if (file.isIndex) {
-        const path = stablePathOf(file, url);
-        // Manifests are excepted by their digests only so that they are not watched on their own.
-        if (listed || indexes.length >= INNER_MAX || (!isManifest(path) && isExcepted(this.#site, path)))
-          return;
-        indexes.push({ ...file, key: own });
-        // A copy of any other index would soon be outdated.
-        if (!namedHashOf(own)) return;
+  /** Tries the forms of an index as its clients do. */
+  async #fetch(first: Reading, last: IndexVersion | undefined): Promise<Fetched | undefined> {
+    const fallbacks = (first.listed?.fallbacks ?? []).map((listed) => ({
+      key: this.#keyOf(listed.url),
+      listed,
+    }));
+    let failure: unknown;
+    for (const { key, ...form } of [first, ...fallbacks])
+      try {
+        if (!key) continue;
+        const response = await this.#requests.fetchIfChanged(key, last);
+        return response && { ...form, key, response };
+      } catch (error) {
+        if (!isLacking(coded(error).data.status)) throw error;
+        failure ??= error;
       }
-      names.add(own, file.series?.replace(/\s/g, ' ').slice(0, 256));
-      if ((earlier ? !earlier.has(own) : isNew) && added.length < NEW_MAX) added.push({ ...file, key: own });
-    };
-    if (!listed) for (const file of manifestItself(url, response)) add(file);
-    for await (const files of readIndex(url, response.headers, verified(response, listed))) {
-      for (const file of this.#withoutUnusedLists(files)) add(file);
+    throw failure;
+  }
+
+  async #compare({ key, listed, response }: Fetched, last: IndexVersion | undefined, isNew: boolean) {
+    const earlier = last && (await this.#inSteps(Names.unpack(last.names)));
+    const url = `${this.#scheme}://${key}`;
+    const comparison = new Comparison(this.#site, url, { names: earlier, isNew, moved: this.#moved });
+    if (!listed) for (const file of manifestItself(url, response)) comparison.add(file);
+    for await (const files of readIndex(url, response.headers, verified(response, listed), this.#probe)) {
+      for (const file of this.#withoutUnusedLists(files)) comparison.add(file);
       await this.#pause();
     }
-    return { earlier, names, added, indexes };
+    return { earlier, comparison };
+  }
+
+  readonly #probe: Probe = async (url) => {
+    const key = this.#keyOf(url);
+    return key ? this.#requests.statusOf(key) : 404;
+  };
+
+  #keyOf(url: string): ResourceKey | undefined {
+    return keyOf(new URL(url), { host: this.#host, site: this.#site });
   }
 
   /** An apt `Release` file yields all its package lists in one batch. */
   #withoutUnusedLists(files: readonly Listed[]): readonly Listed[] {
-    const { key, lists } = this.#watch;
-    if (files.length <= FEW_LISTS || !files.every(isPackageList) || isNamedInWatch(this.#site, key))
+    if (
+      files.length <= FEW_LISTS ||
+      !files.every(isPackageList) ||
+      isNamedInWatch(this.#site, this.#watch.key)
+    )
       return files;
-    return files.filter(({ series }) => lists.some((folder) => series === `./${folder}Packages`));
+    return files.filter((list) => this.#isUsed(list));
   }
 
-  /** Returns the first failure. One index that is missing must not hide the changes of the others. */
-  async #readInner(outer: Reading, indexes: readonly File[], isNew: boolean): Promise<unknown> {
-    if (outer.listed) return undefined;
-    const { key: root } = this.#watch;
-    const stored = new Set(this.#deps.versions.since(root, 0));
-    const known = new Set(['']);
-    let failure: unknown;
-    for (const listed of indexes) {
-      const { key, series } = listed;
-      const inner = series ?? key;
-      const host = root.slice(0, root.indexOf('/'));
-      // Each architecture has clients of its own, and its packages are not new when the first one comes.
-      const isList = isPackageList(listed);
-      const family = isList ? ((host + stablePathOf(listed, `http://${root}`)) as ResourceKey) : outer.family;
-      known.add(inner);
-      const isAbsent = !stored.has(inner);
-      await this.#read({ key, inner, family, isNew: isNew && isAbsent && !isList, listed }).catch(
-        (error: unknown) => {
-          failure ??= error;
-          return isAbsent && !isNew ? this.#markUnread(inner) : undefined;
-        },
-      );
-      this.#signal.throwIfAborted();
+  /** Every client of a flat repository uses its list. */
+  #isUsed({ series }: Listed): boolean {
+    return ['', ...this.#watch.lists].some((folder) => series === `./${folder}Packages`);
+  }
+
+  /** Loads the pages of the sitemaps that no index has named so far. Shops rename a sitemap with each new product. */
+  async #recallUnnamed(): Promise<void> {
+    if (this.#hasRecalled) return;
+    this.#hasRecalled = true;
+    for (const inner of this.#stored) {
+      if (this.#named.has(inner) || this.#moved.size >= MOVED_MAX) continue;
+      const version = await this.#deps.versions.get(this.#watch.key, inner);
+      const names = version && (await this.#inSteps(Names.unpack(version.names)));
+      this.#noteMoved(names?.ids() ?? []);
     }
-    await this.#deps.versions.prune(root, known);
-    return failure;
   }
 
-  /** Stores a version without names for an index that could not be read, so that its files are not new when it can. */
-  async #markUnread(inner: string): Promise<void> {
-    const unread = { inner, readAt: this.#readAt, etag: '', lastModified: '', revision: '', names: UNREAD };
-    await this.#deps.versions.put(this.#watch.key, unread);
+  #noteMoved(ids: Iterable<number>): void {
+    for (const id of ids) if (this.#moved.size < MOVED_MAX) this.#moved.add(id);
+  }
+
+  async #finishSitemaps(): Promise<void> {
+    for (const { index, files, version } of this.#waiting.splice(0)) {
+      await this.#recallUnnamed();
+      await this.#publish({ index, files: files.filter(({ key }) => !this.#moved.has(idOf(key))) });
+      await this.#put(version);
+    }
+  }
+
+  /** Forgets the indexes that are no longer named. One that has failed may name them, or have their pages. */
+  async #prune(): Promise<void> {
+    if (!this.#failure || this.#stored.size > INNER_MAX)
+      await this.#deps.versions.prune(this.#watch.key, this.#named);
+  }
+
+  async #publish(publication: Publication): Promise<void> {
+    if (publication.files.length > 0) await this.#deps.publish(publication);
+    this.#newFiles += publication.files.length;
+  }
+
+  #versionOf(inner: string, revision: string, names: Uint8Array, headers: Fields = []): IndexVersion {
+    const [etag, lastModified] = [validatorOf(headers, 'etag'), validatorOf(headers, 'last-modified')];
+    return { inner, readAt: this.#readAt, etag, lastModified, revision, names };
+  }
+
+  async #put(version: IndexVersion): Promise<void> {
+    await this.#deps.versions.put(this.#watch.key, version);
+    this.#isChanged = true;
   }
 
   #published({ key, size, series, fields = [] }: File, earlier: Names | undefined): PublishedFile {
@@ -206,53 +343,6 @@ export class Check {
       predecessor: earlier?.lastOf(series),
       fields: [[SCHEME_FIELD, this.#scheme], ...fields],
     };
-  }
-
-  async #fetchIfChanged(
-    key: ResourceKey,
-    last: IndexVersion | undefined,
-  ): Promise<OriginResponse | undefined> {
-    const { etag = '', lastModified = '' } = last ?? {};
-    const conditions = (
-      [
-        ['if-none-match', etag],
-        ['if-modified-since', lastModified],
-      ] as const
-    ).filter(([, value]) => value !== '');
-    // Registries count each GET of a manifest against their limit of pulls.
-    if (etag && isManifest(key)) {
-      const head = await this.#fetch('HEAD', key, []);
-      discard(head);
-      if (head.status === 200 && firstOf(head.headers, 'etag') === etag) return undefined;
-    }
-    const response = await this.#fetch('GET', key, conditions);
-    const { status } = response;
-    if (status === 200) return response;
-    discard(response);
-    if (status === 304 && conditions.length > 0) return undefined;
-    const code = status >= 500 || status === 429 ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';
-    throw new PresageError(code, `the origin responded to ${key} with status ${status}`);
-  }
-
-  #fetch(method: string, key: ResourceKey, conditions: Fields): PromiseLike<OriginResponse> {
-    const { origin, via } = this.#deps;
-    const site = this.#site;
-    const { resolved, path, headers } = backgroundRequest(
-      via,
-      site,
-      { key, key16: key16Of(key, site.secret) },
-      [
-        [SCHEME_FIELD, this.#scheme],
-        ['accept', acceptOfIndex(pathOf(key))],
-        ['accept-encoding', namedHashOf(key) || /\/Packages[.\w]*$/.test(key) ? 'identity' : 'gzip'],
-        // The origin may have a cache of its own.
-        ['cache-control', 'max-age=0'],
-      ],
-    );
-    this.#requests += 1;
-    const request = underRules(resolved, path, [...headers, ...conditions]);
-    // As for a fill, the origin gets the credentials of this PoP.
-    return origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal: this.#signal });
   }
 
   async #inSteps<T>(steps: Generator<void, T>): Promise<T> {
@@ -279,19 +369,23 @@ const UNREAD = Uint8Array.of(0, 0, 0, 0);
 const revisionOf = ({ hash: stated, modified }: Listed): string | undefined =>
   stated?.hex ?? (modified?.includes('T') ? modified : undefined);
 
-const isPackageList = ({ isIndex, series }: Listed): boolean => !!isIndex && !!series?.endsWith('/Packages');
+const wasRead = (version: IndexVersion | undefined): boolean =>
+  !!version && Buffer.compare(version.names, UNREAD) !== 0;
 
-/** Returns the path of an inner index that does not change with its content. */
-const stablePathOf = (file: Listed, outer: string): string =>
-  new URL(isPackageList(file) ? (file.series ?? '') : file.url, outer).pathname;
+/** See `IndexVersion.inner`. */
+const innerOf = ({ series, key }: File): string => series ?? key;
+
+/** Queries may contain secrets. */
+const about = (index: ResourceKey, text: string): string =>
+  `${index.replace(/\?.*/, '').slice(0, 150)}: ${text}`;
 
 function validatorOf(headers: Fields, name: string): string {
   const value = firstOf(headers, name) ?? '';
   return value.length <= VALIDATOR_MAX && /^[ -~]*$/.test(value) ? value : '';
 }
 
-const isSame = (a: IndexVersion, b: IndexVersion): boolean =>
-  a.etag === b.etag &&
+const isSame = (a: IndexVersion | undefined, b: IndexVersion): boolean =>
+  a?.etag === b.etag &&
   a.lastModified === b.lastModified &&
   a.revision === b.revision &&
   Buffer.compare(a.names, b.names) === 0;

@@ -1,6 +1,7 @@
 import type { WatcherMessage } from '../../../actors/indexes/watcher.ts';
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { LIST_LENGTH_MAX } from '../../../protocol/demand/watch.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { isWatched, matchesWatch, watchingOf } from '../../../protocol/sites/watching.ts';
@@ -10,8 +11,8 @@ import type { Served } from '../cache/observation.ts';
 /** Time between two reports of the use of an index, real ms. */
 const REPORT_MS = 3_600_000;
 const REPORTED_MAX = 16_384;
-/** The suite and the folder of a package list, of its copy under `by-hash`, or of a patch for it. */
-const APT_LIST = /^(.*\/dists\/[^/]+\/)([\w./-]{1,80}?\/binary-[\w-]{1,32}\/)/;
+/** The folder `dists`, and the way from there to a package list, to its copy under `by-hash`, or to a patch for it. */
+const APT_LIST = /^(.*\/dists\/)((?:[^/?]{1,64}\/){2,8}?binary-[\w-]{1,32}\/)/;
 
 type Watcher = Pick<ActorRef<WatcherMessage>, 'tell' | 'notify'>;
 
@@ -45,8 +46,7 @@ export class IndexUses {
   /** Returns false if the watcher's mailbox is full. The next request then repeats the report. */
   #report({ site, host, key, path }: Resolved, isHttps: boolean, now: number): boolean {
     const watcher = this.#watcher();
-    const [, suite = '', list] = APT_LIST.exec(key) ?? [];
-    if (list && !watcher.tell({ type: 'list-used', suite, list })) return false;
+    for (const used of aptListsOf(key)) if (!watcher.tell({ type: 'list-used', ...used })) return false;
     const { paths, named } = watchingOf(site);
     const keys = paths.map((own) => (host + own) as ResourceKey);
     if (named.has(key) || matchesWatch(site, path)) keys.push(key);
@@ -56,5 +56,15 @@ export class IndexUses {
       this.#reported.set(`${isHttps} ${used}`, now + REPORT_MS);
     }
     return true;
+  }
+}
+
+/** Suites and components can both have slashes, so this yields each reading of a URL. The watcher knows the suites. */
+function* aptListsOf(key: ResourceKey): Generator<{ suite: string; list: string }> {
+  const [, dists = '', way = ''] = APT_LIST.exec(key) ?? [];
+  const folders = way.split(/(?<=\/)/);
+  for (let at = 1; at < folders.length - 1; at += 1) {
+    const list = folders.slice(at).join('').replace(/%2b/gi, '+');
+    if (list.length <= LIST_LENGTH_MAX) yield { suite: dists + folders.slice(0, at).join(''), list };
   }
 }

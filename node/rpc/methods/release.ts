@@ -14,6 +14,7 @@ import {
   SPAN_MAX_MS,
   urlOf,
 } from '../../../protocol/release/release.ts';
+import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../../cluster/documents.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../platform/terminal.ts';
@@ -100,7 +101,9 @@ export const releaseStart = method({
     pops: outlooks,
     failing: count('Files that are known to fail'),
     problems: list(v.object({ url: text('URL of the file'), ...failureFields }), 'The first ten of them'),
-    skipped: count('URLs in the index that belong to other hosts'),
+    skipped: count('URLs in the index that are left out: those of other hosts, and the next two kinds'),
+    tooLong: count('URLs that are too long to be stored'),
+    lacking: count('Package lists that the index names and the origin lacks'),
   }),
 
   async run(params, daemon: Needs, { signal }) {
@@ -112,7 +115,11 @@ export const releaseStart = method({
       throw new PresageError('RPC_PARAMS', `at: ${formatInstant(at)} is more than a year from now`);
     const drafted = addFiles(daemon.drafts.take(params.draft), params.files ?? [], daemon);
     const indexing = { files: releases.parts.files, locate: (url: string) => locate(daemon, url) };
-    const skipped = params.index === undefined ? 0 : await addIndex(drafted, params.index, indexing, signal);
+    const {
+      foreign = 0,
+      tooLong = 0,
+      lacking = 0,
+    } = params.index === undefined ? {} : await addIndex(drafted, params.index, indexing, signal);
     const listed = drafted.files();
     const { sizeOf, estimated, failures } = await survey(releases.parts, listed);
     const common = { id: releaseId(listed, region), region, at, isCancelled: false, issuer: self.pop };
@@ -135,7 +142,7 @@ export const releaseStart = method({
     if (!first)
       throw new PresageError('INPUT_MALFORMED', 'the list names no file', {
         remedy:
-          skipped > 0
+          foreign > 0
             ? 'The index names only other hosts. Use the URL by which clients request it.'
             : 'Check the list.',
       });
@@ -156,12 +163,17 @@ export const releaseStart = method({
       pops,
       failing: failing.length,
       problems,
-      skipped,
+      skipped: foreign + tooLong + lacking,
+      tooLong,
+      lacking,
     };
   },
 
   print(result) {
     const { files: total, estimated, failing, problems, skipped, at, until } = result;
+    // A daemon of an earlier release states neither.
+    const { tooLong = 0, lacking = 0 } = result;
+    const foreign = skipped - tooLong - lacking;
     const size =
       estimated === total ? 'size unknown' : `${estimated > 0 ? 'about ' : ''}${bytes(result.bytes)}`;
     const times = `${at === null ? '' : `due at ${formatInstant(at)}, `}kept until ${formatInstant(until)}`;
@@ -170,7 +182,9 @@ export const releaseStart = method({
       outlookTable(result.pops),
       ...problems.map((problem) => `warning: ${printable(problem.url)}: ${failureText(problem)}`),
       failing > problems.length && `warning: ${counted(failing - problems.length, 'more file')} will fail`,
-      skipped > 0 && `skipped ${counted(skipped, 'URL')} of other hosts`,
+      foreign > 0 && `skipped ${counted(foreign, 'URL')} of other hosts`,
+      tooLong > 0 && `warning: skipped ${counted(tooLong, 'URL')} of more than ${STORED_KEY_MAX} characters`,
+      lacking > 0 && `skipped ${counted(lacking, 'package list')} that the origin lacks`,
       result.started ? `release ${result.id} has started` : 'nothing was started',
     ]
       .filter((line) => line !== false)

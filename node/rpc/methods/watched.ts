@@ -16,7 +16,7 @@ const row = v.object({
   changedAt: nullable(instant('When its last version was read; null if this PoP has none')),
   checkedAt: nullable(instant('Last check by this PoP; null if there was none')),
   newFiles: count('New files that this PoP has found in it since its start'),
-  failure: nullable(text('Why that check failed')),
+  failure: nullable(text('Why that check failed, or which files of the index it had to leave out')),
 });
 
 export const watched = method({
@@ -58,6 +58,13 @@ export const watched = method({
       failure,
     ]);
     const lines = table(['index', 'checked by', 'changed', 'checked here', 'new files', 'failure'], rows);
-    return total > rows.length ? `${lines}\nand ${total - rows.length} more` : lines;
+    return [
+      lines,
+      total > rows.length && `and ${total - rows.length} more`,
+      indexes.some(({ checkedAt }) => checkedAt === null) &&
+        'Only the PoP that checks an index shows its failure.',
+    ]
+      .filter((line) => line !== false)
+      .join('\n');
   },
 });

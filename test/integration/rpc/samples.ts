@@ -176,6 +176,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     failing: 1,
     problems: [{ ...notFound, url: HOSTILE }],
     skipped: 1,
+    tooLong: 0,
+    lacking: 0,
   },
   'release.list': { releases: [{ ...release, state: 'active' }] },
   'release.show': releaseProgress,

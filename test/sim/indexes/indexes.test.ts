@@ -12,7 +12,9 @@ let world: Publisher;
 afterEach(() => world.stop());
 // Virtual time would not wait for a parser that is being loaded.
 beforeAll(() =>
-  Promise.all(['feeds', 'apt', 'oci', 'npm'].map((name) => import(`../../../node/http/formats/${name}.ts`))),
+  Promise.all(
+    ['feeds', 'apt', 'oci', 'npm', 'xz'].map((name) => import(`../../../node/http/formats/${name}.ts`)),
+  ),
 );
 
 const feed = (...links: string[]) => ({

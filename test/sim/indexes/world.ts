@@ -23,6 +23,7 @@ interface File {
   readonly body: string | Buffer;
   readonly type?: string;
   readonly cacheControl?: string;
+  readonly status?: number;
 }
 
 interface Seen {
@@ -99,14 +100,26 @@ export class Publisher {
 
   /** Returns the status of the cache for a request: `hit` or `miss`. */
   async get(pop: number, path: string, request: Partial<ClientRequest> = {}): Promise<string> {
-    let status: string | undefined;
-    void this.pops[pop]!.request({ host: HOST, path, address: addressIn(0, 1), ...request }).then(
-      (response) => {
-        status = response?.headers.get('cache-status') ?? '';
-      },
-    );
-    await this.#clock.runSettled(10_000, () => status !== undefined);
-    return status?.includes('; hit') ? 'hit' : 'miss';
+    const response = await this.#request(pop, path, request);
+    return response?.headers.get('cache-status')?.includes('; hit') ? 'hit' : 'miss';
+  }
+
+  async body(pop: number, path: string): Promise<string | undefined> {
+    return (await this.#request(pop, path, {}))?.body.toString();
+  }
+
+  async #request(pop: number, path: string, request: Partial<ClientRequest>) {
+    let isDone = false;
+    const response = this.pops[pop]!.request({
+      host: HOST,
+      path,
+      address: addressIn(0, 1),
+      ...request,
+    }).finally(() => {
+      isDone = true;
+    });
+    await this.#clock.runSettled(10_000, () => isDone);
+    return isDone ? response : undefined;
   }
 
   /** Requests a file at each running PoP. */
@@ -149,7 +162,8 @@ export class Publisher {
       const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
       const etag = `"${hash('sha256', body)}"`;
       const sent = new Map(headers);
-      const status = !file ? 404 : method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
+      const usual = method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
+      const status = file ? (file.status ?? usual) : 404;
       this.seen.push({ pop, method, path, headers: sent, status });
       const bytes = Buffer.from(status === 200 && method === 'GET' ? body : '');
       return {

@@ -1,0 +1,103 @@
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { IndexVersion } from '../../../protocol/demand/watch.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { pathOf } from '../../../protocol/sites/watching.ts';
+import { backgroundRequest } from '../fills/requests.ts';
+import { acceptOfIndex } from '../formats/indexes.ts';
+import { discard } from '../origins/bodies.ts';
+import type { OriginClient, OriginResponse } from '../origins/origin.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { isManifest, namedHashOf } from '../semantics/named-content.ts';
+import { SCHEME_FIELD } from '../semantics/vary.ts';
+
+export interface RequestDeps {
+  readonly origin: OriginClient;
+  /** This PoP's entry in Via. */
+  readonly via: string;
+}
+
+/**
+ * The requests of one check. They go to the origin itself: an index that cannot be stored can still be watched, and no
+ * client gets a response that was fetched for a check.
+ */
+export class IndexRequests {
+  count = 0;
+  readonly #deps: RequestDeps;
+  readonly #site: Site;
+  readonly #scheme: string;
+  readonly #signal: AbortSignal;
+
+  constructor(deps: RequestDeps, site: Site, scheme: string, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#site = site;
+    this.#scheme = scheme;
+    this.#signal = signal;
+  }
+
+  /** See `Probe`. Throws if the origin fails. */
+  async statusOf(key: ResourceKey): Promise<number> {
+    const response = await this.#fetch('HEAD', key, []);
+    discard(response);
+    if (isFailing(response.status)) throw refusalOf(key, response);
+    return response.status;
+  }
+
+  /** Returns undefined if the index is still the `last` version. An error for a status has that in `data.status`. */
+  async fetchIfChanged(
+    key: ResourceKey,
+    last: IndexVersion | undefined,
+  ): Promise<OriginResponse | undefined> {
+    const { etag = '', lastModified = '' } = last ?? {};
+    const conditions = (
+      [
+        ['if-none-match', etag],
+        ['if-modified-since', lastModified],
+      ] as const
+    ).filter(([, value]) => value !== '');
+    // Registries count each GET of a manifest against their limit of pulls.
+    if (etag && isManifest(key)) {
+      const head = await this.#fetch('HEAD', key, []);
+      discard(head);
+      if (head.status === 200 && firstOf(head.headers, 'etag') === etag) return undefined;
+    }
+    const response = await this.#fetch('GET', key, conditions);
+    const { status } = response;
+    if (status === 200) return response;
+    discard(response);
+    if (status === 304 && conditions.length > 0) return undefined;
+    throw refusalOf(key, response);
+  }
+
+  #fetch(method: string, key: ResourceKey, conditions: Fields): PromiseLike<OriginResponse> {
+    const { origin, via } = this.#deps;
+    const site = this.#site;
+    const { resolved, path, headers } = backgroundRequest(
+      via,
+      site,
+      { key, key16: key16Of(key, site.secret) },
+      [
+        [SCHEME_FIELD, this.#scheme],
+        ['accept', acceptOfIndex(pathOf(key))],
+        ['accept-encoding', namedHashOf(key) || /\/Packages[.\w]*$/.test(key) ? 'identity' : 'gzip'],
+        // The origin may have a cache of its own.
+        ['cache-control', 'max-age=0'],
+      ],
+    );
+    this.count += 1;
+    const request = underRules(resolved, path, [...headers, ...conditions]);
+    // As for a fill, the origin gets the credentials of this PoP.
+    return origin.fetch({ ...request, method, fills: 'resource', isDispensable: true, signal: this.#signal });
+  }
+}
+
+const isFailing = (status: number): boolean => (status >= 500 && status !== 501) || status === 429;
+
+function refusalOf(key: ResourceKey, { status, headers }: OriginResponse): PresageError {
+  // Queries may contain secrets.
+  const target = firstOf(headers, 'location')?.split('?', 1)[0]?.slice(0, 200);
+  const hint = target ? `; name ${target} in \`watch\`, or its host in \`follow\`` : '';
+  const code = isFailing(status) ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';
+  return new PresageError(code, `the origin responded to ${key} with status ${status}${hint}`, { status });
+}
