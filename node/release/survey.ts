@@ -29,11 +29,17 @@ export async function survey(
   const ended = new AbortController();
   const cancelTimer = clock.after(SURVEY_MS, () => ended.abort());
   let errors = 0;
-  const examine = async (file: DraftedFile): ReturnType<typeof files.probe> => {
+  const examine = async (
+    file: DraftedFile,
+  ): Promise<{ size?: number | undefined; failure?: Failure | undefined }> => {
     const forbidden = files.forbids(file);
     if (forbidden) return { size: 0, failure: forbidden };
     const { stored } = (await files.find(file)) ?? {};
-    if (stored?.status === 200) return { size: stored.file?.size ?? stored.replica.size };
+    if (stored?.status === 200)
+      return {
+        size: stored.file?.size ?? stored.replica.size,
+        failure: files.missedBy(file, stored.headers),
+      };
     return files.probe(file, AbortSignal.any([ended.signal]));
   };
   await forEachOf(unknown, CONCURRENT_FILES, async (_, index) => {
