@@ -106,3 +106,8 @@ export const JSON_FEED = JSON.stringify({
 });
 
 export const TEXT_SITEMAP = 'http://site.test/a\r\n\r\n http://site.test/b?c=1&d=2';
+
+/** Performs all steps without a pause. */
+export function resultOf<T>(steps: Generator<void, T>): T {
+  for (let step = steps.next(); ; step = steps.next()) if (step.done) return step.value;
+}

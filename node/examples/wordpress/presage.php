@@ -28,8 +28,29 @@ function presage_purge_later() {
   add_action('shutdown', 'presage_purge');
 }
 
-add_action('transition_post_status', function ($new, $old) {
-  if ($new === 'publish' || $old === 'publish') presage_purge_later();
-}, 10, 2);
-foreach (['wp_update_comment_count', 'edited_term', 'wp_update_nav_menu', 'switch_theme', 'customize_save_after'] as $change)
+/** Shops and queues keep orders, coupons and jobs as posts. Templates, blocks and menus have no page, but appear in others. */
+function presage_is_shown($type) {
+  $is_part = get_post_type_object($type)->_builtin ?? false;
+  $is_shown = is_post_type_viewable($type) || ($is_part && $type !== 'oembed_cache') || $type === 'product_variation';
+  return apply_filters('presage_is_shown', $is_shown, $type);
+}
+
+function presage_purge_for_post($id) {
+  if (get_post_status($id) === 'publish' && presage_is_shown(get_post_type($id))) presage_purge_later();
+}
+
+add_action('transition_post_status', function ($new, $old, $post) {
+  if (($new === 'publish' || $old === 'publish') && presage_is_shown($post->post_type)) presage_purge_later();
+}, 10, 3);
+add_action('before_delete_post', 'presage_purge_for_post');
+
+// The notes of an order are comments too. Spam changes no count.
+add_action('wp_update_comment_count', function ($id, $new, $old) {
+  if ($new !== $old) presage_purge_for_post($id);
+}, 10, 3);
+add_action('edit_comment', function ($id) {
+  if (wp_get_comment_status($id) === 'approved') presage_purge_for_post(get_comment($id)->comment_post_ID);
+});
+
+foreach (['edited_term', 'delete_term', 'wp_update_nav_menu', 'switch_theme', 'customize_save_after'] as $change)
   add_action($change, 'presage_purge_later');

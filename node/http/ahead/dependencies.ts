@@ -15,6 +15,7 @@ import { backgroundRequest } from '../fills/requests.ts';
 import { headerOf } from '../messages/messages.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import type { Reader } from './reader.ts';
+import { wholeBody } from './whole-body.ts';
 
 /** Time for which a package counts as wanted by one installation, real ms. */
 const WANTED_MS = 120_000;
@@ -94,7 +95,8 @@ export class Dependencies {
   /** Handles a response that was stored without a client's request. */
   fetched(resolved: Resolved, replica: Replica): void {
     const wanted = this.#current(resolved.key16);
-    if (wanted && replica.status === 200) this.#read(resolved, this.#context.contentOf(replica), wanted);
+    if (wanted && this.#context.stored(replica).status === 200)
+      this.#read(resolved, this.#context.contentOf(replica), wanted);
   }
 
   #current(key16: Key16): Wanted | undefined {
@@ -114,7 +116,8 @@ export class Dependencies {
     if (now < wanted.readAt) return;
     wanted.readAt = now + REPEAT_MS;
     this.#waiting.set(resolved.key16, async () => {
-      const references = await this.#reader.read(resolved, content, 'npm', [...wanted.ranges.keys()]);
+      const whole = await this.#withSlices(resolved, content, wanted);
+      const references = await this.#reader.read(resolved, whole, 'npm', [...wanted.ranges.keys()]);
       // The client's own request is another chance.
       if (!references) wanted.readAt = 0;
       for (const { key, range } of references?.dependencies ?? [])
@@ -122,6 +125,23 @@ export class Dependencies {
       this.#order(resolved, references?.parts ?? [], wanted.fields);
     });
     if (this.#active < ACTIVE_MAX) void this.#work();
+  }
+
+  /** The content of a sliced response is only its head. */
+  async #withSlices(resolved: Resolved, content: Content, { fields, accept }: Wanted): Promise<Content> {
+    if (firstOf(content.headers, 'content-range') === undefined) return content;
+    const context = this.#context;
+    const asked = backgroundRequest(context.via, resolved.site, resolved, [...fields, ...accept]);
+    const stored = this.#lookup.select(
+      resolved,
+      asked.lines,
+      await context.deps.index.load(resolved.key16),
+    )?.stored;
+    if (!stored) return content;
+    return {
+      ...context.contentOf(stored.replica),
+      read: () => wholeBody(context, this.#fills, fillFor('part', asked), stored),
+    };
   }
 
   async #work(): Promise<void> {

@@ -6,7 +6,6 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of } from '../../../protocol/ids.ts';
 import { isDistress } from '../../../protocol/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { type Failure, failure } from '../../../protocol/release/progress.ts';
 import { algorithmOf, type ListedFile } from '../../../protocol/release/release.ts';
 import type { Replica } from '../../../protocol/replica.ts';
@@ -28,6 +27,7 @@ import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
 import type { UsualScheme } from './usual-scheme.ts';
+import { wholeBody } from './whole-body.ts';
 
 /** The codings that `commonFields` accepts. */
 const DECODERS = new Map([
@@ -227,16 +227,11 @@ export class ListedFiles {
     if (!replica) throw new PresageError('ORIGIN_UNREACHABLE', 'the response broke off, or was not stored');
     const stored = this.#context.stored(replica, file.site);
     if (stored.status !== 200) throw unreadable(stored.status);
-    return { headers: stored.headers, body: this.#download(request, stored), isReusable: stored.isReusable };
-  }
-
-  async *#download(request: FillRequest, stored: StoredResponse): AsyncGenerator<Uint8Array> {
-    yield* this.#read(stored, []);
-    const { file } = stored;
-    if (file)
-      yield* bytesOf(
-        new SliceReader(this.#context, this.#fills, file, request).read({ start: 0, end: file.size }),
-      );
+    return {
+      headers: stored.headers,
+      body: wholeBody(this.#context, this.#fills, request, stored),
+      isReusable: stored.isReusable,
+    };
   }
 
   #fillFor(file: SiteFile, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {

@@ -10,7 +10,7 @@ import type { Content } from '../cache/reply.ts';
 import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
 import { scanLinks } from '../formats/links.ts';
 import { absolute, Outline } from '../formats/outline.ts';
-import { readText } from '../formats/text.ts';
+import { decompressed, readText } from '../formats/text.ts';
 import { codingOf, linesOf } from '../semantics/fields.ts';
 
 /** Time after which a scan yields to the event loop, and after which it stops, ms. */
@@ -90,7 +90,7 @@ export class Reader {
 
   async #scan(
     resolved: Resolved,
-    { headers, read }: Content,
+    content: Content,
     format: Format | 'link',
     wanted: readonly string[],
   ): Promise<References | undefined> {
@@ -101,15 +101,33 @@ export class Reader {
     // Each scan is charged one slice for reading and decompressing, which cannot be timed.
     if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
     const outline = new Outline(`http://${resolved.key}`, wanted);
-    scanLinks(linesOf(headers, 'link'), outline);
+    scanLinks(linesOf(content.headers, 'link'), outline);
     if (format !== 'link') {
-      const { text, isWhole } = await readText(read(), codingOf(headers));
-      // The start of a page is useful, but a truncated playlist would seem to be live.
-      if (!isWhole && format !== 'html' && format !== 'css') return undefined;
+      const text = await this.#textOf(content, format, wanted, budget);
+      if (text === undefined) return undefined;
       const scan = await SCANNERS[format]();
       await this.#run(scan(text, outline), budget);
     }
     return this.#run(referencesOf(outline, resolved), budget);
+  }
+
+  /** Returns undefined if the response is too large. */
+  async #textOf(
+    { headers, read }: Content,
+    format: Format,
+    wanted: readonly string[],
+    budget: TokenBucket,
+  ): Promise<string | undefined> {
+    const { text, isWhole } = await readText(read(), codingOf(headers));
+    // The start of a page is useful, but a truncated playlist would seem to be live.
+    if (isWhole || format === 'html' || format === 'css') return text;
+    if (format !== 'npm') return undefined;
+    const { excerptOf } = await import('../formats/npm-excerpt.ts');
+    return excerptOf(
+      () => decompressed(read(), codingOf(headers)),
+      wanted,
+      (steps) => this.#run(steps, budget),
+    );
   }
 
   /** Runs `steps` in slices. Returns undefined if they take more than `SCAN_MS`. */

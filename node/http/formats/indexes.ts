@@ -137,7 +137,8 @@ async function peek(body: Body): Promise<{ start: Buffer; whole: AsyncIterable<U
   return { start: start.subarray(0, START_BYTES), whole: whole() };
 }
 
-async function* bounded(body: Body): AsyncGenerator<Uint8Array> {
+/** Throws as soon as a body exceeds `INDEX_BYTES_MAX`. */
+export async function* bounded(body: Body): AsyncGenerator<Uint8Array> {
   let bytes = 0;
   for await (const piece of body) {
     bytes += piece.length;

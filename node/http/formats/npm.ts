@@ -57,12 +57,14 @@ export function packumentParser(url: string): IndexParser {
 
 /** Finds what an installation requests next: the tarballs of the wanted versions, and their dependencies. */
 export function* scanPackument(text: string, outline: Outline): Generator<void, void> {
-  // A client waits for hundreds of these. They are short enough for one step of the faster parser.
+  // A client waits for hundreds of these. They, or their excerpts, are short enough for one step of the faster parser.
   const packument = v.parse(PACKUMENT, JSON.parse(text));
-  for (const range of outline.wanted.length > 0 ? outline.wanted : ['latest']) {
+  for (const range of rangesOf(outline.wanted)) {
     const { success, output: version } = v.safeParse(
       VERSION,
-      packument.versions[(yield* chosen(packument, range)) ?? ''],
+      packument.versions[
+        (yield* chosen(packument['dist-tags'], Object.keys(packument.versions), range)) ?? ''
+      ],
     );
     if (!success) continue;
     // Of the builds for each platform, a client takes at most one.
@@ -72,9 +74,13 @@ export function* scanPackument(text: string, outline: Outline): Generator<void, 
   }
 }
 
+export const rangesOf = (wanted: readonly string[]): readonly string[] =>
+  wanted.length > 0 ? wanted : ['latest'];
+
 /** Returns the version that npm takes: that of a tag, or the latest if it fits, or else the highest that fits. */
-function* chosen(
-  { 'dist-tags': tags, versions }: Packument,
+export function* chosen(
+  tags: Packument['dist-tags'],
+  versions: Iterable<string>,
   wanted: string,
 ): Generator<void, string | undefined> {
   if (Object.hasOwn(tags, wanted)) return tags[wanted];
@@ -82,7 +88,7 @@ function* chosen(
   const latest = tags.latest ?? '';
   if (!range || range.test(latest)) return range && latest;
   let best: ReturnType<typeof parseVersion> = null;
-  for (const name of Object.keys(versions)) {
+  for (const name of versions) {
     const version = parseVersion(name);
     if (version && range.test(version) && (!best || version.compare(best) > 0)) best = version;
     yield;

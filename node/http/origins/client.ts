@@ -12,6 +12,7 @@ import type { OriginClient } from './origin.ts';
 import { Redirects } from './redirects.ts';
 import { resuming } from './resuming.ts';
 import { Secrets } from './secrets.ts';
+import { withoutRefusedPurpose } from './speculation.ts';
 import { traced } from './traced.ts';
 
 export interface OriginDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
@@ -31,7 +32,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   } = deps;
   const connections = new ServerConnections(options, deps);
   const signed = withCredentials(secrets, clock, traced(tracer, connections.fetch));
-  const followed = withClientLocations(new Redirects(clock, signed).fetch);
+  const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
   const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
     fetch: (request) => Eventual.of(() => fetch(routed(request))),

@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { unescape as percentDecoded } from 'node:querystring';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
@@ -154,7 +155,7 @@ const redirectingTo = (url: URL, response: OriginResponse): OriginResponse => ({
  */
 function combined(attempt: Attempt, { url, redirect }: Target, response: OriginResponse): OriginResponse {
   const isPolicy = (name: string) => name === 'expires' || OTHER_CACHE_CONTROL.test(name);
-  const policy = redirect.filter(([name]) => isPolicy(name));
+  const policy = isMirrored(attempt, url) ? [] : redirect.filter(([name]) => isPolicy(name));
   const own = response.headers.filter(
     ([name]) =>
       !(OF_HOST.has(name) && !isOrigin(attempt, url)) &&
@@ -170,6 +171,21 @@ function combined(attempt: Attempt, { url, redirect }: Target, response: OriginR
     directives.unqualified('private') ||
     (policy.length === 0 && isIdentified(attempt));
   return { ...response, headers: isPersonal && !isRefused(headers) ? markPrivate(headers) : headers };
+}
+
+/**
+ * Whether the origin has only chosen a mirror, for a file whose lifetime the operator decides. Such a redirect is private
+ * because it depends on where the client is. The file is not: it has the same name there, and needs no token.
+ */
+function isMirrored(attempt: Attempt, url: URL): boolean {
+  const name = percentDecoded(attempt.path.slice(attempt.basePath.length)).split('/').slice(-2).join('/');
+  const isSameFile = url.search === '' && percentDecoded(url.pathname).endsWith(name);
+  return (
+    isSameFile &&
+    !isOrigin(attempt, url) &&
+    !isIdentified(attempt) &&
+    !!attempt.settings.ignore?.includes('lifetime')
+  );
 }
 
 function isRefused(headers: Fields): boolean {

@@ -1,8 +1,12 @@
+import { isDeepStrictEqual } from 'node:util';
+import { zstdCompressSync } from 'node:zlib';
+import { Names, withRemark } from '../../../actors/indexes/names.ts';
 import { scanCss } from '../../../node/http/formats/css.ts';
 import { scanDash } from '../../../node/http/formats/dash.ts';
 import { scanHls } from '../../../node/http/formats/hls.ts';
 import { scanHtml } from '../../../node/http/formats/html.ts';
 import { readIndex } from '../../../node/http/formats/indexes.ts';
+import { MemberFinder } from '../../../node/http/formats/json-members.ts';
 import { scanLinks } from '../../../node/http/formats/links.ts';
 import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/formats/outline.ts';
 import * as indexes from '../../index-samples.ts';
@@ -71,5 +75,28 @@ export const scannerTargets: readonly Target[] = [
   indexTarget('apt', '/dists/a/InRelease', [indexes.RELEASE]),
   indexTarget('packages', '/dists/a/Packages', [indexes.PACKAGES]),
   indexTarget('npm', '/a', [indexes.PACKUMENT]),
+  {
+    ...indexTarget('members', '', [indexes.PACKUMENT]),
+    run(input) {
+      const bytes = Buffer.from(input);
+      const finder = new MemberFinder();
+      const pieces = [bytes.subarray(0, bytes.length >> 1), bytes.subarray(bytes.length >> 1)];
+      const members = pieces.flatMap((piece) => finder.write(piece));
+      mustHold(isDeepStrictEqual(members, new MemberFinder().write(bytes)), 'the pieces change the members');
+      finder.end();
+    },
+  },
+  {
+    ...indexTarget('names', '', []),
+    shape: 'bytes',
+    seeds: [
+      withRemark(zstdCompressSync('a/b c\n#12\n-34#52'), 'why'),
+      Buffer.from(`010001${'12'.repeat(20)}`, 'hex'),
+    ],
+    run(input) {
+      const names = indexes.resultOf(Names.unpack(input));
+      mustHold(!names || indexes.resultOf(Names.unpack(names.pack()))?.size === names.size, 'names are lost');
+    },
+  },
   indexTarget('oci', '/v2/a/manifests/b', [indexes.MANIFEST, indexes.IMAGE_INDEX]),
 ];

@@ -95,5 +95,25 @@ describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
         ]);
       }
     });
+
+    it('purges with the example plugin only for what guests can see', async () => {
+      wordpress.addPlugin('presage.php', readFileSync(PLUGIN, 'utf8'));
+      const purges = await wordpress.php(`
+        foreach (['shop_order', 'shop_coupon'] as $type) register_post_type($type, ['public' => false]);
+        $post = fn($type) => wp_insert_post(['post_type' => $type, 'post_title' => 'a', 'post_status' => 'publish']);
+        $comment = fn($id, $more = []) => wp_insert_comment($more + ['comment_post_ID' => $id, 'comment_content' => 'a']);
+        $purges = fn($result) => remove_action('shutdown', 'presage_purge');
+        return array_keys(array_filter([
+          'note' => $purges($comment($post('shop_order'), ['comment_type' => 'order_note'])),
+          'coupon' => $purges($post('shop_coupon')),
+          'block' => $purges($post('wp_block')),
+          'post' => $purges($id = $post('post')),
+          'spam' => $purges(wp_spam_comment($comment($id, ['comment_approved' => 0]))),
+          'comment' => $purges($said = $comment($id)),
+          'edit' => $purges(wp_update_comment(['comment_ID' => $said, 'comment_content' => 'b'])),
+          'deletion' => $purges(wp_delete_post($id, true)),
+        ]));`);
+      expect(purges).toEqual(['block', 'post', 'comment', 'edit', 'deletion']);
+    });
   },
 );

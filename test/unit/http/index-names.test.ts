@@ -5,11 +5,9 @@ import { idOf, markOf, Names, remarkOf, withRemark } from '../../../actors/index
 import { LISTED_MAX } from '../../../node/http/formats/indexes.ts';
 import { NAMES_BYTES_MAX } from '../../../protocol/demand/watch.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
+import { resultOf } from '../../index-samples.ts';
 
-function unpack(packed: Uint8Array): Names | undefined {
-  const steps = Names.unpack(packed);
-  for (let step = steps.next(); ; step = steps.next()) if (step.done) return step.value;
-}
+const unpack = (packed: Uint8Array) => resultOf(Names.unpack(packed));
 const keyOf = (number: number) => `site.test/${hash('sha256', String(number), 'base64url')}` as ResourceKey;
 const mark = (content: string, algorithm = 'sha256') => markOf(hash(algorithm, content));
 

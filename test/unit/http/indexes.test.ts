@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { readIndex } from '../../../node/http/formats/indexes.ts';
 import type { Listed } from '../../../node/http/formats/listing.ts';
 import { scanPackument } from '../../../node/http/formats/npm.ts';
+import { excerptOf } from '../../../node/http/formats/npm-excerpt.ts';
 import { Outline } from '../../../node/http/formats/outline.ts';
 import type { Fields } from '../../../node/http/semantics/fields.ts';
 import * as samples from '../../index-samples.ts';
@@ -170,9 +171,23 @@ describe('The parts of a package', () => {
     [['1.0.0', 'latest'], ['1.0.0', '2.0.0'], LATEST],
     [['2.1.0'], [], []],
     [['^3', 'no range'], [], []],
-  ])('follow from the ranges %j', (wanted, versions, dependencies) => {
+  ])('follow from the ranges %j, also in an excerpt', async (wanted, versions, dependencies) => {
     const outline = new Outline(`${SITE}/@s%2Fa`, wanted);
     Array.from(scanPackument(samples.PACKUMENT, outline));
+    const odd = { readme: '\\"versions":{\\', users: [{ a: 1 }, '}'], ...JSON.parse(samples.PACKUMENT) };
+    const bytes = Array.from(Buffer.from(JSON.stringify(odd, null, 1)), (byte) => Uint8Array.of(byte));
+    const excerpt = new Outline(outline.base, wanted);
+    Array.from(
+      scanPackument(
+        await excerptOf(
+          () => bytes,
+          wanted,
+          async (steps) => samples.resultOf(steps),
+        ),
+        excerpt,
+      ),
+    );
+    expect(excerpt).toEqual(outline);
     expect([...outline.parts]).toEqual(versions.map((version) => `${SITE}/@s/a/-/a-${version}.tgz`));
     expect(outline.dependencies.map(({ url, range }) => `${url} ${range}`)).toEqual(
       dependencies.map((dependency) => `${SITE}/${dependency}`),

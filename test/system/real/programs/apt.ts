@@ -58,13 +58,13 @@ export async function startAptRepository(stage: Stage, directives = '') {
   await publish(PACKAGES, 1);
 
   /** Returns apt on a machine without packages, lists or a cache. It checks the signature and all hashes. */
-  function client(url: string) {
+  function client(url: string, suite = 'stable main') {
     const directory = stage.folder('apt');
     writeFiles(directory, {
       'apt.conf': `Dir "${directory}"; Dir::State::status "${directory}/status"; APT::Architecture "amd64";
         APT::Sandbox::User "${userInfo().username}"; Acquire::Retries "0";`,
       status: '',
-      'etc/apt/sources.list': `deb [arch=amd64 signed-by=${key}] ${url} stable main\n`,
+      'etc/apt/sources.list': `deb [arch=amd64 signed-by=${key}] ${url} ${suite}\n`,
       'etc/apt/apt.conf.d/empty': '',
       'etc/apt/preferences.d/empty': '',
       'var/lib/apt/lists/partial/empty': '',
@@ -100,7 +100,7 @@ export async function startAptRepository(stage: Stage, directives = '') {
     };
   }
 
-  return { port: await startNginx(stage, `root ${root}; ${directives}`), publish, client };
+  return { port: await startNginx(stage, `root ${root}; ${directives}`), root, signing, publish, client };
 }
 
 export type AptRepository = Awaited<ReturnType<typeof startAptRepository>>;
