@@ -53,6 +53,21 @@ describe('follow', () => {
     expect((await edge.get('/file')).status).toBe(403);
   });
 
+  const RULED = 'lifetime = "1d"\nignore = ["lifetime"]';
+  it.each<[string, boolean, string, string, Record<string, string>?]>([
+    ['a mirror', true, '/pub/pool/g++.deb', RULED],
+    ['a mirror, without a rule', false, '/pub/pool/g++.deb', ''],
+    ['a mirror, with a cookie', false, '/pub/pool/g++.deb', RULED, { cookie: 'a=1' }],
+    ['a signed URL', false, '/pool/g++.deb?signature=1', RULED],
+    ['another folder', false, '/ann/g++.deb', RULED],
+  ])('after a private redirect to %s, shares the file: %s', async (_, isShared, path, rule, headers = {}) => {
+    const { storage, origin, edge } = await redirecting(`${LISTED}\n${rule}`);
+    origin.handler = replying(302, { location: storage.url + path, 'cache-control': 'private, no-cache' });
+    expect((await edge.get('/pool/g%2b%2b.deb', headers)).text).toBe('content');
+    origin.handler = replying(403);
+    expect((await edge.get('/pool/g%2b%2b.deb')).status).toBe(isShared ? 200 : 403);
+  });
+
   it.each([
     ['no list', '', 'GET'],
     ['another host', 'follow = ["*.example.net"]', 'GET'],
