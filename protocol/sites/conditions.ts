@@ -53,6 +53,11 @@ const parametersOf = ({ query }: RuledRequest): Pair[] =>
 const readingsOfPlus = (entry: string): string[] =>
   entry.includes('+') ? [entry, entry.replaceAll('+', '%20')] : [entry];
 
+/** Headers arrive as one character for each byte, and clients send UTF-8 or Latin-1. */
+const readingsOfText = (entry: string): string[] => [
+  ...new Set([entry, Buffer.from(entry).toString('latin1')]),
+];
+
 /** Returns the parameters of a request in the form of `literalParameters`. */
 export const parameterTexts = (request: RuledRequest): string[] =>
   parametersOf(request).map((pair) => pair.join('='));
@@ -112,8 +117,9 @@ const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['hold
     return ({ method }) => covers(list, method);
   },
   query: (entries) => pairTest(entries.flatMap(readingsOfPlus), parametersOf, urlPatternOf),
-  cookie: (entries) => pairTest(entries, cookiesOf, patternOf),
-  header: (entries) => pairTest(entries, headersOf, (name) => patternOf(name.toLowerCase()), patternOf),
+  cookie: (entries) => pairTest(entries.flatMap(readingsOfText), cookiesOf, patternOf),
+  header: (entries) =>
+    pairTest(entries.flatMap(readingsOfText), headersOf, (name) => patternOf(name.toLowerCase()), patternOf),
   from(entries) {
     const { wanted, excepted } = listed(entries, String);
     const [isWanted, isExcepted] = [networkSet(wanted), networkSet(excepted)];

@@ -15,19 +15,14 @@ const INVISIBLE = /\p{Cf}/gu;
 const ODD_BLANK = /[^\S ]/gu;
 const CURLY_QUOTES = /[“”„‘’«»]/g;
 const NGINX_VARIABLE =
-  /\$\{?(?:request_uri|uri|host|scheme|args|is_args|query_string|server_name|remote_addr|proxy_\w+|http_\w+|arg_\w+|cookie_\w+)\b|%\{\w+\}/;
+  /\$\{?(?:request_uri|uri|host|scheme|args|is_args|query_string|server_name|remote_addr|proxy_\w+|http_\w+|arg_\w+|cookie_\w+)\b|%\{\w+\}|\{(?:uri|path|query|host|scheme|remote_host|http\.[\w.]+)\}/;
 const METHODS =
   'GET HEAD POST PUT PATCH DELETE OPTIONS TRACE CONNECT QUERY PURGE BAN PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH'.split(
     ' ',
   );
-const HEADER_NAMES: Readonly<Record<string, string>> = {
-  useragent: 'user-agent',
-  user_agent: 'user-agent',
-  referrer: 'referer',
-};
 
 /** Returns the first finding of several checks. Its proposals pass the later ones too. */
-const firstOf =
+export const firstOf =
   (...checks: readonly Check[]): Check =>
   (entry) => {
     for (const [at, check] of checks.entries()) {
@@ -41,20 +36,30 @@ const firstOf =
   };
 
 /** Objects to an entry that `corrected` changes. */
-const unless =
+export const unless =
   (why: string, corrected: (entry: string) => string | readonly string[]): Check =>
   (entry) => {
     const meant = [corrected(entry)].flat().filter((one) => one !== '');
     return meant.length === 1 && meant[0] === entry ? undefined : { why, meant };
   };
 
-const pasted = firstOf(
+export const pasted = firstOf(
   unless('has blanks or invisible characters, which count', (entry) =>
     entry.replace(INVISIBLE, '').replace(ODD_BLANK, ' ').trim(),
   ),
   unless('has quotes, which count', (entry) =>
-    entry.replace(CURLY_QUOTES, '').replace(/^(["'])(.*)\1$/, '$2'),
+    entry
+      .replace(CURLY_QUOTES, '')
+      .replace(/^(["'])(.*)\1$/, '$2')
+      .replace(/(?<=^[^"']*\*)["']$/, ''),
   ),
+  unless('has a character that only looks like *, / or -', (entry) =>
+    entry
+      .replace(/[＊∗⁎✱]/g, '*')
+      .replace(/[／∕⁄]/g, '/')
+      .replace(/(?<=[a-z])[‐‑–—−](?=[a-z])/g, '-'),
+  ),
+  unless('has an entity of HTML', (entry) => entry.replaceAll('&amp;', '&')),
 );
 
 const several = (separator: RegExp): Check =>
@@ -79,23 +84,40 @@ const NO_REGEX = 'looks like a regular expression, but only * has a meaning';
 const withoutRegex = (entry: string): string =>
   entry
     .replace(/\(\.[*+]\)|\.\+|\\[dws][*+]?/g, '*')
+    .replace(/\[\^?(?:\/|(?:[a-z]-[a-z]|\d-\d|[_-])+)\](?:[*+]|\{[\d,]+\})?/gi, '*')
     .replace(/\\(?=[./-])|^\^|\$$/g, '')
     .replace(/\*{2,}/g, (stars) => (entry.includes(stars) ? stars : '*'));
 
 export const checkPath: Check = firstOf(
   pasted,
   alternatives,
-  several(/\s*[,;|]\s*(?=!?[/*])|\s+(?=!?[/*])/),
-  unless(NO_REGEX, (path) =>
-    withoutRegex(path).replace(/\[\^?(?:\/|[\w-]*\w-\w[\w-]*)\](?:[*+]|\{[\d,]+\})?/g, '*'),
+  unless('has a host, which belongs in `host`', (path) =>
+    path.replace(/^(?:\*:)?\/\/(?:\*|[\w*-]+(?:\.[\w-]+)+)(?=\/)/, ''),
   ),
+  unless('has a blank beside a star, which %20 would say', (path) =>
+    path.replace(/ +(?=\*$)|(?<=^\*) +(?=\.)/g, ''),
+  ),
+  several(/\s*(?:[,;]|\|+|\s(?:or|and)\s)\s*(?=!?[/*])|\s+(?=!?[/*])/i),
+  unless('is one entry, and not a list', (path) => {
+    const [, start, types] = /^(.*\*\.)(\w+(?:[,;|] ?\.?\w+)+)$/.exec(path) ?? [];
+    return types?.split(/\W+/).map((type) => start + type) ?? path.replace(/(?<=\*|\*\.\w+)[,;]$/, '');
+  }),
+  unless(NO_REGEX, (path) => withoutRegex(path).replace(/^\/\^\/?/, '/')),
+  unless('needs a folder in place of **, unlike a glob', (path) => path.replace(/\/\*\*\/(?=\*)/, '/')),
+  unless('has its ! behind the slash', (path) => path.replace(/^\/!/, '!/')),
+  unless('has an accent as a character of its own, unlike most links', (path) => path.normalize()),
   unless('matches only names that start with a dot, which %2E would say', (path) =>
     path.replace(/(?<=\w\/)\.\*$/, '*'),
   ),
   unless('has a placeholder, but only * has a meaning', (path) =>
-    path.replace(/(?<=\/)(?::[a-z_]\w*\*?|\{[\w.]+\}|<[\w:]+>)(?=\/|$)|%$/gi, '*'),
+    path.replace(
+      /(?<=\/)(?::[a-z_]\w*\*?|\{[\w.]+\}|<[\w:]+>|\[(?:\.{3})?[a-z]+\]|\.{3}|…)(?=\/|$)|%$/gi,
+      '*',
+    ),
   ),
-  unless('has a backslash or a dot segment', (path) => path.replaceAll('\\', '/').replace(/\/\.(?=\/)/g, '')),
+  unless('has a backslash or a dot segment', (path) =>
+    path.replaceAll('\\', '/').replace(/\/(?:\.|[^/]+\/\.\.)(?=\/)/g, ''),
+  ),
 );
 
 /** The name of a cookie, parameter or header, which may have stars. */
@@ -104,16 +126,14 @@ export const checkName: Check = firstOf(
   alternatives,
   several(/\s*[,;|&]\s*(?=.)|\s+/),
   unless('has a separator, which is no part of a name', (name) => name.replace(/^[?&]|[,;&]$/g, '')),
+  unless('has more of a URL than the name', (name) => name.replace(/^[/*].*\?/, '')),
+  unless('must equal the whole name', (name) =>
+    name
+      .replace(/^wordpress_logged_in$/, '$&_')
+      .replace(/(?<=^[a-z][\w-]*[_-])(?:\[\w+\]|\{\w+\}|<\w+>)?$/i, '*'),
+  ),
   unless('is a variable of nginx', (name) => name.replace(/^\$(?:arg|cookie)_/, '')),
   unless(NO_REGEX, (name) => withoutRegex(name).replace(/(?<=[_-]|^)\.\*/g, '*')),
-);
-
-const checkHeaderName: Check = firstOf(
-  checkName,
-  unless('is not how requests spell this header', (name) => {
-    const plain = /^\$?http_/i.test(name) ? name.replace(/^\$?http_/i, '').replaceAll('_', '-') : name;
-    return HEADER_NAMES[plain.toLowerCase()] ?? (plain === name ? name : plain.toLowerCase());
-  }),
 );
 
 const checkValue: Check = firstOf(
@@ -123,23 +143,29 @@ const checkValue: Check = firstOf(
       : value
           .replace(INVISIBLE, '')
           .replace(CURLY_QUOTES, '')
-          .replace(/^'(.*)'$/, '$1'),
+          .replace(/^'(.*)'$|^"(.*\*.*)"$/, '$1$2'),
   ),
   alternatives,
-  several(/(?<=\*)\s*,\s*(?=\*)|\s*\|\s*/),
+  several(/(?<=\*)(?:\s*[,;]\s*|\s+(?:or\s+)?)(?=\*.)|\s*\|\s*/i),
+  unless('has %, but only * has a meaning', (value) => value.replace(/^%([^%]+)%$/, '*$1*')),
   unless(NO_REGEX, (value) =>
-    withoutRegex(value.replace(/^\.\*(.*?)(?:\.\*)?$|^(?:~\*?\s*|\(\?i\))(.*)$/, '*$1$2*')),
+    withoutRegex(value.replace(/^\.\*(.*?)(?:\.\*)?$|^(?:~\*?\s*|\(\?i\))(.*)$|^\/(.+)\/i$/, '*$1$2$3*')),
   ),
 );
 
 /** Checks `name` or `name=value`. */
-const checkPair =
+export const checkPair =
   (name: Check): Check =>
   (entry) => {
-    const [, key = '', operator = '', value = ''] = /^(.*?)([!~]?=+|$)(.*)$/s.exec(entry) ?? [];
-    if (operator.length > 1) {
-      const meant = `${operator[0] === '!' ? '!' : ''}${key}=${value}`;
-      return { why: `has ${operator}, but only = has a meaning`, meant: [meant] };
+    const [, key = '', operator = '', value = ''] =
+      /^(.*?)([!~^$]?=+!?|(?<=\w)(?:!?~|[<>]=?(?=\d))|$)(.*)$/s.exec(entry) ?? [];
+    if (operator !== '' && operator !== '=') {
+      const why = `has ${operator}, but only = has a meaning`;
+      const pattern =
+        `${/[~$]/.test(operator) ? '*' : ''}${value}${/[~^]/.test(operator) ? '*' : ''}`.replace(/\*+/g, '*');
+      return /[<>]/.test(operator)
+        ? { why }
+        : { why, meant: [`${operator.includes('!') ? '!' : ''}${key}=${pattern}`] };
     }
     const [ofKey, ofValue] = [name(key), value === '' ? undefined : checkValue(value)];
     const found = ofKey ?? ofValue;
@@ -148,23 +174,26 @@ const checkPair =
     return found && { why: found.why, meant };
   };
 
-export const checkHeader: Check = firstOf(
-  pasted,
-  unless('has a colon, but a value follows an equals sign', (entry) => entry.replace(/^([^:=]+):\s*/, '$1=')),
-  checkPair(checkHeaderName),
-  unless('must equal the whole header', (entry) => entry.replace(/^(user-agent=)([\w-]+)$/i, '$1*$2*')),
+export const withColon: Check = unless('has a colon, but a value follows an equals sign', (entry) =>
+  entry.replace(/^([^:=]+):\s*/, '$1='),
 );
+
+/** Names of cookies and parameters can have a colon, so this objects only to one before a plain value. */
+const withColonBeforeValue: Check = (entry) =>
+  /^\w+:(?:\d+|true|false|\*)$/.test(entry) ? withColon(entry) : undefined;
 
 export const checkCookie: Check = firstOf(
   pasted,
   unless('has the name of the header', (entry) => entry.replace(/^cookie:\s*/i, '')),
   several(/;\s*(?=.)|,\s*(?=[^\s,=]+=)/),
+  withColonBeforeValue,
   checkPair(checkName),
 );
 
 export const checkParameter: Check = firstOf(
   pasted,
   several(/(?<=.)&(?=.)|,\s*(?=[^\s,=]+=)/),
+  withColonBeforeValue,
   checkPair(checkName),
 );
 
@@ -192,8 +221,16 @@ export const checkMethod: Check = (method) => {
   return isSlip ? { why: 'is no usual method', meant } : undefined;
 };
 
-export const checkNetwork: Check = unless('is one address, which /32 would say', (text) =>
-  text === '0.0.0.0' ? ['0.0.0.0/0', '::/0'] : text.replace(/^(?:\d+\.){3}0$/, '$&/24'),
+export const checkNetwork: Check = firstOf(
+  unless('is one address, which /32 would say', (text) =>
+    text === '0.0.0.0' ? ['0.0.0.0/0', '::/0'] : text.replace(/^(?:\d+\.){3}0$/, '$&/24'),
+  ),
+  unless('is one address, which /128 would say', (text) =>
+    text.endsWith('::') ? `${text}/${16 * (text.match(/\w+/g)?.length ?? 0)}` : text,
+  ),
+  unless('covers far more than this address', (text) =>
+    text.replace(/(?<=\.[1-9]\d*)\/[0-7]$|(?<=:[1-9a-f]\w*)\/32$/i, ''),
+  ),
 );
 
 export const checkHostPattern: Check = firstOf(
@@ -211,11 +248,29 @@ export const checkLiteral: Check = (text) => {
 export const checkTemplate: Check = firstOf(
   unless('is sent as it is, because only $1 to $9 have a meaning', (template) =>
     template
-      .replace(/\$\{([1-9])\}|\\([1-9])|\{(?:R:)?([1-9])\}/g, '$$$1$2$3')
+      .replace(/\$\{([1-9])\}|\\([1-9])|\{(?:R:)?([1-9])\}|%([1-9])(?![\da-fA-F])/g, '$$$1$2$3$4')
+      .replace(/(?<=\$\d);$/, '')
       .replace(/:splat\b|\$0|(?<=\/)(?:\*|:[a-z]+\*?)$/g, '$$1'),
   ),
   (template) => {
     const found = checkLiteral(template);
     return found && { why: `${found.why}; only $1 to $9 have a meaning, and the query is appended` };
   },
+);
+
+/** A valid URL of an origin. */
+export const checkOrigin: Check = firstOf(
+  unless('has two schemes', (url) => url.replace(/^https?:\/\/(?=https?:\/)/, '')),
+  unless('is used as it is, and the path of each request is appended', (url) =>
+    url.replace(/\/?(?:\*|\$\d|\$(?:request_)?uri);?$|;$/, ''),
+  ),
+  unless('has the port of the other scheme', (url) =>
+    url
+      .replace(/^http(?=:\/\/[^/]+:443(?:\/|$))/, 'https')
+      .replace(/^https(?=:\/\/[^/]+:80(?:\/|$))/, 'http'),
+  ),
+  (url) =>
+    /^\w+:\/\/[^/]*[$,;*{]/.test(url)
+      ? { why: 'has no valid host name; several origins are a list' }
+      : undefined,
 );

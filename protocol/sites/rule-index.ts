@@ -10,39 +10,74 @@ export interface UrlConditions {
 
 /** Number of rules up to which trying each is faster than searching. */
 const UNINDEXED_MAX = 24;
+/** Number of rules under one text up to which a further search would cost more than it saves. */
+const CROWD_MIN = 8;
 
-/** Finds the few among thousands of rules that may match a URL, by the literal start or end of their patterns. */
+/** The texts under which a rule can be found: one for each of its patterns. */
+interface Choice {
+  readonly prefixes: Prefixes;
+  readonly texts: readonly string[];
+}
+
+/** Finds the few among thousands of rules that may match a URL, by a literal part of their patterns. */
 export class RuleIndex {
   readonly #starts = new Prefixes();
   /** The ends of paths, reversed. */
   readonly #ends = new Prefixes();
   /** The ends of hosts, reversed. */
   readonly #hosts = new Prefixes();
+  /** What follows a slash after a star. */
+  readonly #middles = new Prefixes();
   readonly #others: number[] = [];
+  readonly #isPlain: boolean;
 
   constructor(rules: readonly UrlConditions[]) {
-    for (const [position, { host, path }] of rules.entries()) {
-      const ends = (list: UrlConditions['path']) => list?.wanted.map((parts) => reversed(parts.at(-1) ?? ''));
-      const choices = [
-        [this.#starts, path?.wanted.map(([first = '']) => first)],
-        [this.#ends, ends(path)],
-        [this.#hosts, ends(host)],
-      ] as const;
-      // A slash alone, as in `/*`, tells no paths apart.
-      const [prefixes, texts] =
-        choices.find(([, all]) => all?.length && all.every(({ length }) => length > 1)) ?? [];
-      if (prefixes && texts && rules.length > UNINDEXED_MAX)
-        for (const text of texts) prefixes.add(text, position);
+    this.#isPlain = rules.length <= UNINDEXED_MAX;
+    const choices = rules.map((rule) => (this.#isPlain ? [] : this.#choicesFor(rule)));
+    // Thousands of rules may share their start, so each is filed under the part that it shares with the fewest.
+    const shares = new Map<string, number>();
+    for (const { texts } of choices.flat())
+      for (const text of texts) shares.set(text, (shares.get(text) ?? 0) + 1);
+    const crowdOf = ({ texts }: Choice) =>
+      texts.reduce((most, text) => Math.max(most, shares.get(text) ?? 0), CROWD_MIN);
+    for (const [position, own] of choices.entries()) {
+      const [best] = own.sort((a, b) => crowdOf(a) - crowdOf(b));
+      if (best) for (const text of best.texts) best.prefixes.add(text, position);
       else this.#others.push(position);
     }
   }
 
-  /** Returns the positions of the rules that may match, in order. The path must be comparable. */
-  candidates(host: string, path: string): readonly number[] {
-    let found: readonly number[] = this.#starts.isEmpty ? [] : this.#starts.find(path);
-    if (!this.#ends.isEmpty) found = found.concat(this.#ends.find(reversed(path)));
-    if (!this.#hosts.isEmpty) found = found.concat(this.#hosts.find(reversed(host)));
-    return found.length === 0 ? this.#others : [...new Set(found), ...this.#others].sort((a, b) => a - b);
+  /** Returns the ways to file a rule, the cheapest first. */
+  #choicesFor({ host, path }: UrlConditions): Choice[] {
+    const ends = (list: UrlConditions['path']) =>
+      list?.wanted.map((parts) => reversed(parts.at(-1) ?? '')) ?? [];
+    const middleOf = (parts: Pattern) =>
+      parts
+        .slice(1)
+        .map((part) => part.replace(/^[^/]*/, ''))
+        .sort((a, b) => b.length - a.length)[0] ?? '';
+    const choices = [
+      { prefixes: this.#starts, texts: path?.wanted.map(([first = '']) => first) ?? [] },
+      { prefixes: this.#ends, texts: ends(path) },
+      { prefixes: this.#hosts, texts: ends(host) },
+      { prefixes: this.#middles, texts: path?.wanted.map(middleOf) ?? [] },
+    ];
+    // A slash alone, as in `/*`, tells no paths apart.
+    return choices.filter(({ texts }) => texts.length > 0 && texts.every(({ length }) => length > 1));
+  }
+
+  /** Returns the positions of the rules that may match, in order, or only `some` of them. The path must be comparable. */
+  candidates(host: string, path: string, some?: number): readonly number[] {
+    if (this.#isPlain && some === undefined) return this.#others;
+    const found = new Set<Prefix>();
+    if (!this.#starts.isEmpty) this.#starts.find(path, found);
+    if (!this.#ends.isEmpty) this.#ends.find(reversed(path), found);
+    if (!this.#hosts.isEmpty) this.#hosts.find(reversed(host), found);
+    for (let at = this.#middles.isEmpty ? -1 : 0; at >= 0; at = path.indexOf('/', at + 1))
+      this.#middles.find(path.slice(at), found);
+    if (found.size === 0 && some === undefined) return this.#others;
+    const lists = [this.#others, ...Array.from(found, ({ values }) => values)];
+    return [...new Set(lists.flatMap((list) => list.slice(0, some)))].sort((a, b) => a - b);
   }
 }
 
@@ -94,8 +129,8 @@ class Prefixes {
     this.#byText.set(text, prefix);
   }
 
-  /** Returns the values of all prefixes of a text. They are the last entry up to it, or parents of that one. */
-  find(text: string): readonly number[] {
+  /** Adds all prefixes of a text to `found`. They are the last entry up to it, or parents of that one. */
+  find(text: string, found: Set<Prefix>): void {
     this.#sorted ??= this.#link();
     let [low, high] = [0, this.#sorted.length];
     while (low < high) {
@@ -103,10 +138,8 @@ class Prefixes {
       if ((this.#sorted[middle]?.text ?? '') <= text) low = middle + 1;
       else high = middle;
     }
-    let found: readonly number[] = [];
     for (let prefix = nearestPrefix(this.#sorted[low - 1], text); prefix; prefix = prefix.parent)
-      found = found.concat(prefix.values);
-    return found;
+      found.add(prefix);
   }
 
   #link(): Prefix[] {

@@ -1,31 +1,34 @@
 import * as v from 'valibot';
 import type { Site } from '../charter/charter.ts';
 import { OWN_HOST, originHost, origins } from '../charter/origin-settings.ts';
-import { CONDITIONS, type Rule, SITE_RULE, URL_CONDITIONS } from '../charter/rule.ts';
-import { SETTING_NAMES, SETTINGS } from '../charter/rule-settings.ts';
+import { CONDITIONS, type Rule, SITE_RULE } from '../charter/rule.ts';
+import { networkSet, parseNetwork } from '../networks.ts';
+import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
   type Check,
   checkCookie,
   checkDropped,
-  checkHeader,
   checkHostPattern,
   checkLiteral,
   checkMethod,
   checkName,
   checkNetwork,
+  checkOrigin,
   checkParameter,
   checkPath,
   checkPop,
   checkTemplate,
 } from './misspellings.ts';
 import { matches, patternOf } from './patterns.ts';
+import { isLoop, shadowsIn } from './rule-order.ts';
 
 type CheckedSite = Omit<Site, 'secret' | 'accessKeys'>;
 
 /** Maximum number of warnings that are listed. A generated file repeats its mistake in every rule. */
 const WARNINGS_MAX = 20;
-/** Maximum number of exceptions in a list that are compared with its other entries. */
+/** Maximum number of exceptions in a list that are compared, and of the entries that they are compared with. */
 const EXCEPTIONS_MAX = 64;
+const COMPARED_MAX = 256;
 
 /**
  * Returns a sentence for each part of the sites that cannot mean what it says. Releases have accepted these, so they are
@@ -59,12 +62,14 @@ function* checked(key: string, entries: readonly string[] = [], check: Check, ha
 
 function* ofSite(site: CheckedSite): Iterable<string> {
   for (const text of ofFields(site)) yield `site ${site.id}: ${text}`;
-  const checkHost = hostCheckOf(site.hosts);
-  const deciders = new Map<string, string>();
-  for (const rule of site.rules ?? []) {
+  const hosts = new Set(site.hosts);
+  const shadowsOf = shadowsIn(site.rules ?? []);
+  for (const [position, rule] of (site.rules ?? []).entries()) {
     const place = rule.name === SITE_RULE ? `site ${site.id}` : `site ${site.id}, rule ${rule.name}`;
-    for (const text of [...ofConditions(rule, checkHost), ...ofSettings(rule), ...ofOrder(rule, deciders)])
+    for (const text of [...ofConditions(rule, hosts), ...ofSettings(rule), ...shadowsOf(position)])
       yield `${place}: ${text}`;
+    if (isLoop(site, hosts, rule))
+      yield `${place}: location matches the rule again, so clients are redirected without end. Except it with "!" in \`path\` or \`host\`; for HTTPS, use \`httpsRedirect\`.`;
   }
 }
 
@@ -77,7 +82,12 @@ function* ofFields(site: CheckedSite): Iterable<string> {
   if (/\s/.test(site.zone ?? '')) yield `zone ${quoted(site.zone ?? '')} has white space, which no name has.`;
   if (site.originHost !== undefined && !v.is(originHost, site.originHost))
     yield `originHost ${quoted(site.originHost)} is no host name. Remove the key to send the name that the client used, or write "${OWN_HOST}" for that of the origin.`;
-  if (v.is(origins, site.origin) && !/,https?:/.test(site.origin)) return;
+  if (v.is(origins, site.origin) && !/,https?:/.test(site.origin)) {
+    // A list of origins is a setting, of which this is the first entry.
+    if (!site.rules?.some((rule) => rule.name === SITE_RULE && rule.origin))
+      yield* checked('origin', [site.origin], checkOrigin);
+    return;
+  }
   const urls = site.origin.split(/[\s,;]+(?=https?:)/);
   // The URL may have a password.
   yield urls.length > 1
@@ -86,16 +96,15 @@ function* ofFields(site: CheckedSite): Iterable<string> {
 }
 
 const checkSiteHost: Check = (host) => {
-  const meant = host.replace(/^\.+|\.+$/g, '');
+  const meant = host === '_' ? '*' : host.replace(/^\.+|\.+$|\.(?=\.)/g, '');
   return meant === host ? undefined : { why: 'matches no request; list each name in full', meant: [meant] };
 };
 
-function hostCheckOf(hosts: readonly string[]): Check {
-  const names = new Set(hosts);
+function hostCheckOf(names: ReadonlySet<string>): Check {
   const isServed = (entry: string) =>
     names.has('*') ||
     names.has(entry) ||
-    (entry.includes('*') && hosts.some((host) => matches(patternOf(entry), host)));
+    (entry.includes('*') && [...names].some((host) => matches(patternOf(entry), host)));
   return (entry) => {
     const found = checkHostPattern(entry);
     if (found || isServed(entry)) return found;
@@ -104,9 +113,9 @@ function hostCheckOf(hosts: readonly string[]): Check {
   };
 }
 
-function* ofConditions(rule: Rule, checkHost: Check): Iterable<string> {
-  yield* checked('host', rule.host, checkHost);
-  yield* checked('path', rule.path, (path) => checkPath(path) ?? checkPathOf(rule, path));
+function* ofConditions(rule: Rule, hosts: ReadonlySet<string>): Iterable<string> {
+  yield* checked('host', rule.host, hostCheckOf(hosts));
+  yield* checked('path', rule.path, (path) => checkPath(path) ?? checkPathOf(rule, path, hosts));
   yield* checked('method', rule.method, checkMethod);
   yield* checked('query', rule.query, checkParameter);
   yield* checked('cookie', rule.cookie, checkCookie);
@@ -114,53 +123,68 @@ function* ofConditions(rule: Rule, checkHost: Check): Iterable<string> {
   yield* checked('from', rule.from, checkNetwork);
   if (rule.from?.includes('0.0.0.0/0') && !rule.from.includes('::/0'))
     yield 'from "0.0.0.0/0" leaves out clients with IPv6. Did you mean "0.0.0.0/0", "::/0"?';
-  for (const key of URL_CONDITIONS) {
+  if (rule.from?.includes('::/0') && !rule.from.includes('0.0.0.0/0'))
+    yield 'from "::/0" leaves out clients with IPv4. Did you mean "0.0.0.0/0", "::/0"?';
+  for (const key of CONDITIONS) {
     const entries = rule[key] ?? [];
     const excepted = entries.filter((entry) => entry[0] === '!').slice(0, EXCEPTIONS_MAX);
-    const isExcepted = (entry: string) => excepted.some((one) => matches(patternOf(one.slice(1)), entry));
-    const lost = entries.find((entry) => entry[0] !== '!' && isExcepted(entry));
+    const tests = excepted.map((one) => (key === 'from' ? withinNetwork : withinPattern)(one.slice(1)));
+    const lost = entries
+      .slice(0, COMPARED_MAX)
+      .find((entry) => entry[0] !== '!' && tests.some((test) => test(entry)));
     if (lost)
       yield `${key} ${quoted(lost)} never matches, because an exception covers it, whatever the order.`;
   }
 }
 
-/** Checks what is wrong with a path only because of the settings of its rule. */
-function checkPathOf(rule: Rule, path: string): ReturnType<Check> {
+const withinPattern = (outer: string) => (entry: string) => matches(patternOf(outer), entry);
+
+function withinNetwork(outer: string): (entry: string) => boolean {
+  const [contains, least] = [networkSet([outer]), parseNetwork(outer).length];
+  return (entry) => {
+    const { bytes, length } = parseNetwork(entry);
+    return length >= least && contains(bytes);
+  };
+}
+
+/** Checks what is wrong with a path only because of its site or its rule. */
+function checkPathOf(rule: Rule, path: string, hosts: ReadonlySet<string>): ReturnType<Check> {
+  const [, host = '', rest = ''] = /^\*\.?([^/]+)(\/.*)/.exec(path) ?? [];
+  if (hosts.has(host) || hosts.has(`www.${host}`))
+    return { why: 'has a host, which belongs in `host`', meant: [rest] };
+  // A long list is generated, and comparing all its entries with each other would take minutes.
+  const others = (rule.path?.length ?? 0) <= COMPARED_MAX ? rule.path : undefined;
   const hasCaptures = [rule.location, rule.rewrite].some((text) => /\$[1-9]/.test(String(text)));
   if (hasCaptures && path.includes('**'))
     return { why: 'has two captures, of which the first is empty', meant: [path.replace(/\*{2,}/g, '*')] };
+  const direct = path.replace('/**/', '/');
+  if (direct !== path && others?.includes(path) && !others.includes(direct))
+    return { why: 'needs a folder in place of **, unlike a glob', meant: [direct, path.replace('**', '*')] };
   const guards = rule.bypass === true || Number(rule.respond) >= 400;
-  const hasFolder = () => rule.path?.some((other) => other.replace(/^!/, '').startsWith(`${path}*`));
-  if (guards && /^[^*]+\/$/.test(path) && rule.path?.includes(path) && !hasFolder())
+  const hasFolder = () => others?.some((other) => other.replace(/^!/, '').startsWith(`${path}*`));
+  if (guards && /^[^*]+\/$/.test(path) && others?.includes(path) && !hasFolder())
     return { why: 'matches nothing below this folder', meant: [`${path}*`] };
+  if (guards && /\/(?:(?:wp-)?admin|api|private|internal|account|cart|checkout)\.\*$/.test(path))
+    return { why: 'needs the dot, which %2E would say', meant: [path.replace(/\.\*$/, '*')] };
   if (path === '/.*' && rule.respond === undefined)
     return { why: 'matches only names that start with a dot, which %2E would say', meant: ['/*'] };
   return undefined;
 }
 
 function* ofSettings(rule: Rule): Iterable<string> {
-  const key = rule.key as { query?: string[]; cookies?: string[] } | undefined;
+  const key = rule.key as { query?: string[]; cookies?: string[]; headers?: string[] } | undefined;
   yield* checked('key.query', key?.query, checkName);
   yield* checked('key.cookies', key?.cookies, checkName);
+  yield* checked('key.headers', key?.headers, checkHeaderName);
+  yield* checked('follow', rule.follow as string[] | undefined, checkHostPattern);
+  yield* checked('origin', [rule.origin ?? []].flat() as string[], checkOrigin);
   for (const name of ['location', 'rewrite'] as const)
     if (typeof rule[name] === 'string') yield* checked(name, [rule[name]], checkTemplate, false);
   for (const name of ['requestHeaders', 'responseHeaders'] as const)
     for (const [header, value] of Object.entries(rule[name] ?? {})) {
+      yield* checked(name, [header], checkHeaderName, false);
       // The value may be a secret.
       const found = typeof value === 'string' && checkLiteral(value);
       if (found) yield `${name}.${header} ${found.why}.`;
     }
-}
-
-/** Finds settings that an earlier rule decides for the same requests. `deciders` collects the rules so far. */
-function* ofOrder(rule: Rule, deciders: Map<string, string>): Iterable<string> {
-  const conditions = JSON.stringify(CONDITIONS.map((name) => rule[name]));
-  const isGeneral = CONDITIONS.every((name) => rule[name] === undefined);
-  for (const setting of SETTING_NAMES) {
-    const { isTable, belongsTo } = SETTINGS[setting];
-    if (!(setting in rule) || isTable || belongsTo) continue;
-    const earlier = deciders.get(setting) ?? deciders.get(setting + conditions);
-    if (earlier) yield `${setting} has no effect, because the rule ${earlier} comes first and decides it.`;
-    else deciders.set(isGeneral ? setting : setting + conditions, rule.name);
-  }
 }

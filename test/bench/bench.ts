@@ -50,6 +50,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   worth: () => import('./worth.ts'),
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
+  redirects: () => import('./redirects.ts'),
   release: () => import('./release.ts'),
   restart: () => import('./restart.ts'),
   provenance: () => import('./provenance.ts'),

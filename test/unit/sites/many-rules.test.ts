@@ -66,6 +66,16 @@ describe('A large charter', () => {
 });
 
 describe('The index of rules', () => {
+  it.each(['/blog/*/post-N', '/*/post-N/*', '/blog/post-N*'])(
+    'finds few among many rules like %s',
+    (form) => {
+      const paths = times(1_000, (at) => listed([form.replace('N', `${at}x`)], patternOf));
+      const index = new RuleIndex(paths.map((path) => ({ host: undefined, path })));
+      expect(index.candidates('a', '/blog/2020/other/')).toEqual([]);
+      expect(index.candidates('a', form.replace('N', '7x'))).toEqual([7]);
+    },
+  );
+
   it('leaves out no rule that matches', () => {
     const random = seededRandom(1);
     const pick = (count: number) => Math.floor(random.float() * count);
@@ -95,6 +105,12 @@ describe('A condition matches its own text', () => {
   it.each(['192.0.2.1', '::ffff:192.0.2.1'])('with a mapped address, for %s', (address) =>
     expect(answer(blocking({ from: ['::ffff:192.0.2.1'] }), '/', address)).toBe(403),
   );
+
+  it.each(['utf8', 'latin1'] as const)('in a header in %s', (encoding) => {
+    const ruling = rulingOf(blocking({ header: ['x-name=Müller'] }), 'a.example', '/');
+    const raw = ['X-Name', Buffer.from('Müller', encoding).toString('latin1')];
+    expect(actionOf(ruling, { method: 'GET', query: '', address: '', raw })).toMatchObject({ status: 403 });
+  });
 
   it.each(['a+b', 'a%20b', 'a%2Bb'])('with a plus sign, for %s', (value) =>
     expect(answer(blocking({ query: ['q=a+b'] }), `/?q=${value}`)).toBe(403),

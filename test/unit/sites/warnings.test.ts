@@ -61,6 +61,45 @@ describe('A rule that cannot mean what it says', () => {
     [String.raw`path = ["/old/*"], respond = 301, location = '/new/\1'`, '"/new/$1"'],
     ['path = ["/old/*"], respond = 301, location = "/new/:splat"', '"/new/$1"'],
     ['path = ["/old/*"], rewrite = "/new/*"', '"/new/$1"'],
+    ['path = ["/admin/**/*.php"]', '"/admin/*.php"'],
+    ['path = ["*www.example.net/admin*"]', '"/admin*"'],
+    ['path = ["*://www.example.net/admin*"]', '"/admin*"'],
+    ['path = ["*.sql,bak"]', '"*.sql", "*.bak"'],
+    ['path = ["/admin* or /login*"]', '"/admin*", "/login*"'],
+    ['path = ["/admin*,"]', '"/admin*"'],
+    ['path = ["/admin＊"]', '"/admin*"'],
+    ['path = ["/wp–admin*"]', '"/wp-admin*"'],
+    ['path = ["/admin.*"]', '"/admin*"'],
+    ['path = ["/a/[...slug]"]', '"/a/*"'],
+    ['path = ["/!admin*"]', '"!/admin*"'],
+    ['path = ["/cafe\\u0301/*"]', '"/café/*"'],
+    ['path = ["/admin *"]', '"/admin*"'],
+    ['path = ["/a&amp;b"]', '"/a&b"'],
+    ['header = ["user-agent~bot"]', '"user-agent=*bot*"'],
+    ['header = ["user-agent=/bot/i"]', '"user-agent=*bot*"'],
+    ['header = ["user-agent=*bot* OR *spider*"]', '"user-agent=*bot*", "user-agent=*spider*"'],
+    ['header = ["user-agent=%bot%"]', '"user-agent=*bot*"'],
+    ['header = ["user-agent=!*bot*"]', '"!user-agent=*bot*"'],
+    ['header = ["req.http.User-Agent=*bot*"]', '"user-agent=*bot*"'],
+    ['header = ["user-agnet=*bot*"]', '"user-agent=*bot*"'],
+    ['header = ["*bot*"]', '"user-agent=*bot*"'],
+    ['header = ["user-agent=*googlebot*"]', '"user-agent=*Googlebot*"'],
+    ['header = ["referer=spam.example"]', '"referer=*://spam.example/*"'],
+    ['header = ["origin=https://a.example/"]', '"origin=https://a.example"'],
+    ['header = ["authorization=Bearer"]', '"authorization=Bearer*"'],
+    ['header = ["accept=text/html"]', '"accept=*text/html*"'],
+    ['header = ["x-country=DE,FR"]', '"x-country=DE", "x-country=FR"'],
+    ['cookie = ["wordpress_logged_in_[hash]"]', '"wordpress_logged_in_*"'],
+    ['query = ["utm_"]', '"utm_*"'],
+    ['query = ["id=[0-9]+"]', '"id=*"'],
+    ['query = ["preview:true"]', '"preview=true"'],
+    ['query = ["/search?q=*"]', '"q=*"'],
+    ['from = ["1.2.3.4/0"]', '"1.2.3.4"'],
+    ['from = ["2001:db8::"]', '"2001:db8::/32"'],
+    ['from = ["2001:db8::1/32"]', '"2001:db8::1"'],
+    ['key.headers = ["accept_language"]', '"accept-language"'],
+    ['path = ["/a/*"], respond = 301, location = "/b/%1"', '"/b/$1"'],
+    ['responseHeaders.Cache_Control = "no-store"', '"cache-control"'],
   ])('%s gets a proposal', (keys, meant) => expect(proposal(ofRule(keys))).toBe(meant));
 
   it.each([
@@ -71,6 +110,12 @@ describe('A rule that cannot mean what it says', () => {
     ['requestHeaders.X-Real-IP = "$remote_addr"', 'requestHeaders.X-Real-IP has $remote_addr'],
     ['path = ["!/*", "/public/*"]', '"/public/*" never matches'],
     ['host = ["shop.example"]', 'matches none of the `hosts`'],
+    ['path = ["/a/**/b"]', '"/a/b", "/a/*/b"'],
+    ['query = ["page>=10"]', 'has >='],
+    ['header = ["x-forwarded-for=10.0.0.0/8"]', '`from` compares networks'],
+    ['from = ["10.0.0.1", "!10.0.0.0/8"]', '"10.0.0.1" never matches'],
+    ['path = ["/a/*"], respond = 301, location = "/a/b/$1"', 'without end'],
+    ['path = ["/*"], respond = 301, location = "https://www.example.net/$1"', 'without end'],
   ])('%s gets a warning', (keys, text) => expect(ofRule(keys)).toEqual([expect.stringContaining(text)]));
 
   it.each([
@@ -83,6 +128,12 @@ describe('A rule that cannot mean what it says', () => {
     'method = ["!GET", "!HEAD", "PROPFIND", "MKCALENDAR"]',
     'from = ["10.0.0.0/8", "!10.0.0.1", "::ffff:192.0.2.1"]',
     'host = ["*.example.net"]',
+    'from = ["10.0.0.0/8", "!10.0.0.0/24", "2001:db8::/32", "::1", "224.0.0.0/4"]',
+    'query = ["_", "dc:title", "a=b~c", "q=%C3%A9"]',
+    'path = ["/a/*", "!/a/b/*"], respond = 301, location = "/a/b/$1%20"',
+    'path = ["/*/"], respond = 301, location = "/$1"',
+    'path = ["/*"], respond = 301, location = "https://other.example/$1"',
+    'path = ["/*"], header = ["x-forwarded-proto=http"], respond = 301, location = "https://www.example.net/$1"',
   ])('is not found in %s', (keys) => expect(ofRule(keys)).toEqual([]));
 
   it('is not found in a preset', () => {
@@ -104,6 +155,15 @@ describe('A rule that cannot mean what it says', () => {
       'site shop, rule rule-2: bypass has no effect, because the rule rule-1 comes first and decides it.',
     ]));
 
+  it.each([
+    ['{ path = ["/*"], lifetime = "1h" }', '{ path = ["/static/*"], lifetime = "1d" }'],
+    ['{ path = ["/a/*"], respond = false }', '{ path = ["/a/b/*.php"], respond = 403 }'],
+    ['{ path = ["/a*"], respond = 403 }', '{ path = ["/a*"], from = ["10.0.0.0/8"], respond = false }'],
+  ])('is found behind the wider rule %s, but not before it', (wide, narrow) => {
+    expect(ofSite(`rules = [${wide}, ${narrow}]`)).toEqual([expect.stringContaining('has no effect')]);
+    expect(ofSite(`rules = [${narrow}, ${wide}]`)).toEqual([]);
+  });
+
   it('is counted after the first twenty', () => {
     const warnings = ofRule(`path = [${Array.from({ length: 50 }, (_, at) => `"/${at} "`)}]`);
     expect([warnings.length, warnings.at(-1)]).toEqual([21, 'The sites have 30 more such warnings.']);
@@ -116,6 +176,10 @@ describe('A key of a site that cannot mean what it says', () => {
     ['origin = "http://a:99999"', 'origin is no base URL'],
     ['origin = "http://user:hunter2@a"', 'origin is no base URL'],
     ['origin = "http://a/?x=1"', 'origin is no base URL'],
+    ['origin = "http://a/*"', 'Did you mean "http://a"?'],
+    ['origin = ["http://a:443", "http://b"]', 'Did you mean "https://a:443"?'],
+    ['origin = "http://a,b"', 'no valid host name'],
+    ['follow = [".example.com"]', '"*.example.com"'],
     ['originHost = "$host"', 'Remove the key'],
     ['hosts = [".example.net"]', 'Did you mean "example.net"?'],
     ['allow = ["fra1,nyc1"]', 'Did you mean "fra1", "nyc1"?'],
