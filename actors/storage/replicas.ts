@@ -224,8 +224,9 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   #restoreAll(key16: Key16, entries: readonly Entry[], isForOneUse: boolean): readonly HeldReplica[] {
-    const restored = entries.flatMap((entry) => this.#restore(entry, isForOneUse) ?? []);
-    return [...new Set([...restored, ...this.catalogue.get(key16)])];
+    const restored = entries.map((entry) => this.#restore(entry, isForOneUse)).filter((one) => !!one);
+    for (const held of this.catalogue.get(key16)) if (!restored.includes(held)) restored.push(held);
+    return restored;
   }
 
   /** Brings an entry into memory, unless it has changed since it was read or its content is lost. */

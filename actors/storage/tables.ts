@@ -1,14 +1,21 @@
 import * as v from 'valibot';
 import type { CatalogueWrite } from '../../protocol/catalogue/change.ts';
 import type { Version } from '../../protocol/catalogue/versions.ts';
-import { idBytes, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
+import {
+  blobHashFromBytes,
+  idBytes,
+  key16FromBytes,
+  type PopId,
+  type ResourceKey,
+  type SiteId,
+} from '../../protocol/ids.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
 import type { Database, Table, TableSpec, TableWrite } from '../../protocol/ports/database.ts';
 import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
 import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
 import type { Provenance, Replica } from '../../protocol/replica.ts';
 import { RECIPE_LENGTH } from '../../protocol/sites/ruling.ts';
-import { decode, encode } from '../../protocol/wire/codec.ts';
+import { decode, decodeOwn, encode } from '../../protocol/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../protocol/wire/http-metadata.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
 
@@ -62,6 +69,8 @@ const REPLICA = v.strictTuple([
   // Only records with a recipe have this field. A release without rules drops them, and could not serve them rightly.
   v.optional(text(RECIPE_LENGTH, RECIPE_LENGTH)),
 ]);
+/** The positions of the fields that `REPLICA` converts. */
+const AT = { key16: 2, content: 7, provenance: 17 };
 const VERSION = v.strictTuple([v.literal(1), blobHash, uint(), short, stamp]);
 
 const spec = <S extends v.GenericSchema>(name: string, schema: S) => ({
@@ -106,47 +115,58 @@ export const REPLICA_RECORD = {
       ...(r.recipe ? [r.recipe] : []),
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
-  decode: (data: Uint8Array): Replica => {
-    const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] =
-      decode(data, REPLICA_SPEC);
-    const [covered, tags, version, source, group, rules, provenance, recipe] = rest;
-    return {
-      key: key as ResourceKey,
-      key16: id,
-      site: site as SiteId,
-      variant,
-      status,
-      headers,
-      content,
-      size,
-      body: undefined,
-      requestedAt,
-      receivedAt,
-      tags,
-      group,
-      rules,
-      fence: new Map(covered),
-      version: unpackStamp(version),
-      source: SOURCES[source],
-      provenance: provenance ?? undefined,
-      recipe,
-    };
+  decode: (data: Uint8Array): Replica => replicaFrom(decode(data, REPLICA_SPEC)),
+  /** Like `decode`, for a record whose checksum was right. The schema would take a fifth of a hit from disk. */
+  decodeIntact: (data: Uint8Array): Replica => {
+    const fields = decodeOwn(data) as unknown[];
+    // A later release may have written the record.
+    if (fields[0] !== 1 || fields.length > REPLICA.items.length) return REPLICA_RECORD.decode(data);
+    fields[AT.key16] = key16FromBytes(fields[AT.key16] as Uint8Array);
+    fields[AT.content] = blobHashFromBytes(fields[AT.content] as Uint8Array);
+    fields[AT.provenance] &&= v.parse(PROVENANCE, fields[AT.provenance]);
+    return replicaFrom(fields as v.InferOutput<typeof REPLICA>);
   },
 };
 
+function replicaFrom(fields: v.InferOutput<typeof REPLICA>): Replica {
+  const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = fields;
+  const [covered, tags, version, source, group, rules, provenance, recipe] = rest;
+  return {
+    key: key as ResourceKey,
+    key16: id,
+    site: site as SiteId,
+    variant,
+    status,
+    headers,
+    content,
+    size,
+    body: undefined,
+    requestedAt,
+    receivedAt,
+    tags,
+    group,
+    rules,
+    fence: new Map(covered),
+    version: unpackStamp(version),
+    source: SOURCES[source],
+    provenance: provenance ?? undefined,
+    recipe,
+  };
+}
+
 /**
  * Decodes the replica of an entry. Returns undefined if its record or body is damaged or missing. The checksum of the
- * entry already covers the body, so a request need not wait until it `isHashed` too.
+ * entry already covers both, so a request need not wait until it `isVerified` by schema and hash too.
  */
 export function replicaOf(
   { record, body }: Entry,
   blobs: Pick<Blobs, 'has'>,
-  isHashed = true,
+  isVerified = true,
 ): Replica | undefined {
   try {
-    const replica = REPLICA_RECORD.decode(record);
+    const replica = isVerified ? REPLICA_RECORD.decode(record) : REPLICA_RECORD.decodeIntact(record);
     if (body.length !== replica.size) return blobs.has(replica.content) ? replica : undefined;
-    return !isHashed || chunkHashOf(body) === replica.content ? { ...replica, body } : undefined;
+    return !isVerified || chunkHashOf(body) === replica.content ? { ...replica, body } : undefined;
   } catch {
     return undefined;
   }

@@ -54,6 +54,9 @@ export function decode<S extends v.GenericSchema>(bytes: Uint8Array, spec: Messa
   return result.output;
 }
 
+/** Decodes what this PoP has encoded itself, and a checksum has shown to be intact. Byte strings are views of `bytes`. */
+export const decodeOwn = (bytes: Uint8Array): unknown => packr.unpack(bytes);
+
 /** A `MessageSpec` whose limits are derived from the schema. */
 export function messageSpec<S extends v.GenericSchema>(name: string, schema: S): Required<MessageSpec<S>> {
   const { bytes: maxBytes, depth, elements } = limitsOf(schema);

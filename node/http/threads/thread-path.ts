@@ -1,4 +1,5 @@
 import { tagOf } from '../../../protocol/ports/entries.ts';
+import type { Replica } from '../../../protocol/replica.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
 import { readShelved, type ShelfPaths } from '../../storage/shelf.ts';
 import type { Verdict } from '../admission/admission.ts';
@@ -74,7 +75,8 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
     .get(resolved.key16)
     .some((copy) => isMeant(note, copy) && copies.validity(copy) === 'valid');
   if (!shelf || isCopied || !request.directives.empty) return undefined;
-  return (exchange) => read(parts, exchange, readShelved(shelf, note), note, snapshot);
+  return (exchange) =>
+    after(readShelved(shelf, note), (replica) => serveShelved(parts, exchange, replica, note, snapshot));
 }
 
 /** Whether the entry on disk is the one in the note. After a failed write, it is an older one. */
@@ -84,19 +86,21 @@ const isMeant = (
 ): boolean => receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
 
 /** Brings a response from the disk into memory, where the usual lookup decides whether it answers the request. */
-async function read(
+function serveShelved(
   { copies, resolver, memory, relay }: ThreadParts,
   exchange: OpenExchange,
-  reading: ReturnType<typeof readShelved>,
+  replica: Replica | undefined,
   note: DiskLocation,
   snapshot: Snapshot,
-): Promise<void> {
+): void {
   const { resolved, message, response } = exchange;
-  const replica = await reading;
   if (replica?.key === resolved.key && isMeant(note, replica)) copies.add({ replica, encoded: {}, snapshot });
   if (response.destroyed) return;
   const hit = resolver.isCurrent(resolved) && memory.hit(exchange);
-  if (!hit) return relay.forward(message, response);
+  if (!hit) {
+    relay.forward(message, response);
+    return;
+  }
   relay.countUnsent(exchange, hit.body?.length ?? 0);
   sendPrepared(hit, response);
 }

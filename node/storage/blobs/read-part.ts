@@ -1,13 +1,15 @@
 import { close, open, read } from 'node:fs';
 import { promisify } from 'node:util';
+import type { Soon } from '../../platform/eventual.ts';
 import { readIfCached, readPathIfCached } from '../../platform/page-cache.ts';
 
 /** Returns `length` bytes of a file, or fewer if it ends before. Costs half as much as a `FileHandle`. Throws the system's error. */
-export async function readPart(path: string, position: number, length: number): Promise<Buffer> {
+export function readPart(path: string, position: number, length: number): Soon<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
   if (readPathIfCached(path, bytes, position)) return bytes;
-  const file = await promisify(open)(path, 'r');
-  return readOnPool(file, bytes, position).finally(() => close(file, () => undefined));
+  return promisify(open)(path, 'r').then((file) =>
+    readOnPool(file, bytes, position).finally(() => close(file, () => undefined)),
+  );
 }
 
 /** Like `readPart`, for an open file. */

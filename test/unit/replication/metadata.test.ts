@@ -19,7 +19,12 @@ const throughPeer = (sent: Replica) =>
       receivers: [],
     }),
   );
-const throughDisk = (stored: Replica) => REPLICA_RECORD.decode(REPLICA_RECORD.encode(stored));
+function throughDisk(stored: Replica) {
+  const record = REPLICA_RECORD.encode(stored);
+  const decoded = REPLICA_RECORD.decode(record);
+  expect(REPLICA_RECORD.decodeIntact(record)).toEqual(decoded);
+  return decoded;
+}
 const refused = expect.objectContaining({ code: 'WIRE_SCHEMA' });
 const { 'a cookie': cookie, ...unsendable } = HOSTILE_METADATA;
 
