@@ -118,6 +118,7 @@ function fingerprinted(body: BodySource, report: (content: Fingerprint) => void)
   }
   return {
     ...body,
+    extent: () => undefined,
     async *read(start = 0, end) {
       const hash = createHash('sha256');
       let bytes = 0;

@@ -66,8 +66,9 @@ export class OpenFile implements ExtentFile {
   }
 
   /** Reports that the owner has written the last byte, so that any further write is damage. */
-  seal(): void {
+  seal(): FileStamp {
     this.#stamp = { ...stampOf(this.#fd), ctimeMs: undefined };
+    return this.#stamp;
   }
 
   /** Compares the file with its stamp. A deleted one still has its bytes. */

@@ -41,6 +41,8 @@ export interface Blobs {
   read(hash: BlobHash, start?: number, end?: number): AsyncIterable<Uint8Array>;
   /** Like `read`, for a connection. Chunks that were verified in the page cache come as extents, without being hashed again. */
   pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Piece>;
+  /** Returns such a part as one extent, if all its chunks are verified. The caller must hold its file at once. */
+  extent?(hash: BlobHash, start?: number, end?: number): Extent | undefined;
   /** SHA-256 of each chunk, in order. */
   chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]>;
   /** Stores a blob from one buffer. Throws `STORE_FULL`. */

@@ -23,13 +23,19 @@ export interface LentFile {
 export interface ExtentFile {
   hold(): void;
   release(): void;
-  /** Whether `read` and `send` may be called now: the bytes are verified, and need no disk. */
+  /** Whether `read` may be called now: the bytes are verified, and need no disk. */
   isReady(position: number, length: number): boolean;
   /** Fills `views`. Throws `CONTENT_MISMATCH` if the file has changed. */
   read(views: readonly Uint8Array[], position: number): void;
   /** Waits for the disk, and returns at least one of the bytes. Throws `CONTENT_*` or `STORE_IO`. */
   load(position: number, length: number): Promise<Uint8Array>;
   lend(): LentFile;
+}
+
+/** The SHA-256 of the `length` bytes before the end of an extent. They may begin before it. */
+export interface Digest {
+  readonly length: number;
+  readonly hash: BlobHash;
 }
 
 /**
@@ -40,18 +46,18 @@ export class Extent {
   readonly file: ExtentFile;
   readonly position: number;
   readonly length: number;
-  /** The SHA-256 of the bytes, if it is known. */
-  readonly hash: BlobHash | undefined;
+  readonly digest: Digest | undefined;
 
-  constructor(file: ExtentFile, position: number, length: number, hash?: BlobHash) {
+  constructor(file: ExtentFile, position: number, length: number, digest?: Digest) {
     this.file = file;
     this.position = position;
     this.length = length;
-    this.hash = hash;
+    this.digest = digest;
   }
 
   subarray(start: number, end = this.length): Extent {
-    return new Extent(this.file, this.position + start, Math.min(end, this.length) - start);
+    const digest = end >= this.length ? this.digest : undefined;
+    return new Extent(this.file, this.position + start, Math.min(end, this.length) - start, digest);
   }
 
   /** Yields copies of the bytes, at most `PIECE_BYTES` at a time. */

@@ -76,6 +76,7 @@ export class Cache {
       body: {
         size: replica.size,
         whole: replica.body ?? blobs.peek(replica.content),
+        extent: (start, end) => blobs.extent?.(replica.content, start, end),
         read: (start, end) => this.#context.pieces(replica, start, end),
       },
       source: { stored, isReusable: stored.isReusable, ...source },

@@ -1,6 +1,6 @@
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Piece } from '../../../protocol/ports/extents.ts';
+import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
 import type { Soon } from '../../platform/eventual.ts';
 import type { Body } from '../formats/text.ts';
@@ -42,6 +42,8 @@ export interface BodySource {
   readonly whole?: Uint8Array | undefined;
   /** Whether the origin has already applied the client's conditions and range, and has stated the length. */
   readonly isPassed?: boolean;
+  /** Returns what `read` would, if that is one place in a file, and needs no waiting. See `Blobs.extent`. */
+  extent?(start?: number, end?: number): Extent | undefined;
   read(start?: number, end?: number): AsyncIterable<Piece>;
   /** Returns the trailers. Call it after reading the complete body. */
   trailers?(): Fields;

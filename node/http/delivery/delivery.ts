@@ -102,12 +102,28 @@ export class Delivery {
       else if (body.whole && body.whole.length <= WHOLE_MAX) {
         response.writeHead(status, head()).end(body.whole);
         sent.bytes = body.whole.length;
-      } else return this.#sendPieces(reply, response, head, sent);
+      } else {
+        const extent = body.extent?.();
+        if (!extent) return this.#sendPieces(reply, response, head, sent);
+        response.writeHead(status, head());
+        return this.#sendExtent(extent, response, sent);
+      }
       sent.isComplete = true;
       return sent;
     } catch (failure) {
       return this.#cut(response, sent, failure);
     }
+  }
+
+  #sendExtent(extent: Extent, response: HttpResponse, sent: Sending): Soon<Sent | Unsent> {
+    return writeExtent(response, extent, this.#deps.clientTimeoutMs, true).then(({ bytes, failure }) => {
+      sent.bytes = bytes;
+      if (failure) return this.#cut(response, sent, failure);
+      sent.isComplete = bytes === extent.length;
+      if (sent.isComplete) response.end();
+      else response.destroy();
+      return sent;
+    });
   }
 
   async #sendPieces(

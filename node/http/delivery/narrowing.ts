@@ -50,7 +50,12 @@ function onePart(reply: Reply, range: ByteRange, size: number): Reply {
     ...reply,
     status: 206,
     fields: [...reply.fields, ['content-range', contentRange(range, size)]],
-    body: { size: end - start, whole: body.whole?.subarray(start, end), read: () => body.read(start, end) },
+    body: {
+      size: end - start,
+      whole: body.whole?.subarray(start, end),
+      extent: () => body.extent?.(start, end),
+      read: () => body.read(start, end),
+    },
   };
 }
 

@@ -1,5 +1,6 @@
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Extent } from '../../../protocol/ports/extents.ts';
+import { Eventual } from '../../platform/eventual.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { Transit } from '../messages/transit.ts';
 
@@ -10,30 +11,35 @@ export interface Taken {
   readonly failure?: unknown;
 }
 
-/** Writes an extent of a response. Aborts the response if the client takes longer than `timeoutMs` for a piece. */
-export function writeExtent(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {
+/**
+ * Writes an extent of a response. Aborts the response if the client takes longer than `timeoutMs` for a piece. `isLast`
+ * promises that neither bytes nor trailers follow.
+ */
+export function writeExtent(
+  response: HttpResponse,
+  extent: Extent,
+  timeoutMs: number,
+  isLast = false,
+): PromiseLike<Taken> {
   if (!response.takesExtents) return writeCopies(response, extent, timeoutMs);
-  return new Promise((resolve) => {
-    let late: NodeJS.Timeout | undefined;
-    let due = PIECE_BYTES;
-    let hasWaited = false;
-    const transit = new Transit(extent, {
-      progressed({ taken }) {
-        if (taken < due) return;
-        due = taken + PIECE_BYTES;
-        late?.refresh();
-      },
-      ended({ taken: bytes }, failure) {
-        clearTimeout(late);
-        if (hasWaited) resolve({ bytes, failure });
-        // Otherwise, a fast client would have the thread to itself until the end of its file.
-        else setImmediate(resolve, { bytes, failure });
-      },
-    });
-    response.writeExtent?.(transit);
-    hasWaited = true;
-    if (!transit.isEnded && !response.isRelayed) late = setTimeout(() => response.destroy(), timeoutMs);
+  const result = new Eventual<Taken>();
+  let late: NodeJS.Timeout | undefined;
+  let due = PIECE_BYTES;
+  const transit = new Transit(extent, {
+    progressed({ taken }) {
+      if (taken < due) return;
+      due = taken + PIECE_BYTES;
+      late?.refresh();
+    },
+    ended({ taken: bytes }, failure) {
+      clearTimeout(late);
+      // The connection may be in the middle of a write.
+      process.nextTick(() => result.resolve({ bytes, failure }));
+    },
   });
+  response.writeExtent?.(transit, isLast);
+  if (!transit.isEnded && !response.isRelayed) late = setTimeout(() => response.destroy(), timeoutMs);
+  return result;
 }
 
 async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {

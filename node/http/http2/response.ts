@@ -76,8 +76,10 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
     return !this.destroyed && !this.writableFinished && !this.#omitsBody;
   }
 
-  writeExtent(transit: Transit): void {
-    this.#sender.enqueue(this.#stream, { ...frameOf(TYPE.data, 0, this.#stream.id), transit });
+  writeExtent(transit: Transit, isLast = false): void {
+    const frame = frameOf(TYPE.data, isLast ? FLAG.endStream : 0, this.#stream.id);
+    this.writableFinished = isLast;
+    this.#sender.enqueue(this.#stream, { ...frame, transit });
     this.#sender.flushSoon();
     this.#count(transit.left);
   }

@@ -1,6 +1,7 @@
 import type { Writable } from 'node:stream';
 import type { Transit } from '../messages/transit.ts';
-import { COPIED_BYTES, REST_BYTES, writeFilled } from '../messages/write-buffers.ts';
+import { fitsOneWrite, writeFilled } from '../messages/write-buffers.ts';
+import { REST_BYTES, writeBytesOf } from '../messages/write-lengths.ts';
 import {
   DEFAULT_WINDOW,
   FLAG,
@@ -17,11 +18,8 @@ import {
 import { NO_TABLE } from './hpack.ts';
 import type { QueuedFrame, Stream } from './stream.ts';
 
-/** Size at which a write takes no further frame, bytes. With the last frame, it fits into 128 KiB. */
-const WRITE_BYTES = 111 * 1024;
 /** Payload of the frames of an extent, bytes. Each then fills one TLS record. */
 const RECORD_PAYLOAD = PAYLOAD_MAX - FRAME_HEADER_BYTES;
-const RUN_BYTES = (COPIED_BYTES / PAYLOAD_MAX) * RECORD_PAYLOAD;
 
 type OnSent = (stream: Stream, frame: OutgoingFrame, length: number) => void;
 
@@ -120,12 +118,13 @@ export class Sender {
     if (this.#waiting.length === 0) return undefined;
     const blocked: Stream[] = [];
     let run: Run | undefined;
-    for (let bytes = 0; bytes < WRITE_BYTES && !run; ) {
+    for (let bytes = 0; !run && fitsOneWrite(this.#socket, bytes + PAYLOAD_MAX); ) {
       const stream = this.#waiting.shift();
       const first = stream?.queue[0];
       if (!stream || !first) break;
       if (first.transit) {
-        run = this.#runOf(stream, first, first.transit, RUN_BYTES - bytes);
+        const room = (writeBytesOf(this.#socket) / PAYLOAD_MAX) * RECORD_PAYLOAD - bytes;
+        run = this.#runOf(stream, first, first.transit, room);
         if (!run) blocked.push(stream);
         continue;
       }

@@ -83,7 +83,7 @@ export interface HttpResponse {
   /** Whether `writeExtent` may be called now. Otherwise, the response needs copies of the bytes. */
   readonly takesExtents?: boolean;
   /** Takes the bytes as fast as the client does, and ends the transit. Nothing else may be written until then. */
-  writeExtent?(transit: Transit): void;
+  writeExtent?(transit: Transit, isLast?: boolean): void;
   addTrailers(trailers: Record<string, string | string[]>): void;
   end(body?: Uint8Array | string): void;
   destroy(): void;

@@ -1,18 +1,10 @@
 import type { Writable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { EXTRA_BYTES, WRITE_BYTES, writeBytesOf } from './write-lengths.ts';
 
 /** Maximum total size of the unused buffers of a thread, bytes. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 const SIZE_MIN = 1024;
-/** Maximum size of a body that is copied into one buffer with its head to save a write, bytes. */
-const JOINED_MAX = 64 * 1024;
-
-/** Number of bytes of a file that one write copies: four TLS records. */
-export const COPIED_BYTES = 64 * 1024;
-/** The rest of a file that gets no write of its own, bytes. */
-export const REST_BYTES = 2 * 1024;
-/** Maximum size of a write to a TLS connection, bytes: such a copy or a small body, with its head. */
-export const TLS_WRITE_BYTES_MAX = COPIED_BYTES + 4 * 1024;
 
 /** Recycles the buffers of finished writes. A new buffer for each write would keep the garbage collector busy. */
 class WriteBuffers {
@@ -43,7 +35,7 @@ class WriteBuffers {
 
 const BUFFERS = new WriteBuffers();
 /** TLS encrypts during `write`, so its connections can share one buffer, which stays in the processor's cache. */
-const SHARED = Buffer.allocUnsafeSlow(TLS_WRITE_BYTES_MAX);
+const SHARED = Buffer.allocUnsafeSlow(WRITE_BYTES.long + EXTRA_BYTES);
 
 /** Whether a socket is done with the bytes of a write when the call returns. */
 const encryptsAtOnce = (
@@ -51,33 +43,42 @@ const encryptsAtOnce = (
 ): boolean =>
   socket._writableState?.writing === false && socket.writableCorked === 0 && socket instanceof TLSSocket;
 
-/** Writes what `fill` puts into a buffer of at least `size` bytes. `fill` returns its length, and must not write itself. */
+/** Whether a TLS connection takes this many bytes in one write. `keepWritesShort` splits longer ones. */
+export const fitsOneWrite = (socket: Writable, size: number): boolean =>
+  size <= WRITE_BYTES.short + EXTRA_BYTES || size <= writeBytesOf(socket) + EXTRA_BYTES;
+
+/**
+ * Writes what `fill` puts into a buffer of at least `size` bytes. `fill` returns its length, and must not write itself.
+ * Returns the result of `write`.
+ */
 export function writeFilled(
   socket: Writable,
   size: number,
   fill: (buffer: Buffer) => number,
-  written: (error?: Error | null) => void,
-): void {
-  if (size <= SHARED.length && encryptsAtOnce(socket)) {
-    socket.write(SHARED.subarray(0, fill(SHARED)), written);
-    return;
-  }
+  written?: (error?: Error | null) => void,
+): boolean {
+  if (encryptsAtOnce(socket) && fitsOneWrite(socket, size))
+    return socket.write(SHARED.subarray(0, fill(SHARED)), written);
   const buffer = BUFFERS.take(size);
-  socket.write(buffer.subarray(0, fill(buffer)), (error) => {
+  return socket.write(buffer.subarray(0, fill(buffer)), (error) => {
     if (!error) BUFFERS.release(buffer);
-    written(error);
+    written?.(error);
   });
 }
 
 /** Writes an HTTP/1.1 head and its body, in one piece unless the body is large. Returns the result of `write`. */
 export function writeJoined(socket: Writable, head: string, body: Uint8Array | undefined): boolean {
-  if (body && body.length > JOINED_MAX) {
-    writeJoined(socket, head, undefined);
-    return socket.write(body);
-  }
   const size = head.length + (body?.length ?? 0);
-  const buffer = BUFFERS.take(size);
-  buffer.write(head, 'latin1');
-  if (body) buffer.set(body, head.length);
-  return socket.write(buffer.subarray(0, size), (error) => error || BUFFERS.release(buffer));
+  if (body && body.length > WRITE_BYTES.short && !(encryptsAtOnce(socket) && fitsOneWrite(socket, size))) {
+    socket.cork();
+    writeJoined(socket, head, undefined);
+    const hasRoom = socket.write(body);
+    socket.uncork();
+    return hasRoom;
+  }
+  return writeFilled(socket, size, (buffer) => {
+    buffer.write(head, 'latin1');
+    if (body) buffer.set(body, head.length);
+    return size;
+  });
 }

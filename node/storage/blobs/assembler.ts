@@ -10,7 +10,7 @@ import {
   type Manifest,
 } from '../../../protocol/ports/blobs.ts';
 import { Extent } from '../../../protocol/ports/extents.ts';
-import { OpenFile } from '../../platform/open-file.ts';
+import { OpenFile, stampOf } from '../../platform/open-file.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { diskError, readExactly, writeExactly } from './files.ts';
 import {
@@ -33,7 +33,7 @@ export interface AssemblerHost extends Omit<WriterHost, 'cipher'> {
   /** Returns the cipher for a salt, or for a new random salt. Undefined if the blob is not encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;
   /** Called once, when the assembler has finished or was aborted. */
-  closed(): Promise<void>;
+  closed(leavesFile: boolean): Promise<void>;
 }
 
 /**
@@ -154,7 +154,7 @@ export class ChunkAssembler implements BlobAssembler {
     this.#closed = true;
     this.#wake();
     this.#followed.release();
-    await this.#host.closed();
+    await this.#host.closed(true);
   }
 
   #wake(): void {
@@ -166,7 +166,8 @@ export class ChunkAssembler implements BlobAssembler {
   /** The transfer has verified a chunk, so it is not hashed again while it stays in the page cache. */
   #heldExtent(index: number): Extent | undefined {
     const length = storedLength({ size: this.#manifest.size, encrypted: false }, index);
-    const extent = new Extent(this.#followed, chunkPosition(index, false), length);
+    const { hash } = this.request(index);
+    const extent = new Extent(this.#followed, chunkPosition(index, false), length, { length, hash });
     if (this.#cipher || !this.#followed.isReady(extent.position, length)) return undefined;
     this.#followed.hold();
     return extent;
@@ -208,17 +209,16 @@ export class ChunkAssembler implements BlobAssembler {
       const { header, table } = encodeFrame(this.#manifest, 'disk', this.#cipher?.salt);
       await writeExactly(this.#file, tablePosition(shape), table);
       await writeExactly(this.#file, 0, header);
-      await this.#file.truncate(fileBytes(shape));
+      if (stampOf(this.#file.fd).size > fileBytes(shape)) await this.#file.truncate(fileBytes(shape));
       const frame = { ...this.#manifest, salt: this.#cipher?.salt };
-      this.#followed.seal();
-      await this.#host.commit(frame, this.#host.path, this.#reserved);
+      await this.#host.commit(frame, this.#host.path, this.#reserved, this.#followed.seal());
     } catch (error) {
       await rm(this.#host.path, { force: true }).catch(() => undefined);
       this.#host.space.release(this.#reserved);
       throw diskError(error, 'finishing a blob');
     } finally {
       this.#followed.release();
-      await this.#host.closed();
+      await this.#host.closed(false);
     }
   }
 }

@@ -38,7 +38,7 @@ export class BlobFiles {
   }
 
   path(name: BlobName): string {
-    return join(this.#root, name.hash.slice(0, 2), fileName(name));
+    return `${this.#root}/${name.hash.slice(0, 2)}/${fileName(name)}`;
   }
   temp(name: string): string {
     return join(this.#root, 'temp', name);

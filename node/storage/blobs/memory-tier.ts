@@ -10,6 +10,8 @@ const BLOB_BYTES_MAX = 8 * 1024 * 1024;
 const SAMPLE = 8;
 /** Estimated overhead per blob. */
 const ENTRY_BYTES = 256;
+/** Factor by which a blob in the page cache must exceed the worth of those that it displaces. Equals would take turns. */
+const ADVANTAGE = 3;
 
 /** Blobs that are cached in memory. When the tier is full, it evicts those with the least worth. */
 export class MemoryTier {
@@ -45,16 +47,26 @@ export class MemoryTier {
     this.add(hash, bytes, this.#worthOf(hash));
   }
 
+  /** Makes room for a blob that could also be sent from the page cache, if it is worth it. Returns whether it has. */
+  makesRoomFor({ hash, size }: { readonly hash: BlobHash; readonly size: number }): boolean {
+    return !this.get(hash) && this.#makeRoom(size, this.#worthOf(hash) / ADVANTAGE);
+  }
+
   /** Caches a blob, unless it is too large, or only blobs above `worth` could make room for it. */
   add(hash: BlobHash, bytes: Buffer, worth = Number.POSITIVE_INFINITY): void {
-    if (this.get(hash) || !this.accepts(bytes.length)) return;
-    while (this.#usedBytes + bytes.length + ENTRY_BYTES > this.#budgetBytes) {
-      const victim = this.#blobs.displacedBy(worth, this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
-      if (!victim) return;
-      this.delete(victim.hash);
-    }
+    if (this.get(hash) || !this.#makeRoom(bytes.length, worth)) return;
     this.#blobs.set(hash, { hash, bytes });
     this.#usedBytes += bytes.length + ENTRY_BYTES;
+  }
+
+  #makeRoom(size: number, worth: number): boolean {
+    if (!this.accepts(size)) return false;
+    while (this.#usedBytes + size + ENTRY_BYTES > this.#budgetBytes) {
+      const victim = this.#blobs.displacedBy(worth, this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
+      if (!victim) return false;
+      this.delete(victim.hash);
+    }
+    return true;
   }
 
   delete(hash: BlobHash): void {

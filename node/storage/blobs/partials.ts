@@ -56,7 +56,10 @@ export class BlobPartials {
     const path = this.#files.partial(name);
     const counted = this.#idle.get(hash) ?? 0;
     this.#idle.delete(hash);
-    const closed = () => this.#closed(hash, path, fileBytes(name));
+    const closed = async (leavesFile: boolean) => {
+      this.#running.delete(hash);
+      if (leavesFile) await this.#blockOpening(hash, this.#measure(hash, path, fileBytes(name)));
+    };
     // If the site has become private, a plaintext file from an earlier attempt must not remain on disk.
     const cleared = counted > 0 ? this.#files.removePartial(hash, name) : Promise.resolve();
     return cleared.then(() => ChunkAssembler.open({ ...host, path, closed }, manifest, counted));
@@ -108,12 +111,7 @@ export class BlobPartials {
       await opening.then((it) => it.abort()).catch(() => undefined);
   }
 
-  #closed(hash: BlobHash, path: string, reserved: number): Promise<void> {
-    this.#running.delete(hash);
-    return this.#blockOpening(hash, this.#measure(hash, path, reserved));
-  }
-
-  /** If the file still exists, its assembler was aborted. Shrinks the reservation to the actual disk usage. */
+  /** Shrinks the reservation of an aborted blob to its actual disk usage. */
   async #measure(hash: BlobHash, path: string, reserved: number): Promise<void> {
     const left = await stat(path).catch(() => undefined);
     if (!left) return;

@@ -2,9 +2,9 @@ import { LRUCache } from 'lru-cache';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Piece } from '../../../protocol/ports/extents.ts';
+import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
 import { type OpenFile, stampOf } from '../../platform/open-file.ts';
-import { isCached, readIfCached } from '../../platform/page-cache.ts';
+import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
 import { type BlobFiles, diskError, frameOf } from './files.ts';
 import {
@@ -23,6 +23,8 @@ import { VerifiedFiles } from './verified-files.ts';
 
 /** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
 const MANIFEST_CHUNKS_MAX = 65_536;
+/** Maximum length of an extent, bytes. Asking the kernel about the pages of a longer one would delay other clients. */
+const EXTENT_BYTES_MAX = 8 * CHUNK_BYTES;
 
 export interface ReaderHost {
   readonly files: BlobFiles;
@@ -62,15 +64,23 @@ export class BlobReader {
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
     if (!file) return;
-    const isUnchanged = () => stampOf(file.fd).mtimeMs === mtimeMs;
-    const hasExtents =
-      isUnchanged() && frame.chunks.every((_hash, index) => this.#files.verified(name, file, index));
-    if (hasExtents && name.size <= PIECE_BYTES && this.#host.isListed(name)) {
-      const bytes = Buffer.allocUnsafeSlow(name.size);
-      if (readIfCached(file.fd, bytes, HEADER_BYTES) && isUnchanged())
-        this.#host.memory.add(name.hash, bytes);
-    }
+    if (stampOf(file.fd).mtimeMs === mtimeMs)
+      for (const index of frame.chunks.keys()) if (!this.#files.verified(name, file, index)) break;
     this.#release(name, file);
+  }
+
+  /** See `Blobs.extent`. */
+  extent(name: BlobName, start: number, end: number): Extent | undefined {
+    if (start >= end || end - start > EXTENT_BYTES_MAX) return undefined;
+    const extent = this.#files.extent(name, start, end);
+    const { memory } = this.#host;
+    // Only hits from memory are free of quotas.
+    if (extent?.length === name.size && name.size <= PIECE_BYTES && memory.makesRoomFor(name)) {
+      const bytes = Buffer.allocUnsafeSlow(name.size);
+      extent.file.read([bytes], extent.position);
+      memory.add(name.hash, bytes);
+    }
+    return extent;
   }
 
   /** Yields a part of a blob. Without `allowsExtents`, all pieces are bytes. */
@@ -83,19 +93,16 @@ export class BlobReader {
     const file = await this.#hold(name);
     try {
       let kept = this.#mayKeep(name, start <= 0 && last === name.size) ? ([] as Buffer[]) : undefined;
-      let hasExtents = false;
       for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < last; index++) {
         const base = index * CHUNK_BYTES;
         const extent =
           allowsExtents &&
           this.#files.extent(name, Math.max(start, base), Math.min(last, base + CHUNK_BYTES));
         if (extent && extent.file === file) {
-          [kept, hasExtents] = [undefined, true];
+          kept = undefined;
           yield extent;
           continue;
         }
-        // The kernel may not have sent the earlier extents yet, so a write could have reached them too.
-        if (hasExtents) file.assertUnchanged();
         const chunk = await this.#chunk(file, name, index);
         this.#files.verified(name, file, index);
         const mayBeExtent = allowsExtents && !name.encrypted && name.size > PIECE_BYTES;

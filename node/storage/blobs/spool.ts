@@ -12,7 +12,7 @@ import {
   type Follower,
   type Manifest,
 } from '../../../protocol/ports/blobs.ts';
-import { Extent } from '../../../protocol/ports/extents.ts';
+import { Extent, type FileStamp } from '../../../protocol/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError } from './files.ts';
@@ -30,7 +30,7 @@ export interface WriterHost {
   readonly maxObjectBytes: number;
   readonly path: string;
   /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
-  commit(frame: Frame, path: string, reserved: number): Promise<void>;
+  commit(frame: Frame, path: string, reserved: number, sealed: FileStamp): Promise<void>;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
 }
@@ -98,17 +98,16 @@ export class Spool implements BlobWriter {
       const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
       const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
       const rest = [...(this.#sealing?.end() ?? []), table];
-      const { fd } = this.#file ?? (await this.#open());
+      const file = this.#file ?? (await this.#open());
       await this.#reserve(this.#size);
       // The file must stay open until both calls have returned.
       const results = await Promise.allSettled([
-        this.#put(fd, rest, this.#position),
-        this.#put(fd, [header], 0),
+        this.#put(file.fd, rest, this.#position),
+        this.#put(file.fd, [header], 0),
       ]);
       for (const result of results) if (result.status === 'rejected') throw result.reason;
-      this.#file?.seal();
-      await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved);
-      this.#file?.release();
+      await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved, file.seal());
+      file.release();
       return manifest;
     } catch (error) {
       await this.#discard();
@@ -136,7 +135,7 @@ export class Spool implements BlobWriter {
         await this.#put(file.fd, stored, this.#position);
         this.#position += length;
         for (const piece of pieces) this.#count(piece);
-        if (!this.#failure) this.#follower?.written(new Extent(file, HEADER_BYTES, this.#written));
+        if (!this.#failure) this.#follower?.written(this.#extentOf(file));
         if (this.#size - this.#written > WAITING_BYTES_MAX) continue;
         this.#room?.resolve();
         this.#room = undefined;
@@ -148,6 +147,12 @@ export class Spool implements BlobWriter {
     this.#room = undefined;
     this.#waiting = [];
     this.#writing = undefined;
+  }
+
+  #extentOf(file: OpenFile): Extent {
+    const length = this.#written;
+    const digest = length <= CHUNK_BYTES ? { length, hash: this.#chunks[0] ?? this.#hashSoFar() } : undefined;
+    return new Extent(file, HEADER_BYTES, length, digest);
   }
 
   #count(piece: Uint8Array): void {

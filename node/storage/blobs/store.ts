@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { rm, stat } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 import {
@@ -12,7 +12,7 @@ import {
   type StoreOptions,
   type Tier,
 } from '../../../protocol/ports/blobs.ts';
-import { bytesOf, type Piece } from '../../../protocol/ports/extents.ts';
+import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../protocol/ports/extents.ts';
 import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
@@ -144,6 +144,11 @@ class FileBlobs implements Blobs {
       : this.#read(hash, true, start, end);
   }
 
+  extent(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): Extent | undefined {
+    const entry = this.#index.get(hash);
+    return entry && this.#reader.extent(entry, start, Math.min(end, entry.size));
+  }
+
   async *#read(
     hash: BlobHash,
     allowsExtents: boolean,
@@ -254,15 +259,17 @@ class FileBlobs implements Blobs {
     return {
       space: this.#space,
       maxObjectBytes: this.#options.maxObjectBytes,
-      commit: (frame: Frame, from: string, reserved: number) =>
+      commit: (frame: Frame, from: string, reserved: number, sealed: FileStamp) =>
         this.#serialized(frame.hash, () => {
           this.#committing.add(frame.hash);
-          return this.#commit(frame, from, reserved).finally(() => this.#committing.delete(frame.hash));
+          return this.#commit(frame, from, reserved, sealed).finally(() =>
+            this.#committing.delete(frame.hash),
+          );
         }),
     };
   }
 
-  async #commit(frame: Frame, from: string, reserved: number): Promise<void> {
+  async #commit(frame: Frame, from: string, reserved: number, sealed: FileStamp): Promise<void> {
     const { hash, size } = frame;
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);
@@ -271,11 +278,10 @@ class FileBlobs implements Blobs {
       this.#space.release(reserved);
       return;
     }
-    const { mtimeMs } = await stat(from);
     await this.#files.commit(from, name);
     this.#index.set(hash, name);
     if (before) this.#reader.forget(before);
-    await this.#reader.written(name, frame, mtimeMs);
+    await this.#reader.written(name, frame, sealed.mtimeMs);
     if (before) {
       await this.#files.remove(before);
       this.#space.release(fileBytes(before));

@@ -58,15 +58,17 @@ export class VerifiedFiles {
     return this.hold(name);
   }
 
-  /** Returns a part of one chunk, if it is verified and needs no disk. The caller must hold its file at once. */
+  /** Returns a part of a blob, if it is verified and needs no disk. The caller must hold its file at once. */
   extent(name: BlobName, start: number, end: number): Extent | undefined {
     const verified = this.#verified.get(name);
-    if (!verified?.chunks[Math.floor(start / CHUNK_BYTES)] || performance.now() > verified.until)
-      return undefined;
+    if (!verified || performance.now() > verified.until) return undefined;
+    for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < end; index++)
+      if (!verified.chunks[index]) return undefined;
     const file = this.#current(name) ?? this.#reopen(name);
     const [position, length] = [HEADER_BYTES + start, end - start];
     if (!file || this.#verified.get(name) !== verified || !file.isReady(position, length)) return undefined;
-    return new Extent(file, position, length, length === name.size ? name.hash : undefined);
+    const isOnlyChunk = length === name.size && length <= CHUNK_BYTES;
+    return new Extent(file, position, length, isOnlyChunk ? { length, hash: name.hash } : undefined);
   }
 
   /** Call it before a read. One from the disk may bring back other chunks too, which must then be verified again. */
@@ -110,8 +112,7 @@ export class VerifiedFiles {
   }
 
   #reopen(name: BlobName): OpenFile | undefined {
-    // Beyond this number, slow clients hold many files. Further ones must come within their quotas.
-    const fd = this.#open.size < 2 * this.#keptMax ? openIfCached(this.#paths.path(name)) : undefined;
+    const fd = openIfCached(this.#paths.path(name));
     if (fd === undefined) return undefined;
     const file = this.#adopt(name, fd);
     this.#keep(file);

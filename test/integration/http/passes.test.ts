@@ -1,7 +1,7 @@
-import { promiseHooks } from 'node:v8';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
+import { promisesDuring } from './promises.ts';
 
 const PRIVATE = { 'cache-control': 'private', 'content-length': 4 };
 const FRESH = { 'cache-control': 'max-age=60', 'content-length': 4 };
@@ -9,14 +9,6 @@ const FRESH = { 'cache-control': 'max-age=60', 'content-length': 4 };
 const quotas = { requests: 1_024, misses: 1e6, bandwidth: 1e9 };
 
 afterEach(end);
-
-/** Returns the stacks on which the edge has created a promise. */
-async function promisesDuring(work: () => Promise<unknown>): Promise<string[]> {
-  const stacks: string[] = [];
-  const stop = promiseHooks.onInit(() => void stacks.push(new Error().stack ?? ''));
-  await work().finally(() => stop());
-  return stacks.filter((stack) => stack.includes('/node/http/'));
-}
 
 describe('A request for a URL that is known to be uncacheable', () => {
   it.each([

@@ -14,10 +14,15 @@ it.each([undefined, 0, 100, 399, 400, 650, 999])(
   'compares bytes and extents with a body whose byte %s differs',
   async (changed) => {
     const hashed = (start: number, end: number) =>
-      new Extent(FILE, start, end - start, chunkHashOf(BODY.subarray(start, end)));
+      new Extent(FILE, start, end - start, {
+        length: end - start,
+        hash: chunkHashOf(BODY.subarray(start, end)),
+      });
     const sent = new Fingerprint();
     sent.add(BODY.subarray(0, 100));
-    for (const extent of [hashed(100, 400), hashed(400, 600), new Extent(FILE, 600, 100), hashed(700, 1_000)])
+    const growing = [hashed(100, 250), hashed(100, 400).subarray(150)];
+    const withoutTheirHash = [hashed(600, 700).subarray(0, 50), hashed(600, 700).subarray(50)];
+    for (const extent of [...growing, hashed(400, 600), ...withoutTheirHash, hashed(700, 1_000)])
       await sent.addExtent(extent);
     const other = BODY.map((byte, at) => (at === changed ? ~byte : byte));
     const comparison = sent.comparison();

@@ -229,13 +229,14 @@ describe('Blob store', () => {
     expect(await readdir(join(directory, 'temp'))).toEqual([]);
   });
 
-  it('caches small blobs in memory, within its budget', async () => {
+  it('caches small blobs in memory when they are sent, within its budget', async () => {
     const blobs = await start({ memoryBytes: 1_000_000 });
     const hashes: BlobHash[] = [];
     for (let n = 0; n < 50; n++) hashes.push(await blobs.put(randomBytes(50_000)));
+    expect(blobs.usage().memoryBytes).toBe(0);
+    for (const hash of hashes) if (!blobs.extent?.(hash)) await collect(blobs.read(hash));
     expect(blobs.usage().memoryBytes).toBeLessThanOrEqual(1_000_000);
-    const newest = hashes.at(-1)!;
-    expect(blobs.peek(newest)).toBe(blobs.peek(newest));
+    expect(blobs.peek(hashes.at(-1)!)?.length).toBe(50_000);
     expect(blobs.peek(hashes[0]!)).toBeUndefined();
     await collect(blobs.read(hashes[0]!));
     expect(blobs.peek(hashes[0]!)?.length).toBe(50_000);

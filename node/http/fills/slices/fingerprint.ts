@@ -1,5 +1,5 @@
 import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
-import type { Extent } from '../../../../protocol/ports/extents.ts';
+import { Extent } from '../../../../protocol/ports/extents.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 
 const KEY = randomBytes(16);
@@ -9,24 +9,40 @@ export class Fingerprint {
   readonly #mac = createCipheriv('aes-128-gcm', KEY, Buffer.alloc(12));
   /** The parts for which their SHA-256 was added, because it was known. */
   readonly #hashed: ByteRange[] = [];
+  /** The last extents, as one. Their hash is not added yet, because that of the next one may include them. */
+  #pending: Extent | undefined;
   #length = 0;
 
   add(piece: Uint8Array): void {
+    this.#addPending();
     this.#mac.setAAD(piece);
     this.#length += piece.length;
   }
 
   /** Adds all of an extent, or throws and adds nothing. */
   async addExtent(extent: Extent): Promise<void> {
-    if (extent.hash === undefined) {
+    const { file, position, length, digest } = extent;
+    const last = this.#pending;
+    const follows = last?.file === file && last.position + last.length === position;
+    if (follows && digest?.length === last.length + length)
+      this.#pending = new Extent(file, last.position, digest.length, digest);
+    else if (digest?.length === length) {
+      this.#addPending();
+      this.#pending = extent;
+    } else {
       const pieces: Uint8Array[] = [];
       for await (const piece of extent.bytes()) pieces.push(piece);
       for (const piece of pieces) this.add(piece);
-      return;
     }
-    this.#mac.setAAD(Buffer.from(extent.hash, 'hex'));
-    this.#hashed.push({ start: this.#length, end: this.#length + extent.length });
-    this.#length += extent.length;
+  }
+
+  #addPending(): void {
+    const digest = this.#pending?.digest;
+    if (!digest) return;
+    this.#pending = undefined;
+    this.#mac.setAAD(Buffer.from(digest.hash, 'hex'));
+    this.#hashed.push({ start: this.#length, end: this.#length + digest.length });
+    this.#length += digest.length;
   }
 
   /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */
@@ -53,6 +69,7 @@ export class Fingerprint {
   }
 
   #finish(): Buffer {
+    this.#addPending();
     this.#mac.final();
     return this.#mac.getAuthTag();
   }

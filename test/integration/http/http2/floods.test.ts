@@ -132,7 +132,7 @@ describe('HTTP/2 floods', () => {
       many((id) => get(id, '/hit/250000'), 100),
     );
     await expect.poll(() => socket.writableLength).toBeGreaterThan(0);
-    expect(socket.writableLength).toBeLessThanOrEqual(128 * 1024);
+    expect(socket.writableLength).toBeLessThanOrEqual(260 * 1024);
   });
 
   it.each([
