@@ -290,6 +290,14 @@ export const ERRORS = {
     'The certificate authority did not find the record for its DNS-01 challenge.',
     'Check the delegation and the CNAME record with `presage doctor`. Then run `presage certificate renew SITE`.',
   ],
+  ACME_EXTERNAL_ACCOUNT: [
+    'The certificate authority opens accounts only for its customers (external account binding).',
+    'Get a key id and an HMAC key from it. Write them as `KEY_ID:HMAC_KEY` to a file in `secrets.directory`, and name that in `acme.externalAccount`.',
+  ],
+  ACME_UNFETCHED: [
+    'Another PoP has completed an order, but has not received the certificate yet.',
+    'Wait; that PoP keeps the key and tries again. `presage certificate renew SITE` there tries now.',
+  ],
   ACME_CERTIFICATE: [
     'A TLS certificate from the certificate authority or from a peer is unusable.',
     'Synchronize the clock with NTP. If one peer keeps sending such certificates, revoke it with `presage keys revoke`.',

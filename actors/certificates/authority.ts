@@ -1,4 +1,4 @@
-import type { Issued, SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
+import type { Issued, OpenOrder, SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
 import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
 
 export interface Order extends Pick<Wanted, 'acme' | 'names'> {
@@ -6,7 +6,13 @@ export interface Order extends Pick<Wanted, 'acme' | 'names'> {
   readonly replaces: string | undefined;
   /** Whether to use HTTP-01 even for names that could use DNS-01. Wildcards cannot. */
   readonly prefersHttp: boolean;
+  /** An interrupted order for the same names. A new one is placed only if the authority has declared it invalid. */
+  readonly open?: Placed | undefined;
+  /** Stores the order before the authority can issue its certificate, or forgets one that will have none. */
+  keep?(placed: Placed | undefined): Promise<void>;
 }
+
+export type Placed = Pick<OpenOrder, 'url' | 'key' | 'csr'>;
 
 export type Obtained = Pick<SiteCertificate, 'directory' | 'certificate' | 'key'>;
 

@@ -44,8 +44,8 @@ export class CertificateExchange {
   readonly #context: ActorContext<never>;
   /** The last reports of each peer. A peer whose last call failed has `undefined`. */
   readonly #reports = new Map<PopId, Map<SiteId, SiteReport> | undefined>();
-  /** Peers that have reported since the start. */
-  readonly #heard = new Set<PopId>();
+  /** The last reports of all peers since the start, also of those that are lost. */
+  readonly #heard = new Map<PopId, ReadonlyMap<SiteId, SiteReport>>();
   /** Peers whose reports wait for `#fetching`. One fetch at a time, or each peer would send the same key. */
   readonly #queued = new Set<PopId>();
   #fetching = Promise.resolve();
@@ -90,6 +90,15 @@ export class CertificateExchange {
     return this.#leaders(wanted).every((peer) => this.#heard.has(peer));
   }
 
+  /** Whether a peer was last seen with an open order for the successor of this PoP's certificate. */
+  isOpenAtPeer({ site, audience }: Wanted): boolean {
+    const { current } = this.#deps.holdings.of(site);
+    return [...this.#deps.members()].some(([peer, name]) => {
+      const { fault, issued } = this.#heard.get(peer)?.get(site) ?? {};
+      return fault?.code === 'ACME_UNFETCHED' && issued?.id === current?.id && includes(audience, name);
+    });
+  }
+
   /** Returns what the reachable peers have reported about a site, with their names. */
   reportsOf({ site, audience }: Wanted): (SiteReport & { readonly name: string })[] {
     return [...this.#deps.members()].flatMap(([peer, name]) => {
@@ -118,7 +127,10 @@ export class CertificateExchange {
   #reportOf(site: SiteId): SiteReport {
     const { current, failure } = this.#deps.holdings.of(site);
     const isOrdering = this.#deps.isOrdering(site);
-    return { site, issued: current, isOrdering, fault: failure };
+    const fault = this.#deps.holdings.openOrder(site)
+      ? ({ code: 'ACME_UNFETCHED', detail: failure?.detail ?? '' } as const)
+      : failure;
+    return { site, issued: current, isOrdering, fault };
   }
 
   *#ask(peer: PopId, sites: readonly SiteId[]): Steps {
@@ -139,7 +151,7 @@ export class CertificateExchange {
     const known = this.#reports.get(peer) ?? new Map<SiteId, SiteReport>();
     for (const { site } of shared) known.set(site, bySite.get(site) as SiteReport);
     this.#reports.set(peer, known);
-    this.#heard.add(peer);
+    this.#heard.set(peer, known);
     if (!this.#queued.has(peer)) {
       this.#queued.add(peer);
       this.#fetching = begin(this.#context, this.#fetchFrom(peer, this.#fetching));

@@ -1,10 +1,13 @@
 import {
+  isAsWanted,
+  type OpenOrder,
   type SiteCertificate,
   type Wanted,
   wantedBy,
   widened,
 } from '../../protocol/certificates/certificate.ts';
 import type { Failure } from '../../protocol/certificates/schedule.ts';
+import { covers } from '../../protocol/charter/acme.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import { codeOf } from '../../protocol/errors.ts';
 import type { SiteId } from '../../protocol/ids.ts';
@@ -20,11 +23,12 @@ export interface Holding {
   /** Replaced certificates, newest first. They must be revoked if their key is exposed before they expire. */
   readonly former: readonly SiteCertificate[];
   readonly failure: Failure | undefined;
+  readonly open: OpenOrder | undefined;
 }
 
 type HoldingTable = Pick<Table<Holding>, 'entries' | 'batch'>;
 
-const NOTHING: Holding = { current: undefined, former: [], failure: undefined };
+const NOTHING: Holding = { current: undefined, former: [], failure: undefined, open: undefined };
 
 /**
  * The automatic certificates that this PoP must have, and those that it has. Only the keeper changes them. The listeners
@@ -61,11 +65,18 @@ export class Holdings {
     return this.#held.get(site) ?? NOTHING;
   }
 
+  /** Returns the order that this PoP must complete before it places another. */
+  openOrder(site: SiteId): OpenOrder | undefined {
+    const { open } = this.of(site);
+    const wanted = this.#wanted.get(site);
+    return open && wanted && isAsWanted(open, wanted) ? open : undefined;
+  }
+
   /** Returns the certificates for the listeners. Each serves only names of its own site, whatever else it has. */
   served(): Pick<SiteCertificate, 'certificate' | 'key' | 'names'>[] {
     return [...this.#wanted.values()].flatMap(({ site, names: wanted }) => {
       const { current } = this.of(site);
-      const names = wanted.filter((name) => current?.names.includes(name));
+      const names = wanted.filter((name) => covers(current?.names ?? [], name));
       return current && names.length > 0
         ? [{ certificate: current.certificate, key: current.key, names }]
         : [];
@@ -111,18 +122,24 @@ export class Holdings {
 
   /** Serves a certificate from now on. */
   install(wanted: Wanted, certificate: SiteCertificate): void {
-    const { current, former } = this.of(wanted.site);
+    const { current, former, open } = this.of(wanted.site);
     const replaced = [...(current ? [current] : []), ...former].filter(({ id }) => id !== certificate.id);
     this.#change(wanted.site, {
       current: widened(certificate, wanted),
       former: replaced.slice(0, FORMER_MAX),
       failure: undefined,
+      // A peer may bring the very certificate that the order is to replace.
+      open: open && open.key !== certificate.key && open.orderedAt > certificate.orderedAt ? open : undefined,
     });
     this.#notify();
   }
 
   setFailure(site: SiteId, failure: Failure | undefined): void {
     this.#change(site, { failure });
+  }
+
+  setOpen(site: SiteId, open: OpenOrder | undefined): void {
+    this.#change(site, { open });
   }
 
   forgetFormer(site: SiteId, { id }: SiteCertificate): void {
@@ -166,6 +183,7 @@ export class Holdings {
 
 const isSame = (one: Holding, other: Holding): boolean =>
   one.current === other.current &&
+  one.open === other.open &&
   one.failure === other.failure &&
   one.former.length === other.former.length &&
   one.former.every((certificate, at) => certificate === other.former[at]);

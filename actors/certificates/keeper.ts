@@ -1,12 +1,5 @@
+import { type Issued, isExposed, type Wanted } from '../../protocol/certificates/certificate.ts';
 import {
-  type Issued,
-  isExposed,
-  type SiteCertificate,
-  type Wanted,
-} from '../../protocol/certificates/certificate.ts';
-import {
-  afterFailure,
-  type Failure,
   type Fault,
   type Reason,
   renewalTime,
@@ -14,12 +7,13 @@ import {
   whyDue,
 } from '../../protocol/certificates/schedule.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded, type PresageError } from '../../protocol/errors.ts';
 import type { PopId, SiteId } from '../../protocol/ids.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
 import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
+import { Orderer } from './orderer.ts';
 import { RenewalWindows } from './renewal-windows.ts';
 
 /** Intervals at which a PoP compares all certificates with its peers, and those that are due, real ms. */
@@ -84,6 +78,7 @@ class CertificateKeeper implements Behavior<Message> {
   readonly #halted = new AbortController();
   readonly #authority: Authority;
   readonly #exchange: CertificateExchange;
+  readonly #orderer: Orderer;
   readonly #windows: RenewalWindows;
   readonly #rounds: Routine<Message>;
   readonly #advising: Routine<Message>;
@@ -91,8 +86,6 @@ class CertificateKeeper implements Behavior<Message> {
   readonly #due = new Map<SiteId, { readonly cause: string; readonly since: number }>();
   /** Each resolves to its error, if it has one. */
   readonly #orders = new Map<SiteId, Promise<PresageError | undefined>>();
-  /** The failure before each order that the authority has not answered yet. */
-  readonly #unanswered = new Map<SiteId, Failure | undefined>();
   readonly #unrevoked = new Map<SiteId, Fault & { readonly retryAt: number }>();
   /** What was last compared with all peers, and when to do so again. */
   #compared: { readonly wanted: unknown; readonly againAt: number } = { wanted: undefined, againAt: 0 };
@@ -117,6 +110,7 @@ class CertificateKeeper implements Behavior<Message> {
       },
       context,
     );
+    this.#orderer = new Orderer({ ...deps, authority: this.#authority, exchange: this.#exchange }, context);
     deps.show(() => this.#states());
     this.#review();
   }
@@ -145,12 +139,9 @@ class CertificateKeeper implements Behavior<Message> {
     }
   }
 
-  /** An order that a shutdown interrupts has not failed. One that a crash interrupts has. */
   stop(): Promise<void> {
-    const { holdings } = this.#deps;
     this.#halted.abort();
-    for (const [site, failure] of this.#unanswered) holdings.setFailure(site, failure);
-    return holdings.save();
+    return this.#orderer.stop();
   }
 
   release(): void {
@@ -202,7 +193,8 @@ class CertificateKeeper implements Behavior<Message> {
       const { current, failure } = holdings.of(site);
       const due = this.#peekDue(wanted);
       const faults = due ? [{ name, fault: failure }, ...this.#exchange.reportsOf(wanted)] : [];
-      const failed = faults.find(({ fault }) => fault && fault.code !== 'CANCELLED');
+      // A fault without a detail stands for an order in progress.
+      const failed = faults.find(({ fault }) => fault?.detail);
       return {
         site,
         names,
@@ -230,7 +222,7 @@ class CertificateKeeper implements Behavior<Message> {
   }
 
   *#orderAndTell(wanted: Wanted): Steps<PresageError | undefined> {
-    const error = yield* this.#order(wanted);
+    const error = yield* this.#orderer.order(wanted, this.#dueOf(wanted) !== undefined);
     this.#orders.delete(wanted.site);
     // The peers fetch the certificate, or show the failure.
     yield* this.#exchange.compare([wanted.site]);
@@ -304,80 +296,20 @@ class CertificateKeeper implements Behavior<Message> {
     const { holdings, peers, expectsPeers } = this.#deps;
     const { current: held, failure } = holdings.of(wanted.site);
     const reason = whyDue(wanted, held, this.#windows.of(held), this.#context.clock.now());
+    if (holdings.openOrder(wanted.site))
+      return {
+        reason: reason ?? 'renewal',
+        turnAt: failure?.retryAt ?? Math.floor(this.#causeOf(wanted).since),
+      };
     if (!reason) return undefined;
     const { since } = this.#causeOf(wanted);
     const isPeerOrdering = this.#exchange.reportsOf(wanted).some(({ isOrdering }) => isOrdering);
-    const turnAt = turnTime({ since, ahead: this.#exchange.ahead(wanted), isPeerOrdering, held, failure });
+    const openAtPeer = this.#exchange.isOpenAtPeer(wanted) ? reason : undefined;
+    const ahead = this.#exchange.ahead(wanted);
+    const turnAt = turnTime({ since, ahead, isPeerOrdering, openAtPeer, held, failure });
     const isAlone = expectsPeers && peers.connected().length === 0;
     const isSettled = !isAlone && this.#exchange.hasHeardLeaders(wanted);
     return { reason, turnAt: Math.ceil(isSettled ? turnAt : Math.max(turnAt, this.#settledAt)) };
-  }
-
-  /** Returns the error, if the order fails. */
-  *#order(wanted: Wanted): Steps<PresageError | undefined> {
-    const { holdings, chains, peers } = this.#deps;
-    const { clock, log, metrics } = this.#context;
-    const { site, acme, names, subject } = wanted;
-    const { current, failure } = holdings.of(site);
-    // An order that the operator demands ahead of time must not delay the next renewal.
-    const isDue = this.#dueOf(wanted) !== undefined;
-    const fail = (fault: Parameters<typeof afterFailure>[2]) => {
-      if (isDue && holdings.wanted.get(site)?.subject === subject)
-        holdings.setFailure(site, afterFailure(failure, wanted, fault, clock.now()));
-    };
-    // The order counts as failed until it has succeeded, so that a PoP that keeps crashing does not keep ordering.
-    fail(failure ? { code: failure.code, detail: failure.detail } : { code: 'CANCELLED', detail: '' });
-    this.#unanswered.set(site, failure);
-    yield* wait(holdings.save());
-    log.info('ordering a certificate', { site, names, directory: acme.directory });
-    try {
-      const isOwn = current?.orderedBy === peers.self && current.directory === acme.directory;
-      const ordered = this.#authority.order({
-        acme,
-        names,
-        replaces: isOwn ? current.certificate : undefined,
-        // A zone that is not delegated must not keep HTTP-01 from working.
-        prefersHttp: (failure?.count ?? 0) % 2 === 1,
-      });
-      const pair = yield* wait(ordered);
-      this.#unanswered.delete(site);
-      // The key has not left this PoP, so its audience starts now.
-      const latest = holdings.wanted.get(site);
-      if (!latest) throw new PresageError('CANCELLED', 'the site no longer needs a certificate on this PoP');
-      const issued: SiteCertificate = {
-        ...chains.inspect({ ...pair, names }, clock.now()),
-        certificate: pair.certificate,
-        key: pair.key,
-        names,
-        directory: acme.directory,
-        subject,
-        orderedBy: peers.self,
-        orderedAt: Math.floor(clock.now()),
-        audience: latest.audience,
-      };
-      holdings.install(latest, issued);
-      yield* wait(holdings.save());
-      metrics.count('certificate_orders_total', { result: 'issued' });
-      log.info('certificate issued', {
-        site,
-        id: issued.id,
-        expires: new Date(issued.notAfter).toISOString(),
-      });
-      return undefined;
-    } catch (thrown) {
-      const error = coded(thrown);
-      const { code, message, data } = error;
-      this.#unanswered.delete(site);
-      if (code === 'CANCELLED') {
-        holdings.setFailure(site, failure);
-        return error;
-      }
-      fail({ code, detail: message, retryAfterMs: Number(data.retryAfterMs ?? 0) });
-      metrics.count('certificate_orders_total', { result: 'failed' });
-      metrics.count('errors_total', { code });
-      log.error('certificate could not be ordered', { site, code, reason: message });
-      return error;
-    }
   }
 
   /** Revokes the exposed certificates of a site, once this PoP has ordered their successor. */

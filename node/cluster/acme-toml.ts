@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { LETS_ENCRYPT, NAMES_MAX } from '../../protocol/charter/acme.ts';
 import type { Acme } from '../../protocol/charter/charter.ts';
+import { secretName } from '../../protocol/charter/origin-settings.ts';
 import { listOf, textLike } from '../../protocol/charter/rule-settings.ts';
 
 /** The table `[acme]`. */
@@ -15,6 +16,7 @@ export const acmeTable = v.pipe(
       LETS_ENCRYPT,
     ),
     contact: v.exactOptional(textLike(/^[^\s@:,?]{1,64}@[\w.-]{1,189}$/, 'an e-mail address')),
+    externalAccount: v.exactOptional(secretName),
   }),
   v.transform(({ acceptTerms: _, ...acme }): Acme => acme),
 );

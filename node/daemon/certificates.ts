@@ -14,6 +14,7 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { ZoneList } from '../dns/zones/list.ts';
 import type { Edge } from '../http/edge.ts';
+import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
 import type { Network } from '../network/network.ts';
 import type { Store } from '../storage/storage.ts';
 import type { AcmeClientDeps, Proof } from '../tls/acme/client.ts';
@@ -133,8 +134,11 @@ function authorityOf(
 }
 
 /** Returns an ACME client that is loaded on first use, because most PoPs have no automatic certificates. */
-export function acmeAuthority(deps: AcmeClientDeps): Authority {
-  const client = async () => new (await import('../tls/acme/client.ts')).AcmeClient(deps);
+export function acmeAuthority(config: Config, deps: AcmeClientDeps): Authority {
+  const externalAccount = (secret: string) =>
+    new Secrets(secretsDirectory(config)).valueOf({ kind: 'acme', secret });
+  const client = async () =>
+    new (await import('../tls/acme/client.ts')).AcmeClient({ ...deps, externalAccount });
   return {
     order: async (order) => (await client()).order(order),
     advise: async (held) => (await client()).advise(held),

@@ -264,7 +264,7 @@ async function openPlatform(
     connect: (known, operator) =>
       connect(explained, identity, known, operator, desk, { log, metrics, clock, random }),
     startPlanner,
-    certificateAuthority: acmeAuthority,
+    certificateAuthority: (deps) => acmeAuthority(config, deps),
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
     yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),

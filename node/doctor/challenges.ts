@@ -1,5 +1,5 @@
 import { challengeAlias, dnsChallengeName } from '../../protocol/certificates/challenges.ts';
-import { certifiedNames } from '../../protocol/charter/acme.ts';
+import { certifiedNames, orderedNames } from '../../protocol/charter/acme.ts';
 import type { Charter } from '../../protocol/charter/charter.ts';
 import type { Config } from '../config/config.ts';
 import { ZoneList } from '../dns/zones/list.ts';
@@ -14,7 +14,7 @@ export async function checkChallenges(
 ): Promise<Finding[]> {
   const names = charter.sites
     .filter(({ certificate }) => certificate)
-    .flatMap((site) => certifiedNames(site).map((name) => ({ name, site })));
+    .flatMap((site) => orderedNames(certifiedNames(site)).map((name) => ({ name, site })));
   if (names.length === 0) return [];
   const zones = challengeZones((await ZoneList.read(config, () => charter)).apexes, charter);
   return mapConcurrently(names, async ({ name, site }) => {

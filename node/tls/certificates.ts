@@ -1,7 +1,8 @@
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createSecureContext, type SecureContext } from 'node:tls';
+import { wildcardOf } from '../../protocol/charter/acme.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Config } from '../config/config.ts';
 
@@ -56,9 +57,6 @@ export class Certificates {
   }
 }
 
-/** Returns the wildcard that matches a name, or the name itself if it has only one label. */
-const wildcardOf = (name: string): string => name.replace(/^[^.]*\./, '*.');
-
 /** Adds automatic certificates to those from files. A file takes precedence for its names, also as a wildcard. */
 export function withAutomatic(
   files: EdgeTls | undefined,
@@ -112,12 +110,31 @@ export function namesOf(certificate: string): string[] {
   return subjectAltName?.match(/(?<=(?:^|, )DNS:)[^,"]+/g)?.map((name) => name.toLowerCase()) ?? [];
 }
 
+/** Finds what would fail in a handshake. A secure context alone accepts an empty key, and one of another type. */
 async function readPair(certificate: string, key: string): Promise<KeyPair> {
-  const [chain, secret] = await Promise.all([readFile(certificate, 'utf8'), readFile(key, 'utf8')]);
-  const pair = { certificate: chain, key: secret };
-  // Detect a mismatched pair now, before a client connects.
-  createSecureContext(contextOptions(pair));
-  return { ...pair, names: namesOf(chain) };
+  const read = (file: string) => about(`${file} cannot be read`, () => readFile(file, 'utf8'));
+  const pair = { certificate: await read(certificate), key: await read(key) };
+  const leaf = await about(
+    `${certificate} contains no certificate in PEM`,
+    () => new X509Certificate(pair.certificate),
+  );
+  const secret = await about(`${key} contains no private key in PEM without a passphrase`, () =>
+    createPrivateKey(pair.key),
+  );
+  if (!leaf.checkPrivateKey(secret))
+    throw new Error(`${key} is not the key of the first certificate in ${certificate} (mismatch)`);
+  await about(`${certificate} cannot be used`, () => createSecureContext(contextOptions(pair)));
+  return { ...pair, names: namesOf(pair.certificate) };
+}
+
+/** The errors of OpenSSL name no file. */
+async function about<T>(failure: string, attempt: () => T | Promise<T>): Promise<T> {
+  try {
+    return await attempt();
+  } catch (cause) {
+    const { code, message } = cause as NodeJS.ErrnoException;
+    throw new Error(`${failure} (${code ?? message})`, { cause });
+  }
 }
 
 async function readDirectory(directory: string): Promise<KeyPair[]> {

@@ -5,6 +5,7 @@ import {
   type Issued,
   type SiteCertificate,
 } from '../../protocol/certificates/certificate.ts';
+import { covers } from '../../protocol/charter/acme.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import { contextOptions, namesOf } from './certificates.ts';
 
@@ -18,12 +19,13 @@ const isSignedBy = (certificate: X509Certificate, issuer: X509Certificate): bool
 
 /**
  * Checks that a chain is unbroken, is valid now, has the names and belongs to the key. Returns what the certificate
- * says about itself. Throws `ACME_CERTIFICATE`.
+ * says about itself. Throws `ACME_CERTIFICATE`, with `data.isEarly` if it will be valid later.
  */
 export function inspectChain(
   pair: Pick<SiteCertificate, 'certificate' | 'key' | 'names'>,
   now: number,
 ): Pick<Issued, 'id' | 'notBefore' | 'notAfter'> {
+  let isEarly = false;
   try {
     const chain = parseChain(pair.certificate);
     const [leaf] = chain;
@@ -32,10 +34,11 @@ export function inspectChain(
       throw new Error('the chain is broken');
     if (!leaf.checkPrivateKey(createPrivateKey(pair.key))) throw new Error('it belongs to another key');
     const certified = namesOf(pair.certificate);
-    const missing = pair.names.find((name) => !certified.includes(name));
+    const missing = pair.names.find((name) => !covers(certified, name));
     if (missing !== undefined) throw new Error(`it lacks the name ${missing}`);
     const [notBefore, notAfter] = [leaf.validFromDate.getTime(), leaf.validToDate.getTime()];
-    if (!(notBefore >= 0 && notBefore <= now + CLOCK_TOLERANCE_MS && notAfter > now))
+    isEarly = notBefore > now + CLOCK_TOLERANCE_MS;
+    if (!(notBefore >= 0 && !isEarly && notAfter > now))
       throw new Error(`it is valid from ${leaf.validFrom} to ${leaf.validTo}`);
     // Otherwise, the error would be thrown in the handshake of a client.
     createSecureContext(contextOptions(pair));
@@ -44,6 +47,7 @@ export function inspectChain(
     throw new PresageError(
       'ACME_CERTIFICATE',
       `the certificate is unusable, because ${coded(error).message}`,
+      { isEarly },
     );
   }
 }

@@ -36,7 +36,7 @@ export const PARTS = {
   neuralNetwork: 2,
   popStates: 1,
   traffic: 1,
-  certificates: 1,
+  certificates: 2,
   watches: 1,
   indexVersions: 1,
   releases: 1,

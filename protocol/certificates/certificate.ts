@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { certifiedNames } from '../charter/acme.ts';
+import { certifiedNames, orderedNames } from '../charter/acme.ts';
 import { type Acme, type Charter, siteAllows } from '../charter/charter.ts';
 import type { PopId, SiteId } from '../ids.ts';
 
@@ -49,7 +49,21 @@ export interface SiteCertificate extends Issued {
   readonly audience: Audience;
 }
 
-/** Returns a hash of what was ordered from whom. A certificate with another one must be replaced. */
+/** An order for which the authority may have issued a certificate. It contains the private key. */
+export interface OpenOrder extends Pick<SiteCertificate, 'key' | 'names' | 'directory' | 'orderedAt'> {
+  readonly url: string;
+  /** The certificate request, base64url. */
+  readonly csr: string;
+}
+
+/** Whether a new order would ask the same authority for the same names. A host below a wildcard changes nothing. */
+export const isAsWanted = (
+  { directory, names }: Pick<SiteCertificate, 'directory' | 'names'>,
+  wanted: Wanted,
+): boolean =>
+  directory === wanted.acme.directory && String(orderedNames(names)) === String(orderedNames(wanted.names));
+
+/** Returns a hash of what was ordered from whom. */
 export const subjectOf = (directory: string, names: readonly string[]): string =>
   hash('sha256', JSON.stringify([directory, names]));
 

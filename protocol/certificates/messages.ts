@@ -11,7 +11,7 @@ import { DETAIL_MAX, type Fault } from './schedule.ts';
 
 /** Maximum size of a certificate chain, PEM. */
 export const CHAIN_MAX = 32 * 1024;
-const KEY_MAX = 4096;
+export const KEY_MAX = 4096;
 /** Maximum number of names in an audience: several times the length of `allow`, whose versions add up. */
 const AUDIENCE_MAX = 4096;
 

@@ -1,7 +1,14 @@
-import type { ErrorCode } from '../errors.ts';
+import type { ErrorCode, PresageError } from '../errors.ts';
 import type { PopId, SiteId } from '../ids.ts';
 import { hash32, rendezvous } from '../math/rendezvous.ts';
-import { type Issued, isExposed, type SiteCertificate, type Wanted } from './certificate.ts';
+import {
+  type Issued,
+  isAsWanted,
+  isExposed,
+  type OpenOrder,
+  type SiteCertificate,
+  type Wanted,
+} from './certificate.ts';
 
 /** When a PoP orders a certificate. Times are Unix ms. No quorum is needed, because a second order does no harm. */
 
@@ -14,6 +21,10 @@ const FIRST_DELAY_MS = 2 * MINUTE_MS;
 const LAST_DELAY_MS = 6 * HOUR_MS;
 /** Longest delay that the certificate authority can demand: the period of Let's Encrypt's longest limit. */
 const RETRY_AFTER_MAX_MS = 7 * 24 * HOUR_MS;
+/** Turns for which PoPs wait for a peer's open order if they need the certificate now. */
+const OPEN_TURNS = 3;
+/** Time after which an open order that keeps failing is given up. Let's Encrypt allows another one every 34 hours. */
+const OPEN_MS = 34 * HOUR_MS;
 export const DETAIL_MAX = 400;
 
 export const REASONS = ['missing', 'changed', 'exposed', 'renewal'] as const;
@@ -61,7 +72,7 @@ export function whyDue(
 ): Reason | undefined {
   if (!held) return 'missing';
   if (isExposed(held, wanted)) return 'exposed';
-  if (held.subject !== wanted.subject) return 'changed';
+  if (held.subject !== wanted.subject && !isAsWanted(held, wanted)) return 'changed';
   return renewalTime(held, window) <= now ? 'renewal' : undefined;
 }
 
@@ -75,17 +86,32 @@ export interface Situation {
   /** Number of reachable PoPs that rank before this one. */
   readonly ahead: number;
   readonly isPeerOrdering: boolean;
+  /** Set to why the certificate is due if a peer, even a lost one, has an open order for it. */
+  readonly openAtPeer?: Reason | undefined;
   readonly held: Issued | undefined;
   readonly failure: Failure | undefined;
 }
 
 /** Returns when this PoP orders. */
-export function turnTime({ since, ahead, isPeerOrdering, held, failure }: Situation): number {
+export function turnTime({ since, ahead, isPeerOrdering, openAtPeer, held, failure }: Situation): number {
   // A certificate that lasts an hour must not expire while PoPs wait for each other.
   const turnMs = held ? Math.min(TURN_MS, lifetimeOf(held) / 20) : TURN_MS;
   // A peer that claims to order forever costs only one turn.
-  const wait = isPeerOrdering ? turnMs : 0;
+  let wait = isPeerOrdering ? turnMs : 0;
+  // While the authority fails to deliver, each PoP would otherwise have a certificate issued.
+  if (openAtPeer === 'renewal' && held)
+    wait = Math.max(turnMs, Math.min(lifetimeOf(held) / 20, (held.notAfter - since) / 2));
+  else if (openAtPeer) wait = OPEN_TURNS * turnMs;
   return Math.max(since + ahead * turnMs, failure?.retryAt ?? 0) + wait;
+}
+
+/** Whether to give up an open order after this error, so that the next attempt orders again. */
+export function isHopeless({ orderedAt }: OpenOrder, { code, data }: PresageError, now: number): boolean {
+  // Only a clock that is behind can make the same chain usable later.
+  if (code === 'ACME_CERTIFICATE' && !data.isEarly) return true;
+  // The servers of an authority may learn of an order late, but not this late.
+  const isDenied = code === 'ACME_REFUSED' || data.status === 404;
+  return now - orderedAt > (isDenied ? TURN_MS : OPEN_MS);
 }
 
 /** Adds a failed order. The delay doubles each time, and is at least the `Retry-After` of the certificate authority. */

@@ -25,6 +25,17 @@ export const ACME = messageCodec(
 export const certifiedNames = ({ hosts, certificateNames = [] }: Site): string[] =>
   [...new Set([...hosts.filter((host) => host !== '*'), ...certificateNames])].sort();
 
+/** Returns the wildcard that matches a name, or the name itself if it has only one label. */
+export const wildcardOf = (name: string): string => name.replace(/^[^.]*\./, '*.');
+
+/** Whether a certificate with these names is valid for `name`. */
+export const covers = (names: readonly string[], name: string): boolean =>
+  names.includes(name) || names.includes(wildcardOf(name));
+
+/** Returns the names for an order. Let's Encrypt refuses a host beside a wildcard that covers it. */
+export const orderedNames = (names: readonly string[]): string[] =>
+  names.filter((name) => name === wildcardOf(name) || !names.includes(wildcardOf(name)));
+
 /** Throws `CHARTER_INVALID` if no certificate authority could issue what the sites ask for. */
 export function checkCertificates({ acme, sites }: Charter): void {
   if (acme && URL.parse(acme.directory)?.protocol !== 'https:')

@@ -40,6 +40,8 @@ export interface Acme {
   readonly directory: string;
   /** E-mail address for the accounts. */
   readonly contact?: string;
+  /** Name of the secret with which each PoP binds its account to one of the operator (RFC 8555 §7.3.4). */
+  readonly externalAccount?: string;
 }
 
 const UNKNOWN_DISTANCE_MS = 300;

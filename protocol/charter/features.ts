@@ -5,6 +5,7 @@ import { decode, encode, messageSpec } from '../wire/codec.ts';
 import { rows, siteId, text } from '../wire/schemas.ts';
 import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
+import { secretName } from './origin-settings.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
@@ -122,6 +123,22 @@ const acmeFeature: CharterFeature = {
   apply: (charter, encoded) => ({ ...charter, acme: ACME.decode(encoded) }),
 };
 
+const EXTERNAL_ACCOUNT = messageSpec(
+  'acme.externalAccount',
+  v.pipe(
+    text(64),
+    v.check((name) => v.is(secretName, name), 'name of a secret'),
+  ),
+);
+const externalAccountFeature: CharterFeature = {
+  name: 'acme.externalAccount',
+  encode: ({ acme }) => (acme?.externalAccount ? encode(acme.externalAccount) : undefined),
+  apply(charter, encoded) {
+    if (!charter.acme) throw new PresageError('CHARTER_INVALID', 'acme.externalAccount needs [acme]');
+    return { ...charter, acme: { ...charter.acme, externalAccount: decode(encoded, EXTERNAL_ACCOUNT) } };
+  },
+};
+
 /** Append new features. The order is that of the document, so it decides the hash. */
 const FEATURES: readonly CharterFeature[] = [
   siteFlag('clientAddress', true),
@@ -136,6 +153,7 @@ const FEATURES: readonly CharterFeature[] = [
   siteFeature('watchInterval', watchIntervalMs, (ms) => ms),
   siteFlag('warm', true),
   settingFeature('clientAddress', 'passed'),
+  externalAccountFeature,
 ];
 
 /** Names of the features that this release can read. */

@@ -52,6 +52,11 @@ export const originTls = v.strictObject({
 });
 export type OriginTls = v.InferOutput<typeof originTls>;
 
+export const secretName = matching(
+  /^\w[\w.-]{0,63}$/,
+  'the name of a file in `secrets.directory`, and not the secret itself',
+);
+
 /** Each entry is optional, because a preset may give the kind, and the site the rest. */
 export const originAuth = v.strictObject({
   kind: v.exactOptional(v.picklist(['s3', 'registry', 'header'])),
@@ -66,9 +71,7 @@ export const originAuth = v.strictObject({
       ),
     ),
   ),
-  secret: v.exactOptional(
-    matching(/^\w[\w.-]{0,63}$/, 'the name of a file in `secrets.directory`, and not the secret itself'),
-  ),
+  secret: v.exactOptional(secretName),
 });
 export type OriginAuth = v.InferOutput<typeof originAuth>;
 

@@ -15,12 +15,15 @@ export interface Pebble {
   readonly directory: string;
   /** File with the certificate of its own listener, which ACME clients must trust. */
   readonly listenerCertificate: string;
+  readonly listenerKey: string;
   /** The root of the certificates that it issues, PEM. */
   readonly root: string;
   /** The table `[acme]` that names it. */
   readonly toml: string;
   /** Number of orders so far. */
   orders(): number;
+  /** Number of certificates so far. */
+  issued(): number;
   /** Returns `Valid` or `Revoked`. */
   statusOf(certificate: PeerCertificate): Promise<string>;
   /** Makes a handshake with the server at `url`, which must prove `name` with a certificate of this authority. */
@@ -39,6 +42,8 @@ export async function startPebble(
     readonly validitySeconds?: number;
     /** Share of valid nonces that it rejects, percent. */
     readonly badNonces?: number;
+    /** HMAC keys by id, of which each new account needs one. */
+    readonly externalAccounts?: Readonly<Record<string, string>>;
   },
 ): Promise<Pebble> {
   const { certificate, key } = selfSigned(folder);
@@ -52,6 +57,8 @@ export async function startPebble(
     httpPort: options.httpPort ?? (await freePort()),
     tlsPort: await freePort(),
     certificateValidityPeriod: options.validitySeconds ?? 90 * 86_400,
+    externalAccountBindingRequired: options.externalAccounts !== undefined,
+    externalAccountMACKeys: options.externalAccounts,
   };
   const file = join(folder, 'pebble.json');
   writeFileSync(file, JSON.stringify({ pebble: config }));
@@ -82,9 +89,11 @@ export async function startPebble(
   return {
     directory,
     listenerCertificate: certificate,
+    listenerKey: key,
     root,
     toml: `[acme]\ndirectory = "${directory}"\ncontact = "ops@example.net"\nacceptTerms = true\n`,
     orders: () => log.match(/Added order/g)?.length ?? 0,
+    issued: () => log.match(/Issued certificate serial/g)?.length ?? 0,
     statusOf: async ({ serialNumber }) =>
       JSON.parse(await read(`https://${management}/cert-status-by-serial/${serialNumber}`)).Status,
     async handshake(url, name) {

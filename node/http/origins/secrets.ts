@@ -1,6 +1,5 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { OriginAuth } from '../../../protocol/charter/origin-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { type Problem, printProblem, problem } from '../../../protocol/problems.ts';
 import type { Route } from '../../../protocol/sites/origins.ts';
@@ -8,15 +7,19 @@ import type { Config } from '../../config/config.ts';
 import { decodeWritten } from '../../config/written-text.ts';
 
 const SECRET_BYTES_MAX = 16 * 1024;
-/** The content of a file for each kind of `originAuth`, and how messages describe it. */
+/** The content of a file for each kind of secret, and how messages describe it. */
 const FORMS = {
   s3: [/^[!-9;-~]+:[!-9;-~]+(?::[!-~]+)?$/, 'ACCESS_KEY:SECRET_KEY'],
   registry: [/^[^:\r\n]+:[^\r\n]+$/, 'USER:PASSWORD'],
   header: [/^[!-~][ -~]*$/, 'the value of the header'],
+  acme: [/^[!-~]+:[\w+/-]+={0,2}$/, 'KEY_ID:HMAC_KEY'],
 } as const;
 
 /** The name of a secret, and the form that its value must have. */
-type SecretName = Required<Pick<OriginAuth, 'kind' | 'secret'>>;
+export interface SecretName {
+  readonly kind: keyof typeof FORMS;
+  readonly secret: string;
+}
 
 /** systemd names the directory with the credentials of a service in this variable. */
 export const secretsDirectory = ({ secrets }: Config): string | undefined =>

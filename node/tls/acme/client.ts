@@ -1,24 +1,25 @@
-import { createECDH, createPrivateKey, hash, type KeyObject, X509Certificate } from 'node:crypto';
+import { createPrivateKey, hash, X509Certificate } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as v from 'valibot';
-import type { Advice, Authority, Obtained, Order } from '../../../actors/certificates/authority.ts';
+import type { Advice, Authority, Obtained, Order, Placed } from '../../../actors/certificates/authority.ts';
 import { dnsChallengeName, httpChallengeName } from '../../../protocol/certificates/challenges.ts';
 import { CHAIN_MAX } from '../../../protocol/certificates/messages.ts';
 import { NAMES_MAX } from '../../../protocol/charter/acme.ts';
-import type { Acme } from '../../../protocol/charter/charter.ts';
 import { codeOf, PresageError } from '../../../protocol/errors.ts';
 import type { KeyPair } from '../certificates.ts';
-import { derivedSecret } from '../holding-table.ts';
+import { type Account, type AccountDeps, logIn } from './account.ts';
 import {
   type AcmeResponse,
   AcmeSession,
   describeProblem,
   httpsUrl,
+  isPassing,
+  locationOf,
   parsed,
   problemSchema,
   problemType,
+  repeating,
   retryAfterMs,
-  type Signer,
   thumbprint,
 } from './session.ts';
 import { createRequest, renewalId } from './x509.ts';
@@ -31,7 +32,6 @@ const LAST_POLL_MS = 10_000;
 /** Reason of a revocation (RFC 5280 §5.3.1). */
 const KEY_COMPROMISE = 1;
 
-const accountSchema = v.object({ contact: v.nullish(v.array(v.string())) });
 const orderSchema = v.object({
   status: v.string(),
   authorizations: v.pipe(v.array(httpsUrl), v.maxLength(NAMES_MAX)),
@@ -67,21 +67,11 @@ export interface Proof {
   readonly value: string;
 }
 
-export interface AcmeClientDeps {
-  /** The key of this PoP. The keys of its accounts are derived from it, so they need no storage. */
-  readonly popKey: KeyObject;
-  /** Cancels all requests. */
-  readonly signal: AbortSignal;
+export interface AcmeClientDeps extends AccountDeps {
   /** Returns the name in a zone of Presage at which a query for this name ends, if there is one. */
   nameInZones(name: string): Promise<string | undefined>;
   /** Resolves when the reachable PoPs serve the proofs. */
   publish(proofs: readonly Proof[]): Promise<void>;
-}
-
-/** A session with the account of this PoP. */
-interface Account {
-  readonly session: AcmeSession;
-  readonly signer: Signer;
 }
 
 /** A challenge that this PoP has chosen for a name. */
@@ -103,22 +93,18 @@ export class AcmeClient implements Authority {
   }
 
   async order(order: Order): Promise<KeyPair> {
-    const account = await this.#logIn(order.acme);
-    const { session, signer } = account;
+    const account = await logIn(order.acme, this.#deps);
+    if (order.open) {
+      const { status } = await this.#poll(account, order.open.url, orderSchema);
+      if (status !== 'invalid') return this.#complete(account, order.open, order);
+      await order.keep?.(undefined);
+    }
     const created = await createOrder(account, order);
-    const { authorizations, finalize } = parsed(created, orderSchema);
-    await this.#authorize(account, authorizations, order);
-
-    const url = locationOf(created);
-    const { key, csr } = await createRequest(order.names);
-    const ready = await this.#poll(account, url, orderSchema);
-    if (ready.status === 'ready') await session.post(finalize, signer, { csr });
-    const { status, certificate, error } = await this.#poll(account, url, orderSchema);
-    if (status !== 'valid' || !certificate)
-      throw new PresageError('ACME_REFUSED', error ? describeProblem(error) : `the order is ${status}`);
-    const { body } = await session.post(certificate, signer);
-    if (body.length > CHAIN_MAX) throw new PresageError('ACME_CERTIFICATE', 'the chain is too long');
-    return { certificate: body, key };
+    await this.#authorize(account, parsed(created, orderSchema).authorizations, order);
+    const placed = { url: locationOf(created), ...(await createRequest(order.names)) };
+    await this.#poll(account, placed.url, orderSchema);
+    await order.keep?.(placed);
+    return this.#complete(account, placed, order);
   }
 
   async advise({ directory, certificate }: Obtained): Promise<Advice> {
@@ -144,21 +130,37 @@ export class AcmeClient implements Authority {
       });
   }
 
-  /** Creates the account, or finds it by its key. */
-  async #logIn({ directory, contact: address }: Acme): Promise<Account> {
-    const session = await AcmeSession.open(directory, this.#deps.signal);
-    const key = accountKey(this.#deps.popKey, directory);
-    const contact = address === undefined ? [] : [`mailto:${address}`];
-    const found = await session.post(
-      session.directory.newAccount,
-      { key },
-      { termsOfServiceAgreed: true, contact },
+  /** Has the certificate of an order issued unless it is, and fetches it. */
+  async #complete(account: Account, placed: Placed, order: Order): Promise<KeyPair> {
+    const { session, signer } = account;
+    const { url, key, csr } = placed;
+    let refusal: unknown;
+    // A request whose response was lost may have arrived, so each repetition reads the order first.
+    await repeating(this.#deps.signal, async () => {
+      const { status, finalize } = parsed(await session.postOnce(url, signer), orderSchema);
+      if (status !== 'ready') return;
+      await session.postOnce(finalize, signer, { csr }).catch((error) => {
+        if (isPassing(error)) throw error;
+        refusal = error;
+      });
+    });
+    const { status, certificate, error } = await this.#poll(
+      account,
+      url,
+      orderSchema,
+      refusal ? [] : ['ready'],
     );
-    const signer = { key, account: locationOf(found) };
-    // Let's Encrypt stores no addresses, and returns none.
-    const stored = parsed(found, accountSchema).contact ?? contact;
-    if (String(stored) !== String(contact)) await session.post(signer.account, signer, { contact });
-    return { session, signer };
+    if (status !== 'valid') {
+      await order.keep?.(undefined);
+      throw (
+        refusal ?? new PresageError('ACME_REFUSED', error ? describeProblem(error) : `the order is ${status}`)
+      );
+    }
+    const body = certificate ? (await session.post(certificate, signer)).body : '';
+    if (body.length > CHAIN_MAX) throw new PresageError('ACME_CERTIFICATE', 'the chain is too long');
+    if (!/-----END CERTIFICATE-----[^-]*$/.test(body))
+      throw new PresageError('ACME_UNREACHABLE', `${certificate ?? url} responds without a complete chain`);
+    return { certificate: body, key };
   }
 
   async #authorize(account: Account, authorizations: readonly string[], order: Order): Promise<void> {
@@ -168,7 +170,7 @@ export class AcmeClient implements Authority {
       if (choice) choices.push(choice);
     }
     if (choices.length > 0) await this.#deps.publish(choices.map(({ proof }) => proof));
-    for (const { url } of choices) if (url) await account.session.post(url, account.signer, {});
+    for (const { url } of choices) if (url) await this.#answer(account, url);
     for (const { name, type, authorization } of choices) {
       const { status, challenges } = await this.#poll(account, authorization, authorizationSchema);
       if (status === 'valid') continue;
@@ -180,6 +182,14 @@ export class AcmeClient implements Authority {
         `${type.toUpperCase()} for ${name} failed: ${reason}`,
       );
     }
+  }
+
+  /** Asks for the validation of a challenge. An authority may refuse a second request if the first has arrived. */
+  async #answer({ session, signer }: Account, url: string): Promise<void> {
+    await session.post(url, signer, {}).catch(async (error) => {
+      const { status } = parsed(await session.postOnce(url, signer), v.object({ status: v.string() }));
+      if (status === 'pending') throw error;
+    });
   }
 
   /** Returns `undefined` if the account has proved control of the name recently. */
@@ -219,17 +229,18 @@ export class AcmeClient implements Authority {
     };
   }
 
-  /** Reads an order or an authorization until the authority has finished with it. */
+  /** Reads an order or an authorization until the authority has finished with it, and shows no `outdated` status. */
   async #poll<S extends v.GenericSchema<unknown, { status: string }>>(
     { session, signer }: Account,
     url: string,
     schema: S,
+    outdated: readonly string[] = [],
   ): Promise<v.InferOutput<S>> {
     const deadline = performance.now() + PROCESSING_MS;
     for (let pauseMs = FIRST_POLL_MS; ; pauseMs *= 2) {
       const response = await session.post(url, signer);
       const found = parsed(response, schema);
-      if (found.status !== 'pending' && found.status !== 'processing') return found;
+      if (!['pending', 'processing', ...outdated].includes(found.status)) return found;
       if (performance.now() > deadline)
         throw new PresageError(
           'ACME_UNREACHABLE',
@@ -253,24 +264,4 @@ async function createOrder({ session, signer }: Account, { names, replaces }: Or
     if (!id || codeOf(error) !== 'ACME_REFUSED') throw error;
     return session.post(newOrder, signer, { identifiers });
   }
-}
-
-function locationOf({ url, headers: { location } }: AcmeResponse): string {
-  if (v.is(httpsUrl, location)) return location;
-  throw new PresageError(
-    'ACME_UNREACHABLE',
-    `the response of ${url} is not ACME, because it has no Location`,
-  );
-}
-
-function accountKey(popKey: KeyObject, directory: string): KeyObject {
-  const secret = derivedSecret(popKey, `presage/acme-account/1 ${hash('sha256', directory)}`);
-  // The number must be less than the order of the curve.
-  secret.writeUInt8(secret.readUInt8() & 0x7f);
-  const curve = createECDH('prime256v1');
-  curve.setPrivateKey(secret);
-  const point = curve.getPublicKey();
-  const [x, y] = [point.toString('base64url', 1, 33), point.toString('base64url', 33)];
-  const key = { kty: 'EC', crv: 'P-256', d: secret.toString('base64url'), x, y };
-  return createPrivateKey({ format: 'jwk', key });
 }

@@ -1,15 +1,20 @@
-import { createPublicKey, hash, type KeyObject, sign } from 'node:crypto';
+import { createHmac, createPublicKey, hash, type KeyObject, sign } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { request } from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as v from 'valibot';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import { VERSION } from '../../platform/version.ts';
+import { ORDER_URL_MAX } from '../holding-table.ts';
 
 const REQUEST_MS = 30_000;
 const BODY_BYTES_MAX = 256 * 1024;
 /** An authority may reject any nonce, and sends a new one with the error (RFC 8555 §6.5). */
 const NONCE_ATTEMPTS = 10;
+/** Pauses before the repetitions of a failed request, and the longest that the authority can demand, real ms. */
+const PAUSES_MS = [200, 500, 1_500];
+const PAUSE_MAX_MS = 10_000;
 const PROBLEM_PREFIX = 'urn:ietf:params:acme:error:';
 
 export const httpsUrl = v.pipe(
@@ -28,6 +33,7 @@ const directorySchema = v.object({
   newOrder: httpsUrl,
   revokeCert: httpsUrl,
   renewalInfo: v.optional(httpsUrl),
+  meta: v.fallback(v.object({ externalAccountRequired: v.boolean() }), { externalAccountRequired: false }),
 });
 export type Directory = v.InferOutput<typeof directorySchema>;
 
@@ -56,7 +62,8 @@ export class AcmeSession {
   }
 
   static async open(url: string, signal: AbortSignal): Promise<AcmeSession> {
-    return new AcmeSession(parsed(successful(await send('GET', url, signal)), directorySchema), signal);
+    const response = await repeating(signal, async () => successful(await send('GET', url, signal)));
+    return new AcmeSession(parsed(response, directorySchema), signal);
   }
 
   async get(url: string): Promise<AcmeResponse> {
@@ -64,7 +71,12 @@ export class AcmeSession {
   }
 
   /** Sends a signed request. Without a payload, it reads the resource (POST-as-GET). */
-  async post(url: string, signer: Signer, payload?: object): Promise<AcmeResponse> {
+  post(url: string, signer: Signer, payload?: object): Promise<AcmeResponse> {
+    return repeating(this.#signal, () => this.postOnce(url, signer, payload));
+  }
+
+  /** Like `post`, for a request that the authority refuses if it has arrived before. */
+  async postOnce(url: string, signer: Signer, payload?: object): Promise<AcmeResponse> {
     for (let attempt = 1; ; attempt++) {
       const nonce =
         this.#nonce ?? nonceOf(successful(await send('HEAD', this.directory.newNonce, this.#signal)));
@@ -78,6 +90,27 @@ export class AcmeSession {
       }
     }
   }
+}
+
+/** Whether an error may pass by itself. The server that responds may not know a new resource yet. */
+export function isPassing(error: unknown): boolean {
+  const { code, data } = coded(error);
+  return code === 'ACME_UNREACHABLE' || data.status === 404 || data.status === 503;
+}
+
+/** Repeats a step a few times while its error `isPassing`. */
+export async function repeating<T>(signal: AbortSignal, step: () => Promise<T>): Promise<T> {
+  for (const pauseMs of PAUSES_MS) {
+    try {
+      return await step();
+    } catch (error) {
+      const delayMs = Math.max(pauseMs, Number(coded(error).data.retryAfterMs ?? 0));
+      if (!isPassing(error) || delayMs > PAUSE_MAX_MS) throw error;
+      // After an abort, the next request throws.
+      await sleep(delayMs, undefined, { signal }).catch(() => undefined);
+    }
+  }
+  return step();
 }
 
 /** Returns the type of the authority's error without its prefix, such as `badNonce`. */
@@ -126,6 +159,15 @@ function signed({ key, account }: Signer, fields: object, content: object | unde
   return JSON.stringify({ protected: header, payload, signature: signature.toString('base64url') });
 }
 
+/** Signs the key of a new account with `KEY_ID:HMAC_KEY` of an external one (RFC 8555 §7.3.4). */
+export function accountBinding(key: KeyObject, url: string, external: string): object {
+  const colon = external.lastIndexOf(':');
+  const header = encoded({ alg: 'HS256', kid: external.slice(0, colon), url });
+  const payload = encoded(publicJwk(key));
+  const mac = createHmac('sha256', Buffer.from(external.slice(colon + 1), 'base64url'));
+  return { protected: header, payload, signature: mac.update(`${header}.${payload}`).digest('base64url') };
+}
+
 const nonceOf = ({ headers }: AcmeResponse): string | undefined => headers['replay-nonce']?.toString();
 
 function successful(response: AcmeResponse): AcmeResponse {
@@ -133,7 +175,11 @@ function successful(response: AcmeResponse): AcmeResponse {
   if (status >= 200 && status < 300) return response;
   const result = v.safeParse(v.pipe(v.string(), v.parseJson(), problemSchema), body);
   const problem = result.success && result.output.type.startsWith(PROBLEM_PREFIX) ? result.output : undefined;
-  const data = { type: problem?.type.slice(PROBLEM_PREFIX.length), retryAfterMs: retryAfterMs(response) };
+  const data = {
+    status,
+    type: problem?.type.slice(PROBLEM_PREFIX.length),
+    retryAfterMs: retryAfterMs(response),
+  };
   const message = problem ? describeProblem(problem) : `${url} responds with status ${status}`;
   if (data.type === 'rateLimited' || status === 429)
     throw new PresageError('ACME_RATE_LIMITED', message, data);
@@ -163,4 +209,12 @@ async function send(method: string, url: string, closing: AbortSignal, body?: st
     const reason = timeout.aborted ? `no response within ${REQUEST_MS / 1000} s` : message || code;
     throw new PresageError('ACME_UNREACHABLE', `${url} fails with ${reason}`);
   }
+}
+
+export function locationOf({ url, headers: { location } }: AcmeResponse): string {
+  if (v.is(httpsUrl, location) && Buffer.byteLength(location) <= ORDER_URL_MAX) return location;
+  throw new PresageError(
+    'ACME_UNREACHABLE',
+    `the response of ${url} is not ACME, because it has no Location`,
+  );
 }

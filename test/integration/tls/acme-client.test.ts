@@ -152,9 +152,24 @@ describe.runIf(installed('openssl'))('AcmeClient', () => {
   });
 
   it('accepts that a certificate is revoked already', async () => {
+    routes['/revokeCert'] = () => problem(403, 'unauthorized');
     await expect(client().revoke(held())).rejects.toMatchObject({ code: 'ACME_REFUSED' });
     routes['/revokeCert'] = () => problem(400, 'alreadyRevoked');
     await expect(client().revoke(held())).resolves.toBeUndefined();
+  });
+
+  it('orders again if the open order has become invalid', async () => {
+    routes['/old'] = () => ({ body: { status: 'invalid', authorizations: [], finalize: base } });
+    const kept: unknown[] = [];
+    await client().order({
+      acme: held(),
+      names,
+      replaces: undefined,
+      prefersHttp: false,
+      open: { url: `${base}/old`, key: '', csr: '' },
+      keep: async (placed) => void kept.push(placed?.url),
+    });
+    expect(kept).toEqual([undefined, `${base}/order`]);
   });
 
   it('stops waiting for the authority when the daemon closes', async () => {
@@ -177,6 +192,8 @@ describe.runIf(installed('openssl'))('AcmeClient', () => {
     ['an outage', '/finalize', { status: 503, body: '<html>' }, { code: 'ACME_UNREACHABLE' }],
     ['a page as the directory', '/directory', { body: '<html>' }, { code: 'ACME_UNREACHABLE' }],
     ['a huge response', '/certificate', { body: 'x'.repeat(300_000) }, { code: 'ACME_UNREACHABLE' }],
+    ['a page as the chain', '/certificate', { body: '<html>' }, { code: 'ACME_UNREACHABLE' }],
+    ['a refused request', '/finalize', problem(400, 'badCSR'), { message: 'it is badCSR' }],
     ['a huge chain', '/certificate', { body: 'x'.repeat(40_000) }, { code: 'ACME_CERTIFICATE' }],
     ['an account without a URL', '/newAccount', { body: {} }, { code: 'ACME_UNREACHABLE' }],
     [

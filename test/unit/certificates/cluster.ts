@@ -83,6 +83,11 @@ export class Cluster {
   lifetimeMs = 90 * DAY;
   /** The error of the authority for all orders and revocations. */
   failure: PresageError | undefined;
+  /** Its error once it has issued a certificate. */
+  deliveryFailure: PresageError | undefined;
+  /** How far its clock is ahead. */
+  aheadMs = 0;
+  readonly issued = new Map<string, { certificate: string; key: string }>();
   windowOf: (id: string) => RenewalWindow | undefined = () => undefined;
   readonly #time = new VirtualClock();
   readonly #excluded = new Set<PopId>();
@@ -227,16 +232,25 @@ export class Cluster {
   }
 
   #authority(pop: TestPop, sleep: (ms: number) => Promise<void>): Authority {
+    const place = async (order: Order): Promise<string> => {
+      const url = `https://ca.test/order/${this.orders.push({ ...order, pop: pop.name, at: this.now })}`;
+      await sleep(pop.hangs ? 1000 * DAY : ORDER_MS);
+      if (this.failure) throw this.failure;
+      const notBefore = this.now + this.aheadMs;
+      const pair = this.issuer.issue({
+        names: order.names,
+        notBefore,
+        notAfter: notBefore + this.lifetimeMs,
+      });
+      await order.keep?.({ url, key: pair.key, csr: '' });
+      this.issued.set(url, pair);
+      return url;
+    };
     return {
       order: async (order) => {
-        this.orders.push({ ...order, pop: pop.name, at: this.now });
-        await sleep(pop.hangs ? 1000 * DAY : ORDER_MS);
-        if (this.failure) throw this.failure;
-        return this.issuer.issue({
-          names: order.names,
-          notBefore: this.now,
-          notAfter: this.now + this.lifetimeMs,
-        });
+        const url = order.open?.url ?? (await place(order));
+        if (this.deliveryFailure) throw this.deliveryFailure;
+        return this.issued.get(url)!;
       },
       advise: async (held) => {
         await sleep(100);

@@ -40,7 +40,13 @@ describe('A charter with automatic certificates', () => {
     expect(charter.sites).toMatchObject([{ certificate: 'auto', certificateNames: ['*.r.cdn.test'] }]);
   });
 
+  it('has only the name of the secret of an external account', () => {
+    const { charter, features } = signed(`${ACME}externalAccount = "zerossl"`, AUTO);
+    expect([charter.acme?.externalAccount, features.at(-1)]).toEqual(['zerossl', 'acme.externalAccount']);
+  });
+
   it.each<[string, string, string, string[]?]>([
+    ['and not the secret itself', `${ACME}externalAccount = "id:key"`, AUTO],
     ['site www: certificate = "auto" needs the table [acme]', '', AUTO],
     ['acme.acceptTerms is missing', '[acme]', AUTO],
     ['acme.acceptTerms = false: expected true', '[acme]\nacceptTerms = false', AUTO],

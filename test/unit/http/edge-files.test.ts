@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -46,8 +47,23 @@ describe('readTls', () => {
       () => writeFileSync(join(directory, 'a.key'), ONE.key),
       'no matching a.pem',
     ],
-    ['a mismatched key', () => put('a', { ...ONE, key: TWO.key }), 'http.tls'],
-    ['invalid PEM files', () => put('a', { certificate: 'x', key: 'y' }), 'http.tls'],
+    ['a mismatched key', () => put('a', { ...ONE, key: TWO.key }), 'a.key is not the key of'],
+    [
+      'a key of another type',
+      () =>
+        put('a', {
+          ...ONE,
+          key: String(generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })),
+        }),
+      'a.key is not the key of',
+    ],
+    ['an empty key', () => put('a', { ...ONE, key: '' }), 'a.key contains no private key'],
+    [
+      'a cut chain',
+      () => put('a', { ...ONE, certificate: `${ONE.certificate}\n${TWO.certificate.slice(0, 200)}` }),
+      'a.pem cannot be used',
+    ],
+    ['invalid PEM files', () => put('a', { certificate: 'x', key: 'y' }), 'a.pem contains no certificate'],
   ])('rejects %s', async (_, prepare, reason) => {
     prepare();
     await expect(read('[http.tls]\ndirectory = "."')).rejects.toMatchObject({
