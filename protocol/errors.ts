@@ -215,6 +215,10 @@ export const ERRORS = {
     'This PoP has no credentials that the origin accepts.',
     'Write the secret of `originAuth` to its file in `secrets.directory`, and send SIGHUP. `presage status` names the file.',
   ],
+  ORIGIN_REGION: [
+    'The bucket is in another region than the site names.',
+    'Correct the region in `origin` and `originAuth.region`.',
+  ],
   ORIGIN_REDIRECT: [
     'The origin refers to a private address, or redirects more than five times.',
     'To allow a private address, put the full name of its host in `follow`. Otherwise request the URL from the origin with `curl -vL`.',

@@ -1,8 +1,11 @@
 /** Statuses with which a server says that it cannot serve any request at present. They count against its health. */
 export const UNAVAILABLE: ReadonlySet<number> = new Set([502, 503, 504]);
 
-/** Whether a status is an error for which a stale response or a replica may be served (RFC 5861 §4). */
+/** Whether a status is an error in the sense of RFC 5861 §4. */
 export const isServerError = (status: number): boolean => status === 500 || UNAVAILABLE.has(status);
+
+/** Whether a stale response or a replica may be served in place of a status. */
+export const isFailure = (status: number): boolean => isServerError(status) || status === 429;
 
 /** Whether a status asks for restraint, and says nothing about the URL. */
 export const isDistress = (status: number): boolean => status >= 500 || status === 429 || status === 408;

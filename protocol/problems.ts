@@ -112,7 +112,10 @@ const KINDS = {
     effect: 'Its purges are refused, so clients of its site may get old content.',
     isUnlisted: true,
   },
-  CONFIGURATION_REFUSED: { meaning: 'The last reload of the sites has failed.', hasOneColon: true },
+  CONFIGURATION_REFUSED: {
+    meaning: 'The last reload of the sites, listeners or certificate files has failed.',
+    hasOneColon: true,
+  },
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
   SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
   ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },

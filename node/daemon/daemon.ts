@@ -12,6 +12,7 @@ import type { Log } from '../../protocol/ports/log.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Random } from '../../protocol/ports/random.ts';
 import type { World } from '../../protocol/ports/world.ts';
+import type { Problem } from '../../protocol/problems.ts';
 import { lacksOf } from '../../protocol/problems.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
 import { type Identity, loadIdentity } from '../cluster/identity.ts';
@@ -162,7 +163,9 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     world,
     onClose,
   );
-  const reloadProblems = () => siteFile?.problems ?? [];
+  let httpProblems = (): readonly Problem[] => [];
+  // A file that cannot be parsed fails both reloads.
+  const reloadProblems = () => (siteFile?.problems.length ? siteFile.problems : httpProblems());
   followDrains(pop, world, onClose);
   metrics.onRead(() => metrics.gauge('draining', pop.drains.of(identity.self) ? 1 : 0));
   const purgeLog = await openPurgeLog(pop, world, onClose);
@@ -211,7 +214,11 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
   pop.edge.whyNotReady = unready;
   await startHttpThreads({ ...parts, ...world });
-  await openHttp({ ...parts, ...world }, (http) => Object.assign(addresses, { http }), onClose);
+  httpProblems = await openHttp(
+    { ...parts, ...world },
+    (http) => Object.assign(addresses, { http }),
+    onClose,
+  );
   watchFront({ ...parts, ...world, logDemand: new LogDemand(pop, identity.region) }, onClose);
   // DNS comes last, because it directs clients to the HTTP listener.
   const dns = await openDns({ ...parts, world }, onClose);

@@ -1,7 +1,8 @@
-import { codeOf } from '../../protocol/errors.ts';
+import { coded, codeOf } from '../../protocol/errors.ts';
 import type { Clock } from '../../protocol/ports/clock.ts';
 import type { Log } from '../../protocol/ports/log.ts';
 import { sleep } from '../../protocol/ports/waiting.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { SITE_KEYS } from '../cluster/standalone.ts';
 import { type Config, type ConfigEntry, type Explained, explainConfig } from '../config/config.ts';
@@ -37,13 +38,13 @@ interface HttpParts {
 
 /**
  * Serves HTTP, reloads listeners, certificate files and `http.staleIfError` on SIGHUP, and follows the automatic
- * certificates. `onListening` receives the comma-separated URLs.
+ * certificates. `onListening` receives the comma-separated URLs. Returns the problem of the last reload.
  */
 export async function openHttp(
   parts: HttpParts,
   onListening: (urls: string | undefined) => void,
   onClose: OnClose,
-): Promise<void> {
+): Promise<() => readonly Problem[]> {
   const { edge, sockets, log, metrics } = parts;
   const { holdings } = parts.certificates;
   let active = parts.config;
@@ -75,13 +76,23 @@ export async function openHttp(
     await sampleCertificates(metrics, parts, tls, holdings);
     onListening(bound.map(printListener).join(',') || undefined);
   };
+  let problems: Problem[] = [];
   const reload = () =>
-    reloadConfig(parts, apply).catch(async (error) => {
-      metrics.count('errors_total', { code: codeOf(error) });
-      log.error('listeners or TLS certificates could not be reloaded; keeping the previous ones', { error });
-      // A mistake elsewhere in the file must not block the renewal of a certificate.
-      await apply(active).catch(() => undefined);
-    });
+    reloadConfig(parts, apply).then(
+      () => {
+        problems = [];
+      },
+      async (error) => {
+        const what = `the previous listeners and TLS certificates stay in use (${coded(error).message})`;
+        problems = [problem('CONFIGURATION_REFUSED', what, 'correct it, and send SIGHUP again')];
+        metrics.count('errors_total', { code: codeOf(error) });
+        log.error('listeners or TLS certificates could not be reloaded; keeping the previous ones', {
+          error,
+        });
+        // A mistake elsewhere in the file must not block the renewal of a certificate.
+        await apply(active).catch(() => undefined);
+      },
+    );
   const { grace } = active.http;
   // With kept sockets, `serveUntilQuiet` has had the grace period, and new clients wait from now on.
   onClose('http', () => edge.close(sockets.areInUse ? Math.min(grace, LAST_MS) : grace), grace + STORE_MS);
@@ -109,6 +120,7 @@ export async function openHttp(
     unwatch();
     return reloading;
   });
+  return () => problems;
 }
 
 /**

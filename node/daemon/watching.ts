@@ -35,6 +35,7 @@ export async function openWatching(
   if (http.ownRequests !== 'on') return undefined;
   const { clock, metrics } = world;
   const { via } = edge.core.context;
+  const { manifests } = edge.fills;
   const versions = await IndexVersions.open(database.table(INDEX_VERSIONS), metrics);
   const publish: CheckDeps['publish'] = (publication) =>
     actors().newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS);
@@ -43,7 +44,7 @@ export async function openWatching(
     table: database.table(WATCHES),
     versions,
     check: (site, watch, signal) =>
-      new Check({ clock, origin, via, versions, publish, purge }, site, watch, signal).run(),
+      new Check({ clock, origin, via, versions, publish, purge, manifests }, site, watch, signal).run(),
   };
 }
 

@@ -92,7 +92,7 @@ export class Edge {
     const prefetcher = new Prefetcher(context, resolver, refresher, fills);
     this.fills = fills;
     this.refresher = refresher;
-    this.#ahead = { prefetcher, refresher, scheme: new UsualScheme() };
+    this.#ahead = { prefetcher, refresher, scheme: new UsualScheme(), pulls: fills.manifests.budget };
     this.copying = new Copying(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);

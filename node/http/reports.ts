@@ -12,6 +12,7 @@ import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { Reply, Sent } from './cache/reply.ts';
 import { isFromStore } from './cache/source.ts';
 import type { OpenExchange } from './exchanges.ts';
+import type { PullBudget } from './fills/pull-budget.ts';
 import { type HttpRequest, hostOf } from './messages/messages.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
@@ -23,6 +24,7 @@ export interface Listening {
   readonly prefetcher: Prefetcher;
   readonly refresher: Refresher;
   readonly scheme: UsualScheme;
+  readonly pulls: PullBudget;
 }
 
 /** Passes the source of each reply on: to the demand, the access log, the metrics, and the work ahead. */
@@ -108,6 +110,7 @@ export class Reports {
     if (kind === 'none') return;
     scheme.count(request.secure, count);
     if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
+    this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     if (shareable && stored) refresher.watch(stored, at);

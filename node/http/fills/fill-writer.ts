@@ -129,7 +129,9 @@ export class FillWriter {
         if (!writer && !(await body.room()))
           throw new PresageError('CANCELLED', 'no client is reading the body');
       }
-      if (check && !check.end()) this.#distrust(fill, resolved, body);
+      const hasHash = !check || check.end();
+      if (hasHash === false) this.#distrust(fill, resolved, body);
+      fill.invalidated ||= !hasHash;
     } catch (error) {
       aborted ??= writer?.abort();
       this.#withdraw(fill);

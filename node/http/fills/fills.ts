@@ -3,7 +3,7 @@ import { BriefMap } from '../../../protocol/brief-map.ts';
 import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { hash32 } from '../../../protocol/math/rendezvous.ts';
-import { isDistress, isServerError } from '../../../protocol/origin-statuses.ts';
+import { isDistress, isFailure } from '../../../protocol/origin-statuses.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
@@ -27,7 +27,9 @@ import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
 import { fillFor, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
+import { Manifests } from './manifests.ts';
 import { Patience } from './patience.ts';
+import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
@@ -45,6 +47,8 @@ const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'va
 export class Fills {
   readonly slicer: Slicer;
   readonly cacheability: Cacheability;
+  readonly manifests: Manifests;
+  readonly pauses: Pauses;
   readonly #commonVariants: CommonVariants;
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
@@ -62,7 +66,9 @@ export class Fills {
     this.cacheability = new Cacheability(context.deps.clock);
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
-    this.#upstream = new Upstream(context, this.slicer, auditor);
+    this.manifests = new Manifests(context, this);
+    this.pauses = new Pauses(context.deps.clock);
+    this.#upstream = new Upstream(context, this.slicer, auditor, this.manifests, this.pauses);
     this.#writer = new FillWriter(context, this.cacheability, (fill) => this.withdraw(fill));
   }
 
@@ -289,7 +295,7 @@ export class Fills {
     const { key16 } = resolved;
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
-    const hasFailed = isServerError(status);
+    const hasFailed = isFailure(status);
     const isAwaited = !isSlice && !request.isBackground;
     const held =
       hasFailed && isAwaited ? heldAfterFailure(this.#context, resolved, lines, request.stored) : undefined;
@@ -305,7 +311,7 @@ export class Fills {
       return { kind: 'uncacheable', why, ...fetched };
     };
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
-    if (held && !isServerError(held.status)) return uncacheable('status');
+    if (held && !isFailure(held.status)) return uncacheable('status');
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.

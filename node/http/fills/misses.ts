@@ -1,5 +1,5 @@
 import { coded, PresageError } from '../../../protocol/errors.ts';
-import { isServerError } from '../../../protocol/origin-statuses.ts';
+import { isFailure } from '../../../protocol/origin-statuses.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
@@ -15,7 +15,7 @@ import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
 import { endToEnd, firstOf } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
-import { isManifest } from '../semantics/named-content.ts';
+import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
@@ -109,11 +109,18 @@ export class Misses {
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
     const { standIns } = this.#context;
+    const { pauses } = this.#fills;
+    const { key16 } = exchange.resolved;
+    if (pauses.has(key16) && standIns.allows(stored))
+      return this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', 429);
     return new Promise<Reply>((resolve) => resolve(forward())).then(
-      (reply) =>
-        isServerError(reply.status) && standIns.allows(stored)
+      (reply) => {
+        if (!exchange.request.hasAuthorization)
+          pauses.observe(key16, { status: reply.status, headers: reply.fields });
+        return isFailure(reply.status) && standIns.allows(stored)
           ? this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
-          : reply,
+          : reply;
+      },
       (error) => {
         const { code } = coded(error);
         if (!code.startsWith('ORIGIN_') || !standIns.allows(stored)) throw error;
@@ -215,6 +222,7 @@ export class Misses {
       skipsPeers: !miss.askPeers || !isShared || !!stale || miss.uncollapsed || !!growingSize || isWithdrawn,
       interim: exchange.interim,
     };
+    if (request.method === 'HEAD') return fillFor('resolution', own, details);
     if (!isFirstRange && !miss.isPastEnd) return fillFor('client', own, details);
     const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
     if (miss.isPastEnd) {
@@ -264,5 +272,5 @@ function opensRuledVideo({ request, resolved }: Exchange): boolean {
 }
 
 /** Clients of a registry resolve tags with HEAD, and often need no GET afterwards. */
-const resolvesTag = ({ resolved }: EdgeRequest): boolean =>
-  resolved?.ruling.settings.originAuth?.kind === 'registry' && isManifest(resolved.path);
+const resolvesTag = ({ resolved, range }: EdgeRequest): boolean =>
+  resolved !== undefined && range === undefined && isRegistryManifest(resolved) && !namedHashOf(resolved.key);

@@ -31,6 +31,8 @@ export const PURPOSES = {
   range: row('if-faster', 200, 'head', 'joins'),
   /** A client waits for a range past the known end of a file, which a fill in progress may not have either. */
   growth: row('never', 200, 'head', 'leads'),
+  /** A manifest is wanted only if a PoP has it, as for a client that resolves a tag with HEAD. */
+  resolution: row('if-faster', 200, 'by-size', 'joins'),
   /** A client has got a stale response. */
   revalidation: row('never', 'any', 'by-size', 'joins'),
   /** The response to a POST is already arriving, and says that it also answers GET. */

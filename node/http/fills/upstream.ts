@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { coded, PresageError } from '../../../protocol/errors.ts';
-import { isServerError } from '../../../protocol/origin-statuses.ts';
+import { isFailure, isServerError } from '../../../protocol/origin-statuses.ts';
 import { arrived, type FetchTicket } from '../../../protocol/replica.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
@@ -16,7 +16,7 @@ import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { namedHashOf } from '../semantics/named-content.ts';
+import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { revalidationFields } from '../semantics/validators.ts';
@@ -25,6 +25,8 @@ import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
 import { extentOf, peerUseOf } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
+import { type FetchedManifest, type Manifests, pullingOf } from './manifests.ts';
+import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
@@ -36,7 +38,7 @@ const PEERS_TIMEOUT_MS = 10_000;
 /** Silence of a shield after which the rest of a body is requested from the origin, real ms. */
 const STALL_MS = 3_000;
 
-/** A replica, or an origin response. A `replaced` one has the body of an older replica, and must not be stored. */
+/** A replica, or an origin response. A `replaced` one has the body of an older replica or none, and must not be stored. */
 export type Obtained =
   Extract<Outcome, { kind: 'stored' }> | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
@@ -50,8 +52,12 @@ export class Upstream {
   readonly #context: EdgeContext;
   readonly #slicer: Slicer;
   readonly #auditor: Auditor;
+  readonly #manifests: Manifests;
+  readonly #pauses: Pauses;
 
-  constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor) {
+  constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor, manifests: Manifests, pauses: Pauses) {
+    this.#manifests = manifests;
+    this.#pauses = pauses;
     this.#context = context;
     this.#slicer = slicer;
     this.#auditor = auditor;
@@ -86,6 +92,11 @@ export class Upstream {
       const replica = await found.stored;
       if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
     }
+    if (
+      this.#pauses.has(fill.key16) &&
+      (request.staleIfError || (request.stored && PURPOSES[request.purpose].status === 'same'))
+    )
+      throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
     fill.patience.start();
     if (use) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
@@ -147,7 +158,7 @@ export class Upstream {
     return hedged<Obtained>(clock, {
       origin,
       afterMs,
-      isFailure: (obtained) => obtained.kind !== 'stored' && isServerError(obtained.fetched.response.status),
+      isFailure: (obtained) => obtained.kind !== 'stored' && isFailure(obtained.fetched.response.status),
       discard: (obtained) => obtained.kind !== 'stored' && obtained.fetched.response.body.destroy(),
       reserve: async (signal) => {
         const found = await pull(signal).catch(() => undefined);
@@ -173,8 +184,15 @@ export class Upstream {
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     let stored = isUnkeyed ? undefined : held;
     for (let repeated = 0; ; ) {
-      const fetched = (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
+      const fetched: FetchedManifest =
+        (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
       const { response } = fetched;
+      // The limit of one user says nothing about the others.
+      if (!request.hasAuthorization) this.#pauses.observe(fill.key16, response);
+      if (fetched.isUnpulled) {
+        if (request.purpose === 'resolution') return { kind: 'replaced', fetched };
+        throw new PresageError('CONTENT_UNCACHEABLE');
+      }
       if (response.status === 304 && stored) {
         response.body.destroy();
         const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
@@ -229,6 +247,8 @@ export class Upstream {
     if (slice) return this.#slicer.fetchSlice(slice, fill, send);
     if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
     if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
+    if (isRegistryManifest(request.resolved))
+      return this.#manifests.fetch(fill, request, stored, (method) => this.#send(request, [], fill, method));
     const { partials, deps } = this.#context;
     // The fields of a shared response must not make a personal one look cacheable.
     const known =
@@ -288,7 +308,7 @@ export class Upstream {
       host: ruled.host,
       settings: ruling.settings,
       path: ruled.path,
-      headers: ruled.headers,
+      headers: isRegistryContent(resolved) ? uncoded(ruled.headers) : ruled.headers,
       method,
       fills: sliceOf(resolved.key) ? 'slice' : 'resource',
       network: requester.network,
@@ -316,7 +336,13 @@ export class Upstream {
   async #askPeers(
     peers: PeerFill,
     fill: Fill,
-    {
+    request: FillRequest,
+    use: PeerUse,
+    onSlowerPeers: (reserve: HedgedPull) => void,
+  ): ReturnType<PeerFill['fill']> {
+    const { metrics, clock } = this.#context.deps;
+    const { pace, awaited } = fill;
+    const {
       purpose,
       resolved,
       requester,
@@ -326,12 +352,9 @@ export class Upstream {
       uncollapsed,
       copying,
       isArriving = false,
-    }: FillRequest,
-    use: PeerUse,
-    onSlowerPeers: (reserve: HedgedPull) => void,
-  ): ReturnType<PeerFill['fill']> {
-    const { metrics, clock } = this.#context.deps;
-    const { pace, awaited } = fill;
+    } = request;
+    const isManifest = isRegistryManifest(resolved) && use !== 'younger';
+    const savesPull = isManifest && namedHashOf(resolved.key) !== undefined;
     const controller = new AbortController();
     const { signal } = fill.waiters;
     signal.addEventListener('abort', () => controller.abort(signal.reason));
@@ -346,7 +369,7 @@ export class Upstream {
         source,
         awaited,
         signal: controller.signal,
-        use,
+        use: savesPull ? 'preferred' : use,
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         isArriving,
         superseded: () => this.#slicer.abandon(requester),
@@ -354,6 +377,8 @@ export class Upstream {
         overdue: () => fill.patience.spentAtPeer(),
         holdersOnly:
           uncollapsed ||
+          // Other PoPs must not wait for a fill that will not pull.
+          (isManifest && pullingOf(request) === 'never') ||
           copying?.isLocal ||
           resolved.signed ||
           resolved.key.length > this.#context.limits.key.max ||
@@ -381,6 +406,13 @@ function isAwaitedMiss(request: FillRequest): boolean {
   const isPlain = !uncollapsed && path === resolved.path && lines(FACTS.unknown).length === 0;
   return peerUseOf(request) === 'if-faster' && isPlain && !copying?.isLocal;
 }
+
+const isRegistryContent = ({ ruling, key }: Resolved): boolean =>
+  ruling.settings.originAuth?.kind === 'registry' && namedHashOf(key) !== undefined;
+
+/** A large layer that a proxy compresses once more could not be checked, and so not be stored. */
+const uncoded = (headers: Fields): Fields =>
+  headers.map(([name, value]) => [name, name === 'accept-encoding' ? 'identity' : value]);
 
 /** Adds the Vary that the rules and the request imply. */
 function keyed({ resolved, headers, stored }: FillRequest, response: OriginResponse): OriginResponse {

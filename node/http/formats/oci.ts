@@ -13,11 +13,23 @@ const DESCRIPTOR = v.object({
   urls: v.optional(v.pipe(v.array(v.unknown()), v.empty())),
 });
 
+const name = v.optional(v.pipe(v.string(), v.maxLength(64)));
+const FOR_PLATFORM = v.object({ platform: v.object({ os: name, architecture: name, variant: name }) });
+
 /** Finds the configuration and layers of an image manifest, or the manifests of an image index. Docker's are alike. */
 export function manifestParser(url: string): IndexParser {
   const repository = url.slice(0, url.lastIndexOf('/manifests/') + 1);
   let isManifest = false;
   const paths = ['$.schemaVersion', '$.config', '$.layers.*', '$.manifests.*'];
+  const counts = new Map<string, number>();
+  /** Platforms change their places in an index. Attestations, and versions of Windows, share one. */
+  const platformOf = (descriptor: unknown): string => {
+    const { os, architecture, variant } = v.is(FOR_PLATFORM, descriptor) ? descriptor.platform : {};
+    const platform = [os, architecture, variant].filter(Boolean).join('/') || 'manifests';
+    const count = counts.get(platform) ?? 0;
+    counts.set(platform, count + 1);
+    return `${platform} ${count}`;
+  };
   const json = jsonParser(paths, (value, path) => {
     isManifest ||= path[0] === 'schemaVersion';
     if (!v.is(DESCRIPTOR, value)) return [];
@@ -28,7 +40,7 @@ export function manifestParser(url: string): IndexParser {
     return listed(`${isIndex ? 'manifests' : 'blobs'}/${algorithm}:${hash.hex}`, repository, {
       size: value.size,
       hash,
-      series: path.join(' '),
+      series: isIndex ? platformOf(value) : path.join(' '),
       isIndex,
       fields: isIndex ? [['accept', MANIFEST_TYPES], GZIP] : [GZIP],
     });

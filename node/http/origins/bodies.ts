@@ -12,23 +12,34 @@ export function discard({ body, length }: OriginResponse): void {
 }
 
 /** Returns the start of a body, or as much of it as has arrived before an error. */
-export async function shortText({ body }: OriginResponse): Promise<string> {
-  const pieces: Buffer[] = [];
+export async function startOf(
+  body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  bytes: number,
+): Promise<Buffer> {
+  const pieces: Uint8Array[] = [];
   let length = 0;
   try {
-    for await (const piece of body as AsyncIterable<Buffer>) {
+    for await (const piece of body) {
       pieces.push(piece);
       length += piece.length;
-      if (length >= SHORT_BYTES_MAX) break;
+      if (length >= bytes) break;
     }
   } catch {
-    // The caller rejects a text that it cannot parse.
+    // The caller rejects a body that it cannot use.
   }
-  return Buffer.concat(pieces).toString();
+  return Buffer.concat(pieces);
 }
 
+export const shortText = async ({ body }: OriginResponse): Promise<string> =>
+  (await startOf(body, SHORT_BYTES_MAX)).toString();
+
 /** Returns a response that this PoP makes in place of the origin's. `now` is real Unix ms. */
-export function ownResponse(status: number, fields: Fields, text: string, now: number): OriginResponse {
+export function ownResponse(
+  status: number,
+  fields: Fields,
+  text: string | Buffer,
+  now: number,
+): OriginResponse {
   const bytes = Buffer.from(text);
   return {
     status,

@@ -12,6 +12,8 @@ type Translation = (value: string, attempt: Attempt) => string;
 /** A reference that begins with a host or with the root. The last group keeps the spelling of its path and query. */
 const FROM_ROOT = /^((?:https?:)?\/\/[^/?#\\]*|(?=\/))(.*)$/is;
 
+const LINKED = /((?:^|,)\s*<)([^<>]*)/g;
+
 /** The headers that send a client to a URL. */
 const OF_LOCATIONS = new Map<string, Translation>([
   ['location', clientReference],
@@ -21,22 +23,29 @@ const OF_LOCATIONS = new Map<string, Translation>([
 /** Further headers with paths. A link may name the origin on purpose, for example as canonical, so its host stays. */
 const OF_PATHS = new Map<string, Translation>([
   ...OF_LOCATIONS,
-  ['link', within(/((?:^|,)\s*<)([^<>]*)/g, withClientPath)],
+  ['link', within(LINKED, withClientPath)],
   ['set-cookie', within(/(;\s*path=)(\/[^;\s]+)/gi, cookiePath)],
 ]);
+/** A registry links to the next page of a list, and ECR does so with its own host. */
+const OF_REGISTRIES = new Map<string, Translation>([...OF_PATHS, ['link', within(LINKED, clientReference)]]);
 
 /** Translates the URLs in headers between the client's address and paths, and those of the origin. */
 export const withClientLocations =
   (send: Send): Send =>
   (attempt) =>
     send(isRepeatable(attempt) ? attempt : withOriginDestination(attempt)).then((response) => {
-      const translations = attempt.basePath || attempt.settings.rewrite ? OF_PATHS : OF_LOCATIONS;
+      const translations = translationsFor(attempt);
       if (!response.headers.some(([name]) => translations.has(name))) return response;
       const headers = response.headers.map(
         ([name, value]) => [name, translations.get(name)?.(value, attempt) ?? value] as const,
       );
       return { ...response, headers };
     });
+
+function translationsFor({ basePath, settings }: Attempt): ReadonlyMap<string, Translation> {
+  if (settings.originAuth?.kind === 'registry') return OF_REGISTRIES;
+  return basePath || settings.rewrite ? OF_PATHS : OF_LOCATIONS;
+}
 
 /** Applies a translation to the second group of a pattern. */
 function within(pattern: RegExp, translate: Translation): Translation {

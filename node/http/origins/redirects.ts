@@ -85,7 +85,14 @@ export class Redirects {
   async #hop(attempt: Attempt, url: URL, isFromOrigin = false): Promise<OriginResponse> {
     const path = url.pathname + url.search;
     if (isFromOrigin && isOrigin(attempt, url)) return this.#send({ ...attempt, path });
-    return this.#send({ ...elsewhere(attempt, url), headers: anonymous(attempt) });
+    const other = { ...elsewhere(attempt, url), headers: anonymous(attempt) };
+    const { originAuth, follow = [] } = attempt.settings;
+    if (originAuth?.kind !== 'registry') return this.#send(other);
+    // Another registry may want a token of its own. As with clients, it gets none of the origin's credentials.
+    return this.#send({
+      ...other,
+      settings: { ...other.settings, follow, originAuth: { kind: 'registry' } },
+    });
   }
 }
 

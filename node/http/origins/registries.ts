@@ -3,7 +3,9 @@ import * as v from 'valibot';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { linesOf } from '../semantics/fields.ts';
+import { comparablePath } from '../../../protocol/sites/patterns.ts';
+import { withoutQuery } from '../../../protocol/sites/ruling.ts';
+import { codingOf, linesOf } from '../semantics/fields.ts';
 import { type Attempt, type Send, withField } from './attempt.ts';
 import { discard, ownResponse, shortText } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
@@ -14,6 +16,8 @@ const LOGINS_MAX = 1_024;
 /** Part of a token's lifetime for which it is used, so that none expires on its way. */
 const USED_SHARE = 0.9;
 const REPOSITORY = /\/v2\/([^?]+)\/(?:blobs|manifests|tags|referrers)\/[^/]+$/;
+/** ECR refuses a password that is older than twelve hours with status 403 and this text. */
+const EXPIRED = /authorization token (?:has expired|is invalid)/i;
 const PING = [
   ['content-type', 'application/json'],
   ['docker-distribution-api-version', 'registry/2.0'],
@@ -54,9 +58,12 @@ export class Registries {
   }
 
   async fetch(attempt: Attempt, secret: string | undefined): Promise<OriginResponse> {
-    const [path = ''] = attempt.path.split('?', 1);
-    // Clients ask here whether they must log in. Some registries issue no token without a repository.
-    if (path === `${attempt.basePath}/v2/`) return ownResponse(200, PING, '{}', this.#clock.now());
+    const path = withoutQuery(attempt.path);
+    // Some registries issue no token without a repository.
+    if (isPing(attempt)) return ownResponse(200, PING, '{}', this.#clock.now());
+    // The client would get a token with the rights of this PoP.
+    if (!attempt.fills && isTokenService(comparablePath(path.slice(attempt.basePath.length))))
+      return ownResponse(404, [], '', this.#clock.now());
     const password = secret && this.#secrets.valueOf({ kind: 'registry', secret });
     const basic = password && `Basic ${Buffer.from(password).toString('base64')}`;
     const key = hash(
@@ -72,9 +79,9 @@ export class Registries {
       login.grant.catch(() => this.#logins.get(key) === login && this.#logins.delete(key));
       return login;
     };
-    const send = async (login: Login | undefined) => {
+    const send = async (login: Login | undefined, sent = attempt) => {
       const grant = await login?.grant;
-      return this.#send(grant ? withField(attempt, 'authorization', grant.authorization) : attempt);
+      return this.#send(grant ? withField(sent, 'authorization', grant.authorization) : sent);
     };
 
     let login = this.#logins.get(key);
@@ -84,7 +91,19 @@ export class Registries {
     const challenge = challengeOf(response);
     if (challenge !== undefined) {
       discard(response);
-      response = await send(renew(login, challenge));
+      login = renew(login, challenge);
+      response = await send(login);
+    }
+    if (secret && response.status === 403 && /^basic/i.test(login?.challenge ?? '')) {
+      // Only the body tells an expired password from a forbidden repository. A refused GET is no pull.
+      if (attempt.method === 'HEAD' || codingOf(response.headers) !== 'identity') {
+        discard(response);
+        response = await send(login, withField({ ...attempt, method: 'GET' }, 'accept-encoding', 'identity'));
+      }
+      const text = await shortText(response);
+      if (EXPIRED.test(text)) throw this.#secrets.refused(secret, 'it has expired');
+      const type = response.headers.filter(([name]) => name === 'content-type');
+      return ownResponse(403, type, response.status === 403 ? text : '', response.receivedAt);
     }
     if (response.status !== 401) {
       if (secret && response.status < 400) this.#secrets.accepted(secret);
@@ -115,7 +134,7 @@ export class Registries {
     const { signal: _signal, queued: _queued, ...shared } = elsewhere(attempt, url);
     const response = await this.#send({
       ...shared,
-      ...(url.origin === attempt.server.url && { server: attempt.server }),
+      ...(url.origin === attempt.server.url && { server: attempt.server, host: attempt.host }),
       method: 'GET',
       headers: [['user-agent', 'Presage'], ...(basic ? [['authorization', basic] as const] : [])],
     });
@@ -130,25 +149,38 @@ export class Registries {
   }
 }
 
+/** Whether a client asks if it must log in. */
+export const isPing = ({ path, basePath }: Attempt): boolean => withoutQuery(path) === `${basePath}/v2/`;
+
+/** Covers the paths that the preset passes on for the registry's own users. */
+const isTokenService = (path: string): boolean =>
+  /\/(?:token|auth)\/?$/i.test(path) && !/^\/v2\/.+\/manifests\/\w+$/.test(path);
+
 const challengeOf = ({ status, headers }: OriginResponse): string | undefined =>
   status === 401
     ? linesOf(headers, 'www-authenticate').find((line) => /^(?:basic|bearer)\b/i.test(line))
     : undefined;
 
 /** Returns the request for a token that a bearer challenge describes. */
-function tokenUrl(challenge: string, { server }: Attempt): URL {
+function tokenUrl(challenge: string, { server, path, clientHost }: Attempt): URL {
   const parameters = new Map(
     [...challenge.matchAll(/\b(realm|service|scope)=(?:"([^"]*)"|([^\s,]*))/gi)].map(
       ([, name = '', quoted, plain]) => [name.toLowerCase(), quoted ?? plain ?? ''],
     ),
   );
-  const url = URL.parse(parameters.get('realm') ?? '');
+  const realm = URL.parse(parameters.get('realm') ?? '');
+  // A token service on the site's own name is part of the origin.
+  const url =
+    realm?.host === clientHost && !server.named ? new URL(server.url + realm.pathname + realm.search) : realm;
   const isSafe = url?.protocol === 'https:' || (url?.protocol === 'http:' && server.url.startsWith('http:'));
   if (!url || !isSafe)
     throw unusable('the realm of the challenge is no URL, or lacks the TLS of the registry');
   const service = parameters.get('service');
   if (service) url.searchParams.set('service', service);
-  for (const scope of parameters.get('scope')?.split(' ') ?? []) url.searchParams.append('scope', scope);
+  const repository = REPOSITORY.exec(withoutQuery(path))?.[1];
+  // Clients do not rely on the challenge for the scope, so some registries state none.
+  const scopes = parameters.get('scope') || (repository && `repository:${repository}:pull`);
+  for (const scope of scopes?.split(' ') ?? []) url.searchParams.append('scope', scope);
   return url;
 }
 

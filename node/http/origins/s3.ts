@@ -1,57 +1,177 @@
-import { createHash, createHmac } from 'node:crypto';
-import { STATUS_CODES } from 'node:http';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
-import type { Attempt, Send } from './attempt.ts';
+import { sleep } from '../../../protocol/ports/waiting.ts';
+import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
+import { rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { type Attempt, type Send, withField } from './attempt.ts';
 import { discard, ownResponse, shortText } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
+import { refusalIn, withoutDocument } from './s3-errors.ts';
+import { sign } from './s3-signature.ts';
 import type { Secrets } from './secrets.ts';
 
-/** Error codes of S3 that concern the credentials, and not the object. */
-const REFUSAL =
-  /<Code>(InvalidAccessKeyId|SignatureDoesNotMatch|ExpiredToken|InvalidToken|RequestTimeTooSkewed|AuthorizationHeaderMalformed|PermanentRedirect)<\/Code>/;
 /** Headers with which a client could select something else than the object, at S3 or a compatible server. */
 const OF_STORAGE = /^x-(?:amz|goog|minio)-/;
+/** Pauses before the repetitions that S3 expects after `SlowDown` and `InternalError`, real ms. */
+const PAUSES_MS = [100, 400];
+/** Statuses whose cause is only in the document, which a response to HEAD lacks. */
+const UNEXPLAINED = new Set([400, 403]);
 
-interface Deps {
-  readonly secrets: Secrets;
-  readonly clock: Clock;
-  readonly send: Send;
+interface Access {
+  readonly region: string;
+  /** Undefined for a public bucket. */
+  readonly secret: string | undefined;
 }
 
-/** Reads one object of a bucket, with AWS Signature Version 4 unless the bucket is public. Never lists the bucket. */
-export async function fetchObject(
-  attempt: Attempt,
-  { region, secret }: { readonly region: string; readonly secret: string | undefined },
-  { secrets, clock, send }: Deps,
-): Promise<OriginResponse> {
-  const path = objectPath(attempt.path);
-  const signature = secret
-    ? await sign({ ...attempt, path }, region, secrets.valueOf({ kind: 's3', secret }), clock.now())
-    : [];
-  const headers = [...attempt.headers.filter(([name]) => !OF_STORAGE.test(name)), ...signature];
-  const response = await send({ ...attempt, path, headers });
-  const { status } = response;
-  if (isListing(response)) {
-    discard(response);
-    throw notAnObject();
+/** Reads objects of buckets, with AWS Signature Version 4 unless they are public. Never lists a bucket. */
+export class Buckets {
+  readonly #secrets: Secrets;
+  readonly #clock: Clock;
+  readonly #send: Send;
+  /** The origins that have responded as AWS, whatever their name is. */
+  readonly #ofAws = new Set<string>();
+
+  constructor(secrets: Secrets, clock: Clock, send: Send) {
+    this.#secrets = secrets;
+    this.#clock = clock;
+    this.#send = send;
   }
-  if (status < 300 || status === 304 || firstOf(response.headers, 'location') !== undefined) {
-    if (secret) secrets.accepted(secret);
+
+  async fetch(request: Attempt, access: Access): Promise<OriginResponse> {
+    const attempt = { ...request, path: withoutQuery(request.path) };
+    if (attempt.method === 'OPTIONS') return this.#read(attempt, access);
+    const response = await this.#find(attempt, access);
+    return isMissing(response) && (await this.#isFolder(attempt, access))
+      ? redirectToFolder(attempt, response)
+      : response;
+  }
+
+  /** Only AWS reads `+` as a blank. If it has no such key, one with a plus sign is found, as at other services. */
+  async #find(attempt: Attempt, access: Access): Promise<OriginResponse> {
+    const { server, path } = attempt;
+    const isAws = () => this.#ofAws.has(server.url) || /\.amazonaws\.com(?:\.cn)?$/.test(server.url);
+    if (!path.includes('+') || !hasRulesOfBlanks(attempt)) return this.#read(attempt, access);
+    if (!isAws()) {
+      const literal = await this.#read(attempt, access);
+      if (!isAws()) return literal;
+      discard(literal);
+    }
+    const response = await this.#read({ ...attempt, path: withBlanks(path) }, access);
+    return isMissing(response) ? this.#read(attempt, access) : response;
+  }
+
+  /** Whether a rule would find an index page if the path ended with a slash. */
+  async #isFolder(attempt: Attempt, access: Access): Promise<boolean> {
+    const { site, clientHost, basePath, settings } = attempt;
+    const path = attempt.path.slice(basePath.length);
+    // Browsers would read a second slash as the start of a host.
+    if (settings.rewrite || /^\/[/\\]|\.[a-z]\w*$/i.test(path)) return false;
+    const { rewritten } = rulingOf(site, clientHost, `${path}/`);
+    if (!rewritten || rewritten.endsWith('/')) return false;
+    const headers = attempt.headers.filter(([name]) => !NARROWING.has(name));
+    const index = await this.#signed(
+      { ...attempt, method: 'HEAD', path: basePath + rewritten, headers },
+      access,
+    );
+    discard(index);
+    return index.status === 200;
+  }
+
+  async #read(attempt: Attempt, access: Access): Promise<OriginResponse> {
+    const { secret, region } = access;
+    let response = await this.#signed(attempt, access);
+    // Another origin responds sooner.
+    for (const pauseMs of attempt.origins.length > 1 ? [] : PAUSES_MS) {
+      if ((response.status !== 500 && response.status !== 503) || firstOf(response.headers, 'retry-after'))
+        break;
+      discard(response);
+      await sleep(this.#clock, pauseMs);
+      response = await this.#signed(attempt, access);
+    }
+    const { status, headers } = response;
+    if (attempt.method !== 'OPTIONS' && isListing(response)) {
+      discard(response);
+      throw notAnObject();
+    }
+    if (status < 300 || status === 304 || firstOf(headers, 'location') !== undefined) {
+      if (!secret) return response;
+      this.#secrets.accepted(secret);
+      return withoutDefaultOfGoogle(response);
+    }
+    let xml = await shortText(response);
+    if (secret && attempt.method === 'HEAD' && UNEXPLAINED.has(status))
+      xml = await shortText(
+        await this.#signed({ ...withField(attempt, 'range', 'bytes=0-0'), method: 'GET' }, access),
+      );
+    const refusal = refusalIn(response, xml, region);
+    const refused = refusal && secret && this.#secrets.refused(secret, refusal.reason, refusal.remedy);
+    if (refusal?.cause === 'region')
+      throw new PresageError('ORIGIN_REGION', refusal.reason, { proxyStatus: 'proxy_configuration_error' });
+    if (refused) throw refused;
+    return withoutDocument(response);
+  }
+
+  async #signed(attempt: Attempt, { region, secret }: Access): Promise<OriginResponse> {
+    const path = objectPath(attempt.path);
+    const signature = secret
+      ? await sign(
+          { ...attempt, path },
+          region,
+          this.#secrets.valueOf({ kind: 's3', secret }),
+          this.#clock.now(),
+        )
+      : [];
+    const headers = [...attempt.headers.filter(([name]) => !OF_STORAGE.test(name)), ...signature];
+    const response = await this.#send({ ...attempt, path, headers });
+    if (firstOf(response.headers, 'server') === 'AmazonS3') this.#ofAws.add(attempt.server.url);
     return response;
   }
-  // An error of S3 quotes the access key, the session token and the name of the bucket.
-  const [, refusal] = REFUSAL.exec(await shortText(response)) ?? [];
-  if (refusal && secret) throw secrets.refused(secret, refusal);
-  const kept = response.headers.filter(([name]) => ['date', 'content-range', 'retry-after'].includes(name));
-  const text = `${STATUS_CODES[status] ?? status}\n`;
-  return ownResponse(status, [...kept, ['content-type', 'text/plain']], text, response.receivedAt);
 }
 
-/** Returns a path without its query, and encoded as S3 does when it checks a signature. */
-function objectPath(target: string): string {
-  const [path = ''] = target.split('?', 1);
+/** S3 responds with 403 for a missing object, unless the secret may list the bucket. */
+const isMissing = ({ status }: OriginResponse): boolean => status === 403 || status === 404;
+
+const withBlanks = (path: string): string => path.replaceAll('+', '%20');
+
+/** Whether the request has passed the rules that guard its path with blanks. A plus sign must be no way around them. */
+function hasRulesOfBlanks({ site, clientHost, basePath, path, settings }: Attempt): boolean {
+  const inner = path.slice(basePath.length);
+  const own = (settings.rewrite && pathBeforeRewrite(site, clientHost, settings.rewrite, inner)) || inner;
+  const passed = rulingOf(site, clientHost, own).responders;
+  const other = rulingOf(site, clientHost, withBlanks(own));
+  return (
+    other.settings.authorize === settings.authorize && other.responders.every((rule) => passed.includes(rule))
+  );
+}
+
+/** Responds as the website endpoint of S3 does. */
+function redirectToFolder({ path, clientHost, settings }: Attempt, missing: OriginResponse): OriginResponse {
+  // With the client's host, the redirect is not followed by this PoP.
+  const location = `${settings.follow ? `//${clientHost}` : ''}${path}/`;
+  const kept = missing.headers.filter(([name]) => !name.startsWith('content-'));
+  return ownResponse(
+    302,
+    [...kept, ['location', location], ['cache-control', 'max-age=60']],
+    '',
+    missing.receivedAt,
+  );
+}
+
+/** Google marks each object that needs a signature and has no Cache-Control. The signature is that of this PoP. */
+function withoutDefaultOfGoogle(response: OriginResponse): OriginResponse {
+  const { headers } = response;
+  const isDefault =
+    firstOf(headers, 'cache-control') === 'private, max-age=0' &&
+    headers.some(([name]) => /^x-(?:goog|guploader)-/.test(name));
+  return isDefault
+    ? { ...response, headers: headers.filter(([name]) => name !== 'cache-control' && name !== 'expires') }
+    : response;
+}
+
+/** Returns a path encoded as S3 does when it checks a signature. */
+function objectPath(path: string): string {
   // S3 reads an encoded slash as a slash, which the rules for paths do not.
   if (path.endsWith('/') || /%2f/i.test(path)) throw notAnObject();
   return path.replace(/%[0-9a-f]{2}|[^\w.~/-]/gi, (found) => {
@@ -68,46 +188,3 @@ const isListing = ({ status, headers }: OriginResponse): boolean =>
   !headers.some(([name]) => name === 'etag' || name === 'last-modified');
 
 const notAnObject = () => new PresageError('HTTP_FORBIDDEN', 'the URL names no object of the bucket');
-
-/** Returns the headers of the signature. `now` is real Unix ms. */
-async function sign(
-  { method, host, path }: Attempt,
-  region: string,
-  secret: string,
-  now: number,
-): Promise<Fields> {
-  const { SignatureV4 } = await import('@smithy/signature-v4');
-  const [accessKeyId = '', secretAccessKey = '', ...token] = secret.split(':');
-  const credentials = {
-    accessKeyId,
-    secretAccessKey,
-    ...(token.length > 0 && { sessionToken: token.join(':') }),
-  };
-  const signer = new SignatureV4({
-    service: 's3',
-    region,
-    credentials,
-    sha256: Sha256,
-    uriEscapePath: false,
-  });
-  const request = { method, protocol: 'https:', hostname: host, path, headers: { host } };
-  const { headers } = await signer.sign(request, { signingDate: new Date(now) });
-  return Object.entries(headers).filter(([name]) => name !== 'host');
-}
-
-/** SHA-256 of `node:crypto`, or its HMAC, in the form that the signer takes. */
-class Sha256 {
-  readonly #state: Pick<ReturnType<typeof createHmac>, 'digest'> & { update(data: Uint8Array): unknown };
-
-  constructor(key?: string | ArrayBuffer | ArrayBufferView) {
-    this.#state = key === undefined ? createHash('sha256') : createHmac('sha256', key as string | Uint8Array);
-  }
-
-  update(data: Uint8Array): void {
-    this.#state.update(data);
-  }
-
-  async digest(): Promise<Uint8Array> {
-    return this.#state.digest();
-  }
-}

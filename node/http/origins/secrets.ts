@@ -62,12 +62,30 @@ export class Secrets {
     return value;
   }
 
+  /** Reads the file of a secret again, and returns whether it has a usable value other than `used`. */
+  isRenewed({ kind, secret }: SecretName, used: string): boolean {
+    try {
+      const value = this.#read(secret);
+      if (FORMS[kind][0].test(value)) this.#values.set(secret, value);
+    } catch {
+      // The file is being replaced, and the old value may still be good.
+    }
+    return this.#values.get(secret) !== used;
+  }
+
   /** Records that an origin has refused a secret, and returns the error. `reason` must not quote the response. */
-  refused(secret: string, reason: string): PresageError {
+  refused(secret: string, reason: string, remedy = this.#howToCorrect()): PresageError {
     const what = `the origin refuses the secret "${secret}" (${reason})`;
-    const refusal = problem('SECRET_REFUSED', what, 'correct its file, and send SIGHUP', secret);
+    const refusal = problem('SECRET_REFUSED', what, remedy, secret);
     this.#refusals.set(secret, refusal);
     return new SecretError(refusal);
+  }
+
+  /** systemd copies credentials when the service starts, and never again. */
+  #howToCorrect(): string {
+    return this.#directory === process.env.CREDENTIALS_DIRECTORY
+      ? 'correct the file of LoadCredential=, and restart the service'
+      : 'correct its file, and send SIGHUP';
   }
 
   accepted(secret: string): void {

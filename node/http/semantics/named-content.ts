@@ -1,3 +1,6 @@
+import type { Ruling } from '../../../protocol/sites/ruling.ts';
+import { type Fields, firstOf } from './fields.ts';
+
 /** The hash with which a URL names its content. */
 export interface NamedHash {
   readonly algorithm: string;
@@ -16,3 +19,20 @@ export function namedHashOf(key: string): NamedHash | undefined {
 
 /** Whether a path is that of a manifest in a container registry. */
 export const isManifest = (path: string): boolean => /^[^?]+\/manifests\/[^/?]+(?:\?|$)/.test(path);
+
+/** Whether a resource is a manifest of a site that has declared its origin a registry. */
+export const isRegistryManifest = ({
+  ruling,
+  path,
+}: {
+  readonly ruling: Ruling;
+  readonly path: string;
+}): boolean => ruling.settings.originAuth?.kind === 'registry' && isManifest(path);
+
+/** Returns the digest by which a registry names the manifest of a response. */
+export const digestOf = (headers: Fields): string | undefined =>
+  /^(?:sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$/.exec(firstOf(headers, 'docker-content-digest') ?? '')?.[0];
+
+/** Replaces the tag in the key or the target of a manifest. */
+export const withDigest = <Url extends string>(url: Url, digest: string): Url =>
+  url.replace(/^([^?]*\/)[^?]*/, `$1${digest}`) as Url;

@@ -10,6 +10,7 @@ export const COMMON_ENCODINGS: string = ENCODINGS.join(', ');
 export const VARIANT_LENGTH_MAX = 1024;
 /** Maximum number of members of a header that are weighted and sorted. */
 const MEMBERS_MAX = 32;
+const MANIFEST_TYPE = /^application\/vnd\.(?:docker|oci)\./;
 /** The header that tells the origin the scheme. All responses vary by it, because origins rarely say so. */
 export const SCHEME_FIELD = 'x-forwarded-proto';
 export const HTTPS_VARIANT = `${SCHEME_FIELD}\n=https\n`;
@@ -114,6 +115,8 @@ function canonicalValue(name: string, lines: readonly string[]): string {
   if (name === 'accept-encoding') return canonicalEncodings(lines);
   const members = fewMembersOf(lines);
   if (!members) return lines.join(',');
+  // Docker lists its types in random order. Other servers than registries may prefer the first type.
+  if (name === 'accept' && members.some((type) => MANIFEST_TYPE.test(type))) return members.sort().join(',');
   if (name !== 'accept-language' && name !== 'accept-charset') return members.join(',');
   return members
     .map(weighted)

@@ -9,13 +9,14 @@ import { coded, PresageError } from '../../../protocol/errors.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { sleep } from '../../../protocol/ports/waiting.ts';
+import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { isNamedInWatch } from '../../../protocol/sites/watching.ts';
 import { keyOf } from '../ahead/reader.ts';
 import { readIndex } from '../formats/indexes.ts';
-import { hashOf, isLacking, type Listed, MANIFEST_TYPES, type Probe } from '../formats/listing.ts';
+import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { isManifest } from '../semantics/named-content.ts';
+import { isRegistryManifest } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import {
   Comparison,
@@ -26,6 +27,7 @@ import {
   stablePathOf,
   TOO_MANY_INDEXES,
 } from './comparison.ts';
+import { type ImageDeps, Images } from './images.ts';
 import { IndexRequests, type RequestDeps } from './requests.ts';
 
 /** Of a suite with more package lists, only those that clients use are read. Debian has ten architectures. */
@@ -41,7 +43,7 @@ const SLICE_MS = 2;
 /** The `revision` of a sitemap index within another. Each check reads it, to learn which sitemaps it names. */
 const NESTED = 'nested';
 
-export interface CheckDeps extends RequestDeps {
+export interface CheckDeps extends RequestDeps, ImageDeps {
   readonly clock: Clock;
   readonly versions: IndexVersions;
   /** Resolves when the names are on disk. */
@@ -121,6 +123,10 @@ export class Check {
     const family = key.replace(/\/manifests\/[^/]+$/, '/tags/list') as ResourceKey;
     const reading = { key, inner: '', family, isNew: uploadedAt > 0, depth: 0 };
     const last = await this.#deps.versions.get(key, '');
+    const digest =
+      isRegistryManifest({ ruling: rulingOfKey(this.#site, key), path: key }) &&
+      (await this.#requests.digestOf(key));
+    if (digest) return this.#followTag(digest, family, last);
     const revision = hash('sha256', lists.join());
     const found = await this.#read(reading, last, revision);
     if (!found) return;
@@ -131,6 +137,17 @@ export class Check {
     const validators = this.#failure || this.#hidesChanges ? [] : found.headers;
     const version = this.#versionOf('', revision, withRemark(found.names, this.#remark), validators);
     if (this.#isChanged || !isSame(last, version)) await this.#put(version);
+  }
+
+  /** The version of a tag is only its digest, because reading a manifest from the registry costs a pull. */
+  async #followTag(digest: string, family: ResourceKey, last: IndexVersion | undefined): Promise<void> {
+    const { key, uploadedAt } = this.#watch;
+    const [before] = /sha\d+:[0-9a-f]+/.exec(last?.etag ?? '') ?? [];
+    if (digest === before) return;
+    const images = new Images(this.#deps, this.#site, this.#scheme, uploadedAt > (last?.readAt ?? 0));
+    await this.#publish({ index: family, files: await images.newFiles(key, digest, before) });
+    await this.#prune();
+    await this.#put(this.#versionOf('', '', UNREAD, [['etag', `"${digest}"`]]));
   }
 
   /** Reads the indexes that an `outer` one names. */
@@ -258,7 +275,6 @@ export class Check {
     const earlier = last && (await this.#inSteps(Names.unpack(last.names)));
     const url = `${this.#scheme}://${key}`;
     const comparison = new Comparison(this.#site, url, { names: earlier, isNew, moved: this.#moved });
-    if (!listed) for (const file of manifestItself(url, response)) comparison.add(file);
     for await (const files of readIndex(url, response.headers, verified(response, listed), this.#probe)) {
       for (const file of this.#withoutUnusedLists(files)) comparison.add(file);
       await this.#pause();
@@ -389,18 +405,6 @@ const isSame = (a: IndexVersion | undefined, b: IndexVersion): boolean =>
   a.lastModified === b.lastModified &&
   a.revision === b.revision &&
   Buffer.compare(a.names, b.names) === 0;
-
-/** Docker resolves a tag, and then requests the manifest by its digest. */
-function manifestItself(url: string, { headers }: OriginResponse): Listed[] {
-  const [algorithm = '', hex] = firstOf(headers, 'docker-content-digest')?.split(':') ?? [];
-  const digest = isManifest(url) && hashOf(algorithm, hex);
-  if (!digest) return [];
-  const fields: Fields = [
-    ['accept', MANIFEST_TYPES],
-    ['accept-encoding', 'gzip'],
-  ];
-  return [{ url: url.replace(/[^/]+$/, `${algorithm}:${digest.hex}`), series: 'manifest', fields }];
-}
 
 /** While a mirror is being updated, an index may differ from the one that the outer index names. */
 async function* verified({ body }: OriginResponse, listed: Listed | undefined): AsyncGenerator<Uint8Array> {

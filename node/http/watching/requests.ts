@@ -9,7 +9,7 @@ import { discard } from '../origins/bodies.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { isManifest, namedHashOf } from '../semantics/named-content.ts';
+import { digestOf, isManifest, namedHashOf } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 
 export interface RequestDeps {
@@ -42,6 +42,14 @@ export class IndexRequests {
     discard(response);
     if (isFailing(response.status)) throw refusalOf(key, response);
     return response.status;
+  }
+
+  /** Returns the digest for which a tag stands, unless the registry states none. Throws like `fetchIfChanged`. */
+  async digestOf(tag: ResourceKey): Promise<string | undefined> {
+    const response = await this.#fetch('HEAD', tag, []);
+    discard(response);
+    if (response.status !== 200) throw refusalOf(tag, response);
+    return digestOf(response.headers);
   }
 
   /** Returns undefined if the index is still the `last` version. An error for a status has that in `data.status`. */
@@ -94,7 +102,7 @@ export class IndexRequests {
 
 const isFailing = (status: number): boolean => (status >= 500 && status !== 501) || status === 429;
 
-function refusalOf(key: ResourceKey, { status, headers }: OriginResponse): PresageError {
+export function refusalOf(key: ResourceKey, { status, headers }: OriginResponse): PresageError {
   // Queries may contain secrets.
   const target = firstOf(headers, 'location')?.split('?', 1)[0]?.slice(0, 200);
   const hint = target ? `; name ${target} in \`watch\`, or its host in \`follow\`` : '';

@@ -7,6 +7,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { isWatched, matchesWatch, watchingOf } from '../../../protocol/sites/watching.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Served } from '../cache/observation.ts';
+import { isRegistryManifest } from '../semantics/named-content.ts';
 
 /** Time between two reports of the use of an index, real ms. */
 const REPORT_MS = 3_600_000;
@@ -39,7 +40,9 @@ export class IndexUses {
       return;
     }
     const now = this.#clock.monotonic();
-    if (source.kind === 'pass' || request.hasAuthorization || now < (this.#seen.get(resolved) ?? 0)) return;
+    // The HEAD with which a pull begins is passed on.
+    const isPassed = source.kind === 'pass' && !isRegistryManifest(resolved);
+    if (isPassed || request.hasAuthorization || now < (this.#seen.get(resolved) ?? 0)) return;
     if (this.#report(resolved, isHttps, now)) this.#seen.set(resolved, now + REPORT_MS);
   }
 

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import * as v from 'valibot';
@@ -162,9 +162,15 @@ describe('A standalone daemon', () => {
         socket.on('error', reject);
       });
     expect(await named()).toBe('first');
+    const problems = async () => String((await secure.rpc<{ lacks: string[] }>('status')).lacks);
+    writeFileSync(files.key, '');
+    secure.process.kill('SIGHUP');
+    await until('the empty key is reported', async () => (await problems()).includes(files.key));
+    expect(await named()).toBe('first');
     make('second');
     secure.process.kill('SIGHUP');
     await until('the renewed certificate is shown', async () => (await named()) === 'second');
+    await until('the problem is gone', async () => !(await problems()).includes(files.key));
     expect(await secure.stop()).toBe(0);
   });
 

@@ -1,4 +1,5 @@
 import { ResponseParser } from '../../../node/http/origins/http1/response-parser.ts';
+import { refusalIn } from '../../../node/http/origins/s3-errors.ts';
 import { FIELD_VALUE } from '../../../protocol/wire/http-metadata.ts';
 import { bytesOf, mustHold, type Target } from '../target.ts';
 
@@ -48,6 +49,20 @@ export const originTargets: readonly Target[] = [
       const parts = partsOf(input, input.length);
       mustHold(parts === partsOf(input, 3), 'the result depends on how the bytes are split');
       return parts.length;
+    },
+  },
+  {
+    name: 'bucket-error',
+    shape: 'text',
+    seeds: [
+      '<Error><Code>ExpiredToken</Code></Error>',
+      '<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>',
+    ].map(bytesOf),
+    words: ['<Code>', '</Code>', '<Region>', "expecting '"],
+    run(input) {
+      const refusal = refusalIn({ status: 400, headers: [] }, Buffer.from(input).toString(), 'us-east-1');
+      mustHold(/^[\w -]{0,64}$/.test(refusal?.reason ?? ''), 'the reason quotes the document');
+      return refusal;
     },
   },
 ];

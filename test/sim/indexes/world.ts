@@ -2,10 +2,12 @@ import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { WatchState } from '../../../actors/indexes/watcher.ts';
 import { loadConfig } from '../../../node/config/config.ts';
+import { ownResponse } from '../../../node/http/origins/bodies.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Hub } from '../../hub.ts';
 import { addressIn, charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
 import type { ClientRequest } from '../world/client.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
@@ -39,9 +41,11 @@ export class Publisher {
   readonly files = new Map<string, File>();
   readonly seen: Seen[] = [];
   readonly pops: SimulatedPop[];
+  /** Responds in place of `files`. */
+  hub: Hub | undefined;
   readonly #clock = new VirtualClock();
 
-  private constructor(count: number, site: Partial<Site>, passive?: number) {
+  private constructor(count: number, site: Partial<Site>, passive?: number, epochMs = 30_000) {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 20, maxMs: 40, stragglers: 0 };
@@ -57,7 +61,7 @@ export class Publisher {
       memory: { ...base.memory, history: 8 << 20 },
     };
     const work = new SharedWork();
-    this.pops = credentialsOf(count, count, charterOf(30_000, 1, { shield: 'auto', ...site })).map(
+    this.pops = credentialsOf(count, count, charterOf(epochMs, 1, { shield: 'auto', ...site })).map(
       (credentials, index) =>
         new SimulatedPop({
           index,
@@ -82,8 +86,9 @@ export class Publisher {
     site: Partial<Site>,
     files: Readonly<Record<string, File>>,
     passive?: number,
+    epochMs?: number,
   ): Promise<Publisher> {
-    const publisher = new Publisher(count, site, passive);
+    const publisher = new Publisher(count, site, passive, epochMs);
     for (const [path, file] of Object.entries(files)) publisher.files.set(path, file);
     for (const pop of publisher.pops) void pop.start();
     await publisher.pass(8);
@@ -158,6 +163,12 @@ export class Publisher {
     const fetch = async ({ method, path, headers }: OriginRequest): Promise<OriginResponse> => {
       const requestedAt = clock.now();
       await new Promise<void>((resolve) => void clock.after(ORIGIN_MS, resolve));
+      if (this.hub) {
+        const reply = this.hub.respond(method, path);
+        this.seen.push({ pop, method, path, headers: new Map(headers), status: reply.status });
+        const fields = Object.entries(reply.headers).map(([name, value = '']) => [name, value] as const);
+        return { ...ownResponse(reply.status, [], reply.text, clock.now()), headers: fields, requestedAt };
+      }
       const file = this.files.get(path) ?? (path.startsWith('/files/') ? { body: path } : undefined);
       const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
       const etag = `"${hash('sha256', body)}"`;

@@ -63,7 +63,7 @@ describe.runIf(installed(...S3_PROGRAMS))('A private bucket', () => {
   const problems = async () =>
     (await pop.rpc<{ lacks: string[] }>('status')).lacks.filter((lack) => lack.includes('secret'));
 
-  it('reports a missing secret and a wrong one, and takes the right one at SIGHUP', async () => {
+  it('reports a missing secret and a wrong one, and takes the right one without a signal', async () => {
     expect([(await get('/')).status, await problems()]).toEqual([
       502,
       [expect.stringContaining('"bucket" is missing')],
@@ -74,7 +74,6 @@ describe.runIf(installed(...S3_PROGRAMS))('A private bucket', () => {
       [expect.stringContaining('SignatureDoesNotMatch')],
     ]);
     writeFiles(secrets, { bucket: `${KEY}:${SECRET}\n` });
-    pop.process.kill('SIGHUP');
     await until('the secret is accepted', async () => (await get('/')).status === 200);
     expect(await problems()).toEqual([]);
   });
@@ -85,6 +84,7 @@ describe.runIf(installed(...S3_PROGRAMS))('A private bucket', () => {
       texts.push((await get(path)).text);
     expect(texts).toEqual(['home', 'home', 'docs', 'odd', 'odd']);
     expect((await get('/docs/')).headers['cache-status']).toContain('; hit');
+    expect(await get('/docs')).toMatchObject({ status: 302, headers: { location: '/docs/' } });
     expect(await get('/missing')).toMatchObject({ status: 404, text: 'Not Found\n' });
     for (const method of ['PUT', 'DELETE']) expect((await get('/index.html', {}, method)).status).toBe(405);
   });

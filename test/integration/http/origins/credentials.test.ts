@@ -100,8 +100,8 @@ describe('A registry with tokens', () => {
     });
     const auth = 'originAuth = { kind = "registry", secret = "login" }';
     const edge = await edgeFor(`origin = "${origin.url}"\n${auth}\n${toml}`, { login: password });
-    const pull = async (repository: string, tag = 'v1') =>
-      (await edge.get(`/v2/${repository}/manifests/${tag}`)).status;
+    const pull = async (repository: string, name = 'v1') =>
+      (await edge.get(`/v2/${repository}/blobs/${name}`)).status;
     return { valid, service, origin, edge, pull };
   }
   const LISTED = 'follow = ["127.0.0.1"]';

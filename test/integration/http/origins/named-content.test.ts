@@ -1,7 +1,8 @@
 import { hash, randomBytes } from 'node:crypto';
+import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { WINDOW_BYTES } from '../../../../node/http/fills/streaming-body.ts';
-import { edgeFor, FRESH, replying, server } from './rig.ts';
+import { edgeFor, FRESH, server } from './rig.ts';
 
 describe('Content that its URL names by hash', () => {
   it.each([
@@ -27,27 +28,28 @@ describe('Content that its URL names by hash', () => {
   });
 });
 
-describe('HEAD at a registry', () => {
-  it('stores a manifest whose body arrives long after the client has left', async () => {
-    const origin = await server((_request, response) => {
-      response.writeHead(200, { 'content-length': 8 }).flushHeaders();
-      setTimeout(() => response.end('manifest'), 700);
-    });
-    const edge = await edgeFor(`origin = "${origin.url}"\npreset = "oci"`);
-    const head = async () => (await edge.get('/v2/app/manifests/v1', {}, 'HEAD')).headers['cache-status'];
-    await expect.poll(head, { interval: 600, timeout: 10_000 }).toContain('; hit');
-    expect(origin.seen).toHaveLength(1);
-  });
-
-  it('stores a manifest, but downloads no layer', async () => {
-    const origin = await server(replying(200, {}, 'manifest'));
-    const edge = await edgeFor(`origin = "${origin.url}"\npreset = "oci"`);
-    for (const path of ['manifests/v1', 'manifests/v1', 'blobs/sha256:0'])
-      expect(await edge.get(`/v2/app/${path}`, {}, 'HEAD')).toMatchObject({
-        status: 200,
-        headers: { 'content-length': '8' },
-      });
-    expect((await edge.get('/v2/app/manifests/v1')).text).toBe('manifest');
-    expect(origin.seen.map(({ method }) => method)).toEqual(['GET', 'HEAD']);
-  });
+describe('Content with Content-Encoding that its URL names by hash', () => {
+  it.each([
+    ['decoded', 100, 1],
+    ['coded', 100, 1],
+    ['other', 100, 2],
+    ['coded', 5 << 20, 1],
+    ['other', 5 << 20, 2],
+  ] as const)(
+    'with the hash of the %s bytes and a size of %i is fetched %i times',
+    async (named, size, fetches) => {
+      const decoded = randomBytes(size);
+      const coded = gzipSync(decoded, { level: 0 });
+      const fields = { ...FRESH, 'content-encoding': 'gzip', 'content-length': coded.length };
+      const origin = await server((_request, response) => void response.writeHead(200, fields).end(coded));
+      const edge = await edgeFor(`origin = "${origin.url}"`);
+      const path = `/v2/app/blobs/sha256:${hash('sha256', { decoded, coded, other: '' }[named])}`;
+      for (const _ of ['first', 'second']) {
+        expect((await edge.get(path, { 'accept-encoding': 'gzip' })).body.equals(coded)).toBe(true);
+        await expect.poll(() => edge.observations).not.toEqual([]);
+        await edge.edge.fills.finish(edge.observations[0]!.key16, { network: 'test' });
+      }
+      expect(origin.seen).toHaveLength(fetches);
+    },
+  );
 });
