@@ -12,7 +12,7 @@ import { ReplicaSigner } from '../replication/signer.ts';
 import type { PopBase } from './pop-base.ts';
 
 /** Reasons not to store a response that say nothing about the next one. */
-const BY_CHANCE = new Set(['partial', 'overload']);
+const BY_CHANCE = new Set(['partial', 'cookie', 'unchanged', 'overload']);
 
 /** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
 export function createPuller(

@@ -78,12 +78,11 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
 
 /** Each step continues at once if it has nothing to wait for, so a plain pass creates no promise. */
 function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
-  const { growth, unshared } = parts.misses;
+  const { growth } = parts.misses;
   return after(choose(parts, exchange), (chosen) =>
-    after(exchange.request.range === undefined ? chosen : growth.follow(exchange, chosen), (reply) => {
-      unshared.observe(exchange, reply);
-      return deliver(parts, exchange, reply);
-    }),
+    after(exchange.request.range === undefined ? chosen : growth.follow(exchange, chosen), (reply) =>
+      deliver(parts, exchange, reply),
+    ),
   );
 }
 

@@ -3,6 +3,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { isNamed } from '../../../protocol/sites/conditions.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { Ruling } from '../../../protocol/sites/ruling.ts';
@@ -185,6 +186,16 @@ export class EdgeRequest {
     );
   }
 
+  /** The Cookie header as it came, in one line. */
+  get allCookies(): string {
+    const raw = this.#withAllCookies ?? this.raw;
+    return raw.filter((_, at) => at % 2 === 1 && isNamed(raw[at - 1] ?? '', 'cookie')).join('; ');
+  }
+
+  get isRestored(): boolean {
+    return this.#isRestored;
+  }
+
   /** Takes back the changes that were made for the sake of sharing. The response must then not be stored. */
   restore(): void {
     this.raw = this.#withAllCookies ?? this.raw;
@@ -286,8 +297,13 @@ export class EdgeRequest {
         (isSuspicious(name, value, harmless) && !(needsConsent && SIGNING_FIELDS.test(name)))) &&
       (name === 'via' || !isDropped(name, isVerbatim));
     const lines = endToEnd(this.raw, isUnknown).map(([name, value]) => `${name}: ${value}`);
-    const isUsual = !resolved || path === resolved.path || isUsualSpelling(path, resolved.path);
-    return isUsual ? lines : [...lines, `:path: ${path}`];
+    if (resolved && path !== resolved.path && !isUsualSpelling(path, resolved.path))
+      lines.push(`:path: ${path}`);
+    // No request of Presage can stand in for this one, so its cookies must select its response.
+    const addsCookies = lines.length > 0 && !needsConsent && !resolved?.ruling.settings.key?.cookies;
+    if (!addsCookies) return lines;
+    const cookies = this.#received('cookie').filter((value) => !isUnknown('cookie', value));
+    return [...lines, ...cookies.map((value) => `cookie: ${value}`)];
   }
 
   #received(name: string): readonly string[] {

@@ -103,7 +103,7 @@ export function reuseOf(
     if (maxAge === INVALID || (maxAge !== undefined && age > maxAge * 1000)) return 'revalidate';
     const minFresh = directives.seconds('min-fresh');
     if (typeof minFresh === 'number' && -staleness < minFresh * 1000) return 'revalidate';
-    if (directives.has('max-stale') && staleness >= 0 && !stored.limits.forbidden) {
+    if (directives.has('max-stale') && staleness >= 0 && !stored.limits.forbidden && !stored.mayBePersonal) {
       const limit = directives.seconds('max-stale');
       if (directives.unqualified('max-stale') || (typeof limit === 'number' && staleness <= limit * 1000))
         return 'fresh';

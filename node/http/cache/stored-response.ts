@@ -38,7 +38,7 @@ export function ruleOf(
   const sharesCookies = site.shareCookies === true;
   const { ignore, staleIfError } = settings;
   if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
-    return { heuristic: undefined, sharesCookies };
+    return { key, heuristic: undefined, sharesCookies };
   const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
   return { key, heuristic, sharesCookies, lifetime, ignore, staleIfError };
 }
@@ -189,7 +189,9 @@ export const bodyIdOf = (file: SlicedFile | undefined, content: string): string 
   file ? `${file.size} ${file.validator}` : content;
 
 /** The age of a response and the limits on its reuse. */
-export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
+export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'> & {
+  readonly mayBePersonal?: boolean;
+};
 
 /** Returns the value of Age, seconds. */
 export const ageOf = ({ bornAt }: Aged, now: number): number =>

@@ -43,7 +43,7 @@ export class Cacheability {
   /** The last response that could not be reused, by resource and unknown request headers. Times are monotonic ms. */
   readonly #last = new BoundedMap<
     string,
-    { readonly site: SiteId; readonly status: number; readonly at: number; until: number }
+    { readonly site: SiteId; readonly at: number; readonly until: number }
   >(REMEMBERED_MAX);
   readonly #streaks = new BoundedMap<number, Streak>(REMEMBERED_MAX);
   readonly #reusable = new BoundedMap<Key16, SiteId>(REMEMBERED_MAX);
@@ -102,10 +102,10 @@ export class Cacheability {
     const site = asked.resolved.site.id;
     // Any client can provoke errors, with URLs that do not exist.
     const isSuccess = status < 400;
-    this.#last.set(id, { site, status, at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
+    this.#last.set(id, { site, at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
     if (!isSuccess) return;
     if (id === asked.resolved.key16) this.refused(asked.resolved);
-    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { site, status, at, until: at + REMEMBER_MS });
+    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { site, at, until: at + REMEMBER_MS });
   }
 
   /** Counts a response against the pattern of its URL. */
@@ -120,26 +120,8 @@ export class Cacheability {
     return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
   }
 
-  /** Whether the last response to such a request could not even be stored. */
-  isUnshareable(asked: Asked): boolean {
-    const { key16 } = asked.resolved;
-    return this.#reasons.has(key16) && (this.#isRemembered(key16) || this.#isRemembered(idOf(asked)));
-  }
-
-  /** Keeps `isUnshareable` true for longer, unless that is due to an error that may have ended. */
-  stillUnshareable(asked: Asked): void {
-    const now = this.#clock.monotonic();
-    for (const id of [asked.resolved.key16, idOf(asked)]) {
-      const last = this.#last.get(id);
-      if (!last || last.until <= now) continue;
-      if (last.status < 400) last.until = now + REMEMBER_MS;
-      else if (last.status === 401 || last.status === 403) last.until = now + PASS_MS;
-    }
-  }
-
-  /** Whether the last responses for similar URLs could not be reused. */
-  resemblesUnshareable(resource: Resource): boolean {
-    return this.#streakOf(resource) > 0;
+  hasBeenReusable(key16: Key16): boolean {
+    return this.#reusable.has(key16);
   }
 
   /** Whether the last response for a similar URL could be reused. */

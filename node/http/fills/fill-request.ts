@@ -17,6 +17,8 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
     needsConsent: asked.needsConsent,
     directives: asked.directives,
     isBackground: asked.isBackground,
+    isRestored: asked.isRestored,
+    isForMember: asked.isForMember,
     uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
     stored: undefined,
     staleIfError: false,

@@ -107,6 +107,10 @@ export interface Asked {
   readonly isBackground: boolean;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
+  /** See `StoringRequest.isRestored`. */
+  readonly isRestored?: boolean | undefined;
+  /** Whether Presage asks as a guest, while a client with cookies waits. */
+  readonly isForMember?: boolean | undefined;
 }
 
 /** The circumstances of one fill, which its purpose cannot know. */

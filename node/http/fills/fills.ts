@@ -28,6 +28,7 @@ import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled }
 import { fillFor, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Manifests } from './manifests.ts';
+import { Guests } from './guests.ts';
 import { Patience } from './patience.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
@@ -49,6 +50,7 @@ export class Fills {
   readonly cacheability: Cacheability;
   readonly manifests: Manifests;
   readonly pauses: Pauses;
+  readonly guests: Guests;
   readonly #commonVariants: CommonVariants;
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
@@ -64,6 +66,7 @@ export class Fills {
     this.#context = context;
     this.slicer = new Slicer(context);
     this.cacheability = new Cacheability(context.deps.clock);
+    this.guests = new Guests(context, this.cacheability);
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.manifests = new Manifests(context, this);
@@ -72,9 +75,9 @@ export class Fills {
     this.#writer = new FillWriter(context, this.cacheability, (fill) => this.withdraw(fill));
   }
 
-  /** Whether the last storable response for this resource had a Vary header. */
-  varies(key16: Key16): boolean {
-    return (this.#varyNames.get(key16)?.length ?? 0) > 0;
+  /** Returns the names in Vary of the last storable response for a resource. */
+  varyNamesOf(key16: Key16): readonly string[] {
+    return this.#varyNames.get(key16) ?? [];
   }
 
   /** Whether a request would probably join a fill instead of starting one. */
@@ -130,7 +133,8 @@ export class Fills {
       requester.signal?.removeEventListener('abort', cancel);
       const why = whyNotStored(request, this.#context.termsOf(resolved, response, response.receivedAt));
       if (why) {
-        this.#notStorable(request, response.status, why);
+        if (this.guests.withholds(request, response)) this.cacheability.explain(resolved.key16, why);
+        else this.#notStorable(request, response.status, why);
         return { kind: 'uncacheable', why, ticket, response, requestedAt, receivedAt };
       }
       const fill = this.#begin(request, ticket, async (begun) =>
@@ -296,7 +300,7 @@ export class Fills {
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
     const hasFailed = isFailure(status);
-    const isAwaited = !isSlice && !request.isBackground;
+    const isAwaited = !isSlice && (!request.isBackground || request.isForMember);
     const held =
       hasFailed && isAwaited ? heldAfterFailure(this.#context, resolved, lines, request.stored) : undefined;
     if (hasFailed && (request.staleIfError || this.#context.standIns.allows(held))) {
@@ -312,6 +316,11 @@ export class Fills {
     };
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
     if (held && !isFailure(held.status)) return uncacheable('status');
+    if (!isSlice && this.guests.withholds(request, response)) {
+      // The waiting requests now take another way, and must not find this fill again.
+      this.withdraw(fill);
+      return uncacheable(request.isRestored ? 'unchanged' : 'cookie');
+    }
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.

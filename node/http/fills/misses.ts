@@ -23,18 +23,24 @@ import { Fill, type FillRequest } from './fill.ts';
 import { fillFor, isSolitary } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
+import { mustRestore, type Way } from './guests.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { clientRequest, detached } from './requests.ts';
-import { UnsharedReads } from './unshared-reads.ts';
+import { clientRequest, detached, guestRequest, unchangedRequest } from './requests.ts';
 
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
 const VIDEO_PATH = /\.(?:mp4|m4v|mov|webm|mkv|ogv)$/i;
 
+const REQUESTS = {
+  keyed: clientRequest,
+  unchanged: unchangedRequest,
+  alone: unchangedRequest,
+  guest: guestRequest,
+};
+
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
   readonly growth: Growth;
-  readonly unshared: UnsharedReads;
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #lookup: Lookup;
@@ -48,7 +54,6 @@ export class Misses {
     this.#cache = cache;
     this.#lookup = lookup;
     this.#fills = fills;
-    this.unshared = new UnsharedReads(context, fills.cacheability);
     this.#outcomes = new Outcomes(context, cache, fills);
     this.growth = new Growth(context, {
       find: (exchange) => this.#afterDelay(exchange),
@@ -68,14 +73,13 @@ export class Misses {
     }
     const meanwhile = stale && this.#whileOriginHangs(exchange, stale);
     if (meanwhile) return orElse(meanwhile, () => this.fetch(exchange, { why }, isDelayed));
-    if (this.unshared.applies(exchange, stale !== undefined)) return this.unshared.forward(exchange, why);
     if (!canFill(request, stale)) return this.#forward(exchange, why, stale?.stored);
     return this.#try({ exchange, why, stale, isDelayed, attempts: 0, askPeers: true, uncollapsed: false });
   }
 
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
-    const asked = clientRequest(this.#context, exchange);
+    const asked = REQUESTS[this.#wayOf(exchange, stale.stored)](this.#context, exchange);
     const details = { stored: stale.stored, staleIfError: this.#context.standIns.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
     await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
@@ -85,7 +89,7 @@ export class Misses {
   async #pastEnd(exchange: Exchange, stored: StoredResponse | undefined): Promise<Reply> {
     const stale = stored && { stored, validity: this.#context.deps.index.validity(stored.replica) };
     const why = 'partial';
-    if (!canFill(exchange.request, undefined)) return forwardRead(this.#context, exchange, { why });
+    if (!canFill(exchange.request, undefined)) return this.#forward(exchange, why, undefined);
     const how = { isDelayed: true, isPastEnd: true, attempts: 0, askPeers: false, uncollapsed: false };
     return this.#try({ exchange, why, stale, ...how });
   }
@@ -106,6 +110,7 @@ export class Misses {
 
   /** Proxies a request that cannot fill the store. A HEAD gets the stale response if the origin fails. */
   #forward(exchange: Exchange, why: Forwarded, stored: StoredResponse | undefined): Soon<Reply> {
+    if (!stored && mustRestore(exchange.request)) exchange.request.restore();
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
     const { standIns } = this.#context;
@@ -151,7 +156,7 @@ export class Misses {
     if (!ending) return undefined;
     const isParticular =
       this.#fills.cacheability.skipsCollapsing({ resolved, lines: request.lines }) ||
-      this.#fills.varies(resolved.key16) ||
+      this.#fills.varyNamesOf(resolved.key16).length > 0 ||
       !request.directives.empty;
     if (!isParticular) return undefined;
     return ending.done.then(() => {
@@ -169,13 +174,10 @@ export class Misses {
     // The last attempt may have brought a stale response from a peer.
     const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
     if (meanwhile) return meanwhile;
-    // The fill that this request has waited for may have shown that its URL is not shareable.
-    if (miss.attempts > 0 && this.unshared.applies(exchange, true))
-      return this.unshared.forward(exchange, why);
     const isPassed = this.#fills.cacheability.isPassed({ resolved, lines: request.lines });
     const isNarrowed = request.conditional || request.range !== undefined;
     if ((isPassed && isNarrowed && !miss.stale) || miss.attempts >= ATTEMPTS_MAX)
-      return forwardRead(this.#context, exchange, { why });
+      return this.#forward(exchange, why, undefined);
     miss.attempts += 1;
     const wanted = this.#fillFor(miss, isPassed);
     const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
@@ -200,11 +202,17 @@ export class Misses {
     return orElse(found.reply, () => this.fetch(exchange, { why: found.why }, true));
   }
 
+  #wayOf(exchange: Exchange, stale: StoredResponse | undefined): Way {
+    return this.#fills.guests.wayOf(exchange, stale, this.#fills.varyNamesOf(exchange.resolved.key16));
+  }
+
   #fillFor(miss: Miss, isPassed: boolean): FillRequest {
     const { exchange, stale } = miss;
     const { request, resolved } = exchange;
     const { cacheability } = this.#fills;
-    const asked = clientRequest(this.#context, exchange);
+    const usual = this.#wayOf(exchange, stale?.stored);
+    const way = usual === 'guest' && (miss.uncollapsed || miss.isPastEnd) ? 'alone' : usual;
+    const asked = REQUESTS[way](this.#context, exchange);
     const isShared = !asked.uncollapsed;
     const unsliced = this.#outcomes.unsliced.get(resolved.key16);
     const growingSize = this.growth.growingSize(resolved.key16);
@@ -214,8 +222,11 @@ export class Misses {
     // Skip peers if this exact URL was just uncacheable. They may have a copy from before.
     const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
     const isAlone =
-      miss.uncollapsed || cacheability.skipsCollapsing(asked) || (isFirstRange && unsliced === 'pass');
-    const own = isAlone ? { ...asked, uncollapsed: true } : asked;
+      way === 'alone' ||
+      miss.uncollapsed ||
+      cacheability.skipsCollapsing(asked) ||
+      (isFirstRange && unsliced === 'pass');
+    const own = isAlone && way !== 'guest' ? { ...asked, uncollapsed: true } : asked;
     const details = {
       stored: stale?.stored,
       staleIfError: this.#context.standIns.allows(stale?.stored),
@@ -224,6 +235,7 @@ export class Misses {
     };
     if (request.method === 'HEAD') return fillFor('resolution', own, details);
     if (!isFirstRange && !miss.isPastEnd) return fillFor('client', own, details);
+    if (way === 'guest') return fillFor('range', own, details);
     const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
     if (miss.isPastEnd) {
       const stored =
@@ -234,7 +246,8 @@ export class Misses {
     const isDoubted =
       cacheability.whyUncacheable(resolved.key16) || !cacheability.resemblesShareable(resolved);
     // With the open range of a player, the origin would fill all buffers for it.
-    const opensVideo = opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
+    const opensVideo =
+      way === 'keyed' && opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
     return fillFor('range', own, opensVideo ? details : { ...details, ownRange });
   }
 }

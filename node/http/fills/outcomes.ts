@@ -150,7 +150,7 @@ export class Outcomes {
     const source = { why: miss.why, isCollapsed: !joined.leader, ...OBTAINED[how] };
     return {
       ...this.#cache.storedReply(stored, source, now),
-      personal: joined.leader ? personal : undefined,
+      personal: isOwn(joined) ? personal : undefined,
       ended: (sent) => retainAfterRange(miss, joined, sent),
     };
   }
@@ -158,11 +158,12 @@ export class Outcomes {
   /** Whether a request may use the replica with which its fill has ended. */
   #mayUse(
     miss: Miss,
-    { fill, leader }: Joined,
+    joined: Joined,
     how: Of<'stored'>['how'],
     stored: StoredResponse,
     now: number,
   ): boolean {
+    const { fill } = joined;
     const { index } = this.#context.deps;
     const { request } = miss.exchange;
     const { replica } = stored;
@@ -175,8 +176,8 @@ export class Outcomes {
       // The fill lasts until that replica is stored, and the next attempt must not join it again.
       if (how === 'peer') this.#fills.withdraw(fill);
       // Another response may have replaced the one that the origin has just confirmed for this request.
-      const isOwn = isSelected && leader && how !== 'peer';
-      return isOwn && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);
+      const isConfirmedForIt = isSelected && isOwn(joined) && how !== 'peer';
+      return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);
     }
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
@@ -186,7 +187,7 @@ export class Outcomes {
     const needsOwn =
       how === 'peer'
         ? miss.why === 'request' && reuseOf(miss.stale, request, now) !== 'fresh'
-        : !leader && stored.lifetimeMs === 0;
+        : !isOwn(joined) && stored.lifetimeMs === 0;
     miss.uncollapsed ||= needsOwn;
     return !needsOwn;
   }
@@ -195,7 +196,7 @@ export class Outcomes {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
-    if (!leader && !this.#mayShare(miss, joined, streaming)) return undefined;
+    if (!isOwn(joined) && !this.#mayShare(miss, joined, streaming)) return undefined;
     // The client leaves before the body, for which the fill was started.
     if (exchange.request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
@@ -212,7 +213,7 @@ export class Outcomes {
     const { status, headers, body, length, file, isReusable, rule } = streaming;
     return {
       status,
-      fields: leader ? streaming.received : headers,
+      fields: isOwn(joined) ? streaming.received : headers,
       body: {
         size: length,
         whole: file ? undefined : body.whole(length),
@@ -266,9 +267,17 @@ export class Outcomes {
     const { response } = outcome;
     const { key16 } = exchange.resolved;
     const source = { why: miss.why, originStatus: response.status, detail: outcome.why };
+    const isWithheld = outcome.why === 'cookie' || outcome.why === 'unchanged';
+    const size = isWithheld ? undefined : rangeIn(response)?.size;
+    const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
+    if (wanted.isForMember) {
+      response.body.destroy();
+      if (fits) this.unsliced.set(key16, 'fetch');
+      miss.uncollapsed = true;
+      return undefined;
+    }
+    if (wanted.isRestored) exchange.request.restore();
     if (wanted.ownRange) {
-      const size = rangeIn(response)?.size;
-      const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
       if (fits && this.#fills.slicer.isStorable(wanted, response)) this.unsliced.set(key16, 'fetch');
       else if (size !== undefined && !wanted.uncollapsed) this.unsliced.set(key16, 'pass');
       return passRange(this.#context, exchange, outcome, source);
@@ -340,6 +349,9 @@ export class Outcomes {
     return this.standInReply(held, error.code, typeof status === 'number' ? status : undefined);
   }
 }
+
+/** Whether the origin has answered this very request. */
+const isOwn = ({ leader, wanted }: Joined): boolean => leader && !wanted.isForMember;
 
 /** Lets a fill continue after its client has got a range, because further ones will probably follow. */
 function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {

@@ -11,7 +11,7 @@ import { forwarded } from '../proxy/origin-request.ts';
 import { Directives } from '../semantics/directives.ts';
 import { type Fields, linesOf } from '../semantics/fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
-import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
+import { COMMON_ENCODINGS, canonicalEncodings, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Asked } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
@@ -44,7 +44,7 @@ export function fieldsSelecting(variant: string): Fields | undefined {
 /** Returns a client's own request. */
 export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
   const { request, resolved, permit } = exchange;
-  const { hasAuthorization, needsConsent, directives, lines, path } = request;
+  const { hasAuthorization, needsConsent, directives, lines, path, isRestored } = request;
   return {
     resolved,
     path,
@@ -55,9 +55,46 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
     needsConsent,
     directives,
     isBackground: false,
+    isRestored,
     uncollapsed: hasAuthorization || directives.has('no-store'),
   };
 }
+
+/** Returns a client's request with the cookies and parameters that the rules remove. It still selects the same variant. */
+export function unchangedRequest(context: EdgeContext, exchange: Exchange): Asked {
+  const { request, resolved } = exchange;
+  const asked = clientRequest(context, exchange);
+  if (!request.isReduced) return asked;
+  const { allCookies } = request;
+  const headers = forwarded(context, exchange, true, true).filter(([name]) => name !== 'cookie');
+  if (allCookies !== '') headers.push(['cookie', allCookies]);
+  return {
+    ...asked,
+    path: resolved.site.private ? asked.path : resolved.verbatim,
+    headers,
+    isRestored: true,
+  };
+}
+
+/** The headers of a client that a made-up request may repeat, because they identify nobody. */
+const GUEST_FIELDS = ['accept', 'accept-encoding', 'accept-language', 'origin', SCHEME_FIELD];
+
+/** Whether `guestFields` select the same variant as the request, under these names in Vary. */
+export const isGuestVariant = (names: readonly string[], lines: RequestLines): boolean =>
+  names.every((name) => GUEST_FIELDS.includes(name) || (name !== 'user-agent' && lines(name).length === 0));
+
+export const guestFields = (lines: RequestLines): Fields =>
+  GUEST_FIELDS.filter((name) => lines(name).length > 0).map((name) => [
+    name,
+    name === 'accept-encoding' ? canonicalEncodings(lines(name)) || 'identity' : lines(name).join(', '),
+  ]);
+
+/** Returns a made-up request for the response that a client would get without its cookies. */
+export const guestRequest = ({ via }: EdgeContext, { request, resolved, permit }: Exchange): Asked => ({
+  ...backgroundRequest(via, resolved.site, resolved, guestFields(request.lines)),
+  requester: permit,
+  isForMember: true,
+});
 
 /** Returns a request without the signal of its client, so that its fill outlives the client. */
 export const detached = (asked: Asked, network = asked.requester.network): Asked => ({

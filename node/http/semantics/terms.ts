@@ -1,4 +1,5 @@
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import {
@@ -11,7 +12,7 @@ import {
 } from './freshness.ts';
 import { hasEvents, isFallback } from './media-types.ts';
 import { policyOf } from './policy.ts';
-import type { ResponseHead } from './variants.ts';
+import { FACTS, type ResponseHead } from './variants.ts';
 import { type RequestLines, varyNames } from './vary.ts';
 
 /** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
@@ -34,7 +35,9 @@ export type NotStored =
   | 'vary'
   | 'freshness'
   | 'must-understand'
-  | 'set-cookie';
+  | 'set-cookie'
+  | 'cookie'
+  | 'unchanged';
 
 /** The operator's settings for the responses of one URL. */
 export interface Rule {
@@ -58,6 +61,8 @@ export interface Terms {
   readonly limits: StaleLimits;
   /** Whether nothing allows its reuse without the origin, so that it may depend on the cookies of its request. */
   readonly mayBePersonal: boolean;
+  /** Whether the origin confirms each use: by a revalidation, or for a slice by the validator of its file. */
+  readonly isAlwaysConfirmed: boolean;
   /** The names in Vary. */
   readonly names: readonly string[];
   /** Fields that are only for the client that caused the response. */
@@ -75,6 +80,10 @@ export interface StoringRequest {
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
   readonly lines: RequestLines;
+  /** See `EdgeRequest.needsConsent`. */
+  readonly needsConsent?: boolean;
+  /** Whether the origin has got the cookies and parameters that the rules remove. */
+  readonly isRestored?: boolean | undefined;
 }
 
 /** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
@@ -105,12 +114,16 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   if (names === '*') refusal ??= 'vary';
   if (isSession) refusal ??= 'set-cookie';
   if (lifetimeMs === 0 && !canRevalidate) refusal ??= 'freshness';
+  const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError);
+  const mayBePersonal = lifetimeMs === 0 && ruledMs === undefined && !directives.has('stale-if-error');
   return {
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
-    limits: staleLimits(directives, ignoresLifetime, rule.staleIfError),
-    mayBePersonal: lifetimeMs === 0 && ruledMs === undefined && !directives.has('stale-if-error'),
+    limits,
+    mayBePersonal,
+    isAlwaysConfirmed:
+      (mayBePersonal && limits.whileRevalidate === 0) || sliceOf(rule.key ?? '') !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic || directives.has('must-revalidate'),
@@ -130,8 +143,20 @@ export function whyNotStored(request: StoringRequest, terms: Terms): NotStored |
   if (request.hasAuthorization && !terms.allowsAuthorization) return 'authorization';
   // Middleware that guards a page renews the session of a member, and leaves the `s-maxage` of the page as it is.
   const isMember = terms.mayRenewSession && (request.hasAuthorization || request.lines('cookie').length > 0);
-  return isMember ? 'set-cookie' : undefined;
+  if (isMember) return 'set-cookie';
+  if (request.isRestored) return 'unchanged';
+  return !terms.isAlwaysConfirmed && hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
 }
+
+/** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
+export const hasUnkeyedCookies = (
+  { lines, needsConsent }: StoringRequest,
+  names: readonly string[],
+): boolean =>
+  lines('cookie').length > 0 &&
+  !needsConsent &&
+  !names.includes('cookie') &&
+  !lines(FACTS.unknown).some((line) => line.startsWith('cookie: '));
 
 function prohibitionOf({ status, headers }: ResponseHead, directives: Directives): NotStored | undefined {
   if (PARTIAL.has(status)) return 'partial';

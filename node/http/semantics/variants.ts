@@ -12,6 +12,9 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  */
 export const FACTS = { unknown: ':unknown', spelling: ':spelling', crossOrigin: ':cross-origin' } as const;
 
+/** Statuses with which an origin turns guests away. A client with cookies may be a member. */
+const TURNING_AWAY = new Set([302, 303, 307, 401, 403]);
+
 /** The head of a complete response. */
 export interface ResponseHead {
   readonly status: number;
@@ -37,6 +40,8 @@ export function variantFor(
  * headers. An error or a redirect may be due to their absence.
  */
 export function suits(lines: RequestLines, response: ResponseHead, names: readonly string[]): boolean {
+  if (TURNING_AWAY.has(response.status) && !names.includes('cookie') && lines('cookie').length > 0)
+    return false;
   if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
 }

@@ -90,7 +90,8 @@ export class Passes {
     const { site, ruling, key, key16 } = resolved;
     const rule = ruleOf(site, ruling, key, this.#context.options.heuristic);
     const detail = whyNotStored(request, termsOf(response, rule, receivedAt));
-    if (detail === undefined || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
+    const mayBeShared = detail === undefined || detail === 'cookie' || detail === 'unchanged';
+    if (mayBeShared || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
     const keyed = { ...response, headers: withRuledVary(response, ruling.settings.key) };
     return passedReply(this.#context, exchange, keyed, { why: 'uri-miss', originStatus: status, detail });
   }
