@@ -119,6 +119,12 @@ const KINDS = {
   SECRET_UNUSABLE: { meaning: 'A secret is missing, unreadable or malformed.', subject: 'secret' },
   SECRET_REFUSED: { meaning: 'An origin refuses a secret.', subject: 'secret' },
   ORIGIN_SKIPPED: { meaning: 'One of several origins fails.', subject: 'origin' },
+  SHARED_WRONGLY: {
+    meaning:
+      'Spot checks show that clients in several networks get other responses than the origin has for them.',
+    subject: 'site and rule',
+    effect: 'Some clients get a response that is not meant for them.',
+  },
   LITTLE_STORED: { meaning: 'Most requests for a site wait for the origin.', subject: 'site' },
   CERTIFICATE_ORDER_FAILED: {
     meaning: 'An automatic certificate could not be ordered.',

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Charter, Site } from '../../protocol/charter/charter.ts';
 import { type Rule, SITE_RULE } from '../../protocol/charter/rule.ts';
+import { candidateOf, markedRules } from '../../protocol/sites/tried-rules.ts';
 import { inlineToml } from '../cluster/toml-issues.ts';
 import { printDuration } from '../config/units.ts';
 
@@ -47,15 +48,29 @@ function generalOf({
 }
 
 /** Returns the keys of a site as the operator writes them. */
-function keysOf({ id: _id, rules = [], preset, ...fields }: Site): Table {
+function keysOf({ id: _id, rules = [], preset, trial, ...fields }: Site): Table {
   const { name: _name, ...settings } = rules.find(({ name }) => name === SITE_RULE) ?? {};
   // These values mean the same as an absent key.
-  const defaults = { clientAddress: true, shareCookies: false, warm: true, httpsRedirect: false };
-  return { ...defaults, certificateNames: [], ...fields, ...settings, preset: preset?.name };
+  const defaults = {
+    clientAddress: true,
+    shareCookies: false,
+    warm: true,
+    spotChecks: true,
+    httpsRedirect: false,
+  };
+  return {
+    ...defaults,
+    certificateNames: [],
+    ...fields,
+    ...settings,
+    preset: (preset ?? trial?.preset)?.name,
+    trial: trial?.preset && true,
+  };
 }
 
 function compareSites(where: string, old: Site | undefined, next: Site | undefined): Difference[] {
-  const own = (site: Site | undefined) => site?.rules?.filter(({ name }) => name !== SITE_RULE) ?? [];
+  const own = (site: Site | undefined) =>
+    site ? markedRules(site, candidateOf(site).rules ?? []).filter(({ name }) => name !== SITE_RULE) : [];
   if (!old || !next) {
     const summary = (site: Site | undefined) => {
       const { hosts, origin, preset } = site ? keysOf(site) : ({} as Table);

@@ -6,6 +6,7 @@ import type { Site } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { rulesOf } from '../../protocol/sites/ruling.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
+import { candidateOf, markedRules } from '../../protocol/sites/tried-rules.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { charterFromTable } from '../cluster/charter-toml.ts';
 import { readText } from '../cluster/files.ts';
@@ -107,7 +108,10 @@ async function sitesIn(file: string, warn: (warning: string) => void): Promise<r
 type Output = [result: object, lines: string[]];
 
 function listing(sites: readonly Site[]): Output {
-  const listed = sites.map((site) => ({ site: site.id, rules: rulesOf(site) }));
+  const listed = sites.map((site) => ({
+    site: site.id,
+    rules: markedRules(site, rulesOf(candidateOf(site))),
+  }));
   const lines = listed.flatMap(({ site, rules }) => [
     `site ${site}${rules.length === 0 ? ': no rules' : ''}`,
     ...rules.map(({ name, ...rest }) => `    ${name}: ${inlineToml(rest)}`),

@@ -58,7 +58,8 @@ const ruleName = v.pipe(
     'this name stands for the settings on the site itself; choose another',
   ),
 );
-const rule = ruleNamed(v.optional(ruleName));
+const TRIAL = { trial: v.exactOptional(v.boolean()) };
+const rule = ruleNamed(v.optional(ruleName), TRIAL);
 
 /** Keys of a site that a preset may have too, and that rules cannot. */
 const DEFAULTS = {
@@ -104,6 +105,7 @@ const FIELDS = {
   clientAddress: v.exactOptional(clientAddress),
   shareCookies: v.exactOptional(v.boolean()),
   warm: v.exactOptional(v.boolean()),
+  spotChecks: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.exactOptional(listOf(accessKey, 16)),
   shield: v.optional(v.picklist(['auto', 'home', 'off']), 'auto'),
@@ -113,7 +115,7 @@ const FIELDS = {
 
 const RULES = { ...SETTING_ENTRIES, rules: v.optional(listOf(rule, RULES_MAX), []) };
 const presetTable = v.strictObject({ ...RULES, ...DEFAULTS });
-const siteTable = v.strictObject({ ...RULES, ...FIELDS, preset: v.exactOptional(v.string()) });
+const siteTable = v.strictObject({ ...RULES, ...FIELDS, ...TRIAL, preset: v.exactOptional(v.string()) });
 const presetChoice = () => v.object({ preset: v.exactOptional(v.picklist(presetNames())) });
 const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
 
@@ -122,6 +124,30 @@ const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
  * and its value. `position` counts from 0, and names a site without an id. Files are relative to `directory`.
  */
 export function readSite(written: Table, position = 0, directory = '.'): WrittenSite {
+  const whole = readAsLive(written, position, directory);
+  const isPresetTried = written.trial === true;
+  if (isPresetTried && !whole.preset)
+    throw invalid(
+      `site ${whole.id}`,
+      'trial = true: on a site, it applies to the preset; add a `preset`, or move it into a rule',
+    );
+  const { preset: _, ...withoutPreset } = written;
+  const { rules: all = [], ...site } = isPresetTried ? readAsLive(withoutPreset, position, directory) : whole;
+  const marked = (all as (Rule & { trial?: boolean })[]).map(({ trial, ...own }, at) => ({ trial, own, at }));
+  const rules = marked.filter(({ trial }) => !trial).map(({ own }) => own);
+  const tried = marked.filter(({ trial }) => trial);
+  const live = { ...site, ...(rules.length > 0 && { rules }) };
+  if (tried.length === 0 && !isPresetTried) return live;
+  checkRoutes(live, `site ${site.id}`);
+  const ofPreset = isPresetTried && whole.preset && { preset: whole.preset, normalise: whole.normalise };
+  return {
+    ...live,
+    trial: { rules: tried.map(({ own }) => own), positions: tried.map(({ at }) => at), ...ofPreset },
+  };
+}
+
+/** Reads a site as if nothing were in trial. Its rules keep that key. */
+function readAsLive(written: Table, position: number, directory: string): WrittenSite {
   const whole = withMoreRules(written);
   // Only a private site uses access keys, so nothing in those of another one can be wrong.
   const { accessKeys: _, ...withoutKeys } = whole;

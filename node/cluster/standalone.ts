@@ -22,8 +22,10 @@ const DEFAULT_SITE = 'default';
 export const SITE_KEYS: readonly ConfigPath[] = [
   'origin',
   'preset',
+  'trial',
   'http.prefetch',
   'http.warm',
+  'http.spotChecks',
   'http.httpsRedirect',
   'http.clientAddress',
   'http.shareCookies',
@@ -58,20 +60,23 @@ export const previewCharter = (config: Config): Charter =>
   standaloneCharter(config, generateKeyPairSync('ed25519').privateKey);
 
 /** Returns the `[[sites]]` with the defaults of this PoP. The reader of charters refuses whatever is malformed. */
-function siteTables({ origin, preset, http, tables }: Config, key: KeyObject): unknown {
+function siteTables({ origin, preset, trial, http, tables }: Config, key: KeyObject): unknown {
   const { sites = [] } = tables.values;
   if (!Array.isArray(sites)) return sites;
   const defaults = {
     shield: 'off',
     ...(http.prefetch === 'off' && { prefetch: false }),
     ...(http.warm === 'off' && { warm: false }),
+    ...(http.spotChecks === 'off' && { spotChecks: false }),
     ...(http.httpsRedirect === 'on' && { httpsRedirect: true }),
     ...(http.clientAddress === 'off' && { clientAddress: false }),
     ...(http.clientAddress === 'passed' && { clientAddress: 'passed' }),
     ...(http.shareCookies === 'on' && { shareCookies: true }),
   };
   const catchAll =
-    origin === undefined ? [] : [{ id: DEFAULT_SITE, hosts: ['*'], origin, ...(preset && { preset }) }];
+    origin === undefined
+      ? []
+      : [{ id: DEFAULT_SITE, hosts: ['*'], origin, ...(preset && { preset, trial: trial === 'on' }) }];
   return [...sites, ...catchAll].map((site) => ({
     ...defaults,
     ...(site.id === DEFAULT_SITE && { secret: defaultSecret(key) }),

@@ -279,6 +279,12 @@ function contradictions(config: Config): readonly Problem[] {
   if (config.origin !== undefined && cluster.charter !== undefined) {
     report('origin', config.origin, 'remove it: the charter sets the origin of each site');
   }
+  if (config.trial === 'on' && config.preset === undefined)
+    report(
+      'trial',
+      config.trial,
+      'set preset too, or write `trial = true` in a table [[sites]] or in a rule',
+    );
   if (config.preset !== undefined && config.origin === undefined)
     report('preset', config.preset, 'set origin too, or move it into a table [[sites]]');
   for (const key of cluster.charter === undefined ? [] : Object.keys(config.tables.values)) {

@@ -57,6 +57,11 @@ export const KEYS = {
     KINDS.name,
     'Rules for the software behind origin, such as wordpress, static, apt, npm or hls. `presage rules --preset NAME` prints them.',
   ),
+  trial: key(
+    KINDS.toggle,
+    'off',
+    'Whether preset only runs in trial: it serves no client, and `presage advise` says what it would have done.',
+  ),
   'http.listen': key(
     KINDS.listeners,
     '127.0.0.1:8080',
@@ -120,6 +125,11 @@ export const KEYS = {
     KINDS.toggle,
     'on',
     'Whether to fetch purged files again before clients request them. Only without a charter.',
+  ),
+  'http.spotChecks': key(
+    KINDS.toggle,
+    'on',
+    'Whether to compare up to 1 % of the hits with the origin. Only without a charter.',
   ),
   'http.originTimeout': key(
     KINDS.duration,

@@ -12,6 +12,7 @@ import { presetProblems } from '../cluster/outdated-presets.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { Config } from '../config/config.ts';
 import { charterProblems } from '../monitor/charter-problems.ts';
+import { checkProblems } from '../monitor/checks.ts';
 import type { Clocks } from '../monitor/clocks.ts';
 import { type Measurements, measuredProblems } from '../monitor/measurements.ts';
 import type { SiteFailures } from '../monitor/site-failures.ts';
@@ -31,6 +32,7 @@ export interface Examined
   extends Pick<
     Pop,
     | 'census'
+    | 'edge'
     | 'fronts'
     | 'nameOf'
     | 'network'
@@ -72,6 +74,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...peerProblems(pop),
     ...memberProblems(pop),
     ...siteProblems(pop),
+    ...checkProblems(pop.sites.all, pop.edge.checks.ledger.report(pop.clock.monotonic())),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),
     ...(forecaster ? agreementProblems(pop, forecaster) : []),

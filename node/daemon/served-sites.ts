@@ -53,7 +53,10 @@ export class ServedSites {
     const { operator, sites, store, waits, edge, fronts } = this.#pop;
     const previous = sites.all;
     sites.replace({ sites: next });
-    for (const site of previous) if (!isDeepStrictEqual(site, sites.ofId(site.id))) waits.forget(site.id);
+    for (const { id } of previous.filter((site) => !isDeepStrictEqual(site, sites.ofId(site.id)))) {
+      waits.forget(id);
+      edge.checks.forget(id);
+    }
     store.trust.update(operator.revocations.revoked);
     const reruled = withNewRules(previous, next);
     for (const { id } of reruled) edge.rulesChanged(id);

@@ -2,9 +2,10 @@ import type { History } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesResult as Sites } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import type { CheckResults as Checks } from '../rpc/results/checks.ts';
 
 export type { PopRow, Problem } from '../rpc/methods/overview.ts';
-export type { History, Overview, Sites, Spread };
+export type { Checks, History, Overview, Sites, Spread };
 
 interface Named {
   readonly name: string;
@@ -28,6 +29,7 @@ export interface Api {
   overview: { params: Record<string, never>; result: Overview };
   history: { params: { pop?: string; spanMs: number }; result: History };
   sites: { params: { site?: string; match?: string; limit?: number; spanMs: number }; result: Sites };
+  checks: { params: { site?: string }; result: Checks };
   spread: { params: { resource?: string }; result: { resources: Spread[] } };
   purges: { params: { limit: number }; result: { purges: Purge[]; unreachable: string[] } };
   purge: { params: { url?: string; tag?: string; prefix?: string; soft: boolean }; result: unknown };

@@ -20,6 +20,7 @@ import { EDGE_DEFAULTS, EdgeContext, type EdgeDependencies, type EdgeSettings } 
 import { Lookup } from './cache/lookup.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import { Checks } from './checks/checks.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
@@ -73,6 +74,7 @@ export class Edge {
   readonly sample: RequestSample;
   readonly witness: Witness;
   readonly fills: Fills;
+  readonly checks: Checks;
   readonly copying: Copying;
   readonly refresher: Refresher;
   readonly listedFiles: ListedFiles;
@@ -97,7 +99,9 @@ export class Edge {
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
-    const reports = new Reports(context, this.#ahead);
+    const checks = new Checks(context, fills);
+    this.checks = checks;
+    const reports = new Reports(context, this.#ahead, checks);
     this.responses = reports.responses;
     this.sample = reports.sample;
     const exchanges = new Exchanges(context, clients);
@@ -118,7 +122,8 @@ export class Edge {
     const misses = new Misses(context, cache, lookup, fills);
     const parts: Parts = {
       admission,
-      memory: new MemoryHits(context, lookup, encoded, reports.served),
+      memory: new MemoryHits(context, lookup, encoded, reports.served, checks.picker),
+      checks,
       exchanges,
       authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, fills),

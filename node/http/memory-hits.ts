@@ -7,6 +7,7 @@ import type { Lookup } from './cache/lookup.ts';
 import type { OnServed } from './cache/observation.ts';
 import { hitOn } from './cache/source.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
+import type { Picker } from './checks/picker.ts';
 import { codingOf } from './delivery/compression.ts';
 import { PreparedResponses } from './delivery/prepared-responses.ts';
 import { lacksParameters } from './delivery/redirected-query.ts';
@@ -24,8 +25,10 @@ export class MemoryHits {
   readonly #encoded: FindEncoded;
   readonly #prepared: PreparedResponses;
   readonly #onServed: OnServed;
+  readonly #picker: Picker;
 
-  constructor(context: HitContext, lookup: Lookup, encoded: FindEncoded, onServed: OnServed) {
+  constructor(context: HitContext, lookup: Lookup, encoded: FindEncoded, onServed: OnServed, picker: Picker) {
+    this.#picker = picker;
     this.#encoded = encoded;
     this.#context = context;
     this.#lookup = lookup;
@@ -54,6 +57,7 @@ export class MemoryHits {
     const coding = codingOf(requested, stored);
     const body = short ? undefined : this.#bodyOf(replica, coding);
     if (!short && (!body || body.length > PIECE_BYTES)) return undefined;
+    if (this.#picker.takes(requested, stored, startedAt)) return undefined;
     if (requested.request.rate?.take()) return undefined;
     let response: PreparedResponse;
     try {

@@ -11,6 +11,7 @@ import type { EdgeContext } from './cache/context.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { Reply, Sent } from './cache/reply.ts';
 import { isFromStore } from './cache/source.ts';
+import type { Checks } from './checks/checks.ts';
 import type { OpenExchange } from './exchanges.ts';
 import type { PullBudget } from './fills/pull-budget.ts';
 import { type HttpRequest, hostOf } from './messages/messages.ts';
@@ -35,19 +36,25 @@ export class Reports {
   readonly witness: Witness;
   readonly #context: EdgeContext;
   readonly #ahead: Listening;
+  readonly #checks: Checks;
   readonly #used = new WeakSet<Replica>();
 
-  constructor(context: EdgeContext, ahead: Listening) {
+  constructor(context: EdgeContext, ahead: Listening, checks: Checks) {
+    this.#checks = checks;
     this.#context = context;
     this.#ahead = ahead;
     this.witness = new Witness(context.deps.clock);
   }
 
-  /** Returns the reply to deliver. Advice compares the bodies of some, which are gone after the delivery. */
+  /** Returns the reply to deliver. Advice and trials compare the bodies of some, which are gone after the delivery. */
   watched(exchange: OpenExchange, reply: Reply): Reply {
     this.#context.noticeTwin(exchange.resolved, { status: reply.status, headers: reply.fields });
     this.witness.received(reply, exchange.startedAt);
-    return withWaitRecorded(this.#context, exchange, reply);
+    return withWaitRecorded(
+      this.#context,
+      exchange,
+      this.#checks.watched(exchange, reply, exchange.startedAt),
+    );
   }
 
   /** Reports a reply that has been delivered. */
@@ -75,6 +82,7 @@ export class Reports {
     const durationMs = now - startedAt;
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
+    if (kind === 'hit') this.#checks.spots.countHits(resolved.site.id, count ?? 1);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
     // A thread has sampled its requests already.

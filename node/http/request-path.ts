@@ -1,9 +1,10 @@
 import { after, type Soon } from '../platform/eventual.ts';
 import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
-import type { Admitted, Exchange } from './admission/exchange.ts';
+import type { Admitted } from './admission/exchange.ts';
 import type { Cache, Found } from './cache/cache.ts';
 import type { Loan } from './cache/lender.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
+import type { Checks } from './checks/checks.ts';
 import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';
 import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
@@ -26,6 +27,7 @@ export interface Parts {
   readonly proxy: OriginProxy;
   readonly authorizer: Authorizer;
   readonly cache: Cache;
+  readonly checks: Checks;
   readonly doubted: DoubtedResponses;
   readonly misses: Misses;
   readonly slices: Slices;
@@ -86,7 +88,7 @@ function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
   );
 }
 
-function choose(parts: Parts, exchange: Exchange): Soon<Reply> {
+function choose(parts: Parts, exchange: OpenExchange): Soon<Reply> {
   const { proxy, authorizer, cache, doubted } = parts;
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   const limited = exchange.request.rate && replyAboveRate(exchange.request.rate);
@@ -102,11 +104,12 @@ function choose(parts: Parts, exchange: Exchange): Soon<Reply> {
   });
 }
 
-function fetchIfNeeded({ misses }: Parts, exchange: Exchange, found: Found): Soon<Reply> {
+function fetchIfNeeded({ misses, checks }: Parts, exchange: OpenExchange, found: Found): Soon<Reply> {
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
   if (!found.reply) return misses.fetch(exchange, found);
   if (found.stale) void misses.revalidate(exchange, found.stale);
-  return orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
+  const hit = orElse(found.reply, () => misses.fetch(exchange, { why: found.why }));
+  return checks.sampled(exchange, hit, exchange.startedAt);
 }
 
 function deliver(parts: Parts, exchange: OpenExchange, chosen: Reply): Soon<void> {

@@ -79,7 +79,7 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
   if (reply.status >= 400 || source.kind === 'stale') return 'error';
   if (why === 'method' || request.method === 'HEAD' || exchange.hasBody) return 'method';
   if (request.hasAuthorization && !source.isReusable) return 'authorization';
-  if (why === 'bypass') return 'bypass';
+  if (why === 'bypass') return detail === 'spot-check' ? 'check' : 'bypass';
   if (why === 'request') return 'reload';
   // The fill has already judged the response.
   if (detail === 'private' || (detail === 'no-store' && request.directives.empty)) return 'no-store';

@@ -1,6 +1,7 @@
 import type { ActorRef } from '../../actors/kernel/actor.ts';
 import type { Supervisor } from '../../actors/kernel/supervisor.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
+import { CHECKS_PROTOCOL } from '../../protocol/checks/messages.ts';
 import type { Key16, PopId } from '../../protocol/ids.ts';
 import { COPIES_PROTOCOL } from '../../protocol/monitoring/messages.ts';
 import { SITES_PROTOCOL, type SitesRequest } from '../../protocol/monitoring/site-messages.ts';
@@ -9,7 +10,9 @@ import type { History } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import type { CheckResults } from '../rpc/results/checks.ts';
 import type { Reported } from '../rpc/results/clients.ts';
+import { clusterChecks, ownChecks } from './checks.ts';
 import { CopyLog } from './copy-log.ts';
 import type { Parts } from './parts.ts';
 import { type Message, Recorder, type RecorderMessage, type Survey } from './recorder.ts';
@@ -43,6 +46,7 @@ export class Monitor {
     streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
     this.#sites = new SiteReporter(parts);
     streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
+    streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
     system.run<RecorderMessage, Message>(this.#actor, (context) => {
       const recorder = new Recorder(parts, this.#copies, this.#sites, context);
@@ -69,6 +73,10 @@ export class Monitor {
     const { sitesOf } = await import('./sites.ts');
     const own = (request: SitesRequest) => this.#sites.report(request);
     return sitesOf(this.#parts, (await this.#survey()).pops, own, query);
+  }
+
+  checks(site?: string): Promise<CheckResults> {
+    return clusterChecks(this.#parts, site);
   }
 
   history(pop: string | undefined, spanMs: number): Promise<History> {

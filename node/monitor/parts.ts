@@ -25,7 +25,7 @@ export interface Parts extends World, Naming, Pick<MethodNeeds, 'census' | 'drai
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };
   readonly clocks: Pick<Clocks, 'reported'>;
-  readonly edge: Pick<Edge, 'core' | 'parse' | 'responses'>;
+  readonly edge: Pick<Edge, 'checks' | 'core' | 'parse' | 'responses'>;
   readonly events: EventHub;
   readonly failures: SiteFailures;
   readonly gossip: Gossip;

@@ -4,6 +4,7 @@ import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/me
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../protocol/certificates/messages.ts';
 import { DOCUMENT_PROTOCOL } from '../../protocol/charter/messages.ts';
 import { FAREWELL_PROTOCOL, STANDING_PROTOCOL } from '../../protocol/charter/standing.ts';
+import { CHECKS_PROTOCOL } from '../../protocol/checks/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../protocol/demand/signal.ts';
@@ -59,6 +60,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
   SITES_PROTOCOL,
+  CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
   TOKENS_PROTOCOL,
   WATCH_PROTOCOL,

@@ -42,6 +42,7 @@ export const REASONS = {
   first: { why: 'no PoP had the response yet' },
   expired: { why: 'the stored response had expired or was purged' },
   bypass: { why: 'a rule passes them on' },
+  check: { why: 'a spot check has compared a hit with the origin' },
   method: { why: 'their method is not cached' },
   error: { why: 'the origin responds with an error' },
 } as const satisfies Record<string, ReasonSpec>;

@@ -102,6 +102,19 @@ export interface Site {
   readonly rules?: readonly Rule[];
   /** Rules that apply after the site's own. */
   readonly preset?: Preset;
+  readonly trial?: TriedRules;
+  /** Whether a few hits are compared with the origin. Default: true. */
+  readonly spotChecks?: boolean;
+}
+
+/** The rules of a site that have `trial = true`. They serve no client. */
+export interface TriedRules {
+  readonly rules: readonly Rule[];
+  /** The place of each among all rules of the site, ascending. */
+  readonly positions: readonly number[];
+  /** A preset in trial, and the `normalise` that the site would have with it. */
+  readonly preset?: Preset;
+  readonly normalise?: Normalization;
 }
 
 export type AccessKey = SharedAccessKey | PublicAccessKey;

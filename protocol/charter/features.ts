@@ -6,7 +6,7 @@ import { rows, siteId, text } from '../wire/schemas.ts';
 import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { secretName } from './origin-settings.ts';
-import { presetSchema, RULES_LENGTH_MAX, rulesSchema } from './rule.ts';
+import { presetSchema, RULES_LENGTH_MAX, rulesSchema, triedSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
 import { DELEGATED } from './terms.ts';
@@ -77,7 +77,7 @@ function withSiteValues(
  * Declares a key of a site that contains rules. They are encoded as the operator wrote them, in JSON, so that one schema
  * checks the TOML file and the document. Sites with equal rules share one text.
  */
-function rulesFeature(key: 'rules' | 'preset', schema: v.GenericSchema): CharterFeature {
+function rulesFeature(key: 'rules' | 'preset' | 'trial', schema: v.GenericSchema): CharterFeature {
   const name = `sites.${key}`;
   const json = v.pipe(
     text(RULES_LENGTH_MAX),
@@ -107,15 +107,19 @@ function rulesFeature(key: 'rules' | 'preset', schema: v.GenericSchema): Charter
 const settingFeature = (setting: SettingName, value?: string): CharterFeature => ({
   name: value === undefined ? `rules.${setting}` : `rules.${setting}.${value}`,
   encode({ sites }) {
-    const rules = sites.flatMap(({ rules = [], preset }) => [...rules, ...(preset?.rules ?? [])]);
+    const rules = sites.flatMap(({ rules, preset, trial }) =>
+      [rules, preset?.rules, trial?.rules, trial?.preset?.rules].flatMap((list) => list ?? []),
+    );
     const isUsed = rules.some((rule) => setting in rule && (value === undefined || rule[setting] === value));
     return isUsed ? encode(true) : undefined;
   },
   apply: (charter) => charter,
 });
 
-const siteFlag = (key: 'clientAddress' | 'shareCookies' | 'warm', absent: boolean): CharterFeature =>
-  siteFeature(key, v.boolean(), (value) => (value === absent ? undefined : value));
+const siteFlag = (
+  key: 'clientAddress' | 'shareCookies' | 'warm' | 'spotChecks',
+  absent: boolean,
+): CharterFeature => siteFeature(key, v.boolean(), (value) => (value === absent ? undefined : value));
 
 const acmeFeature: CharterFeature = {
   name: 'acme',
@@ -154,6 +158,8 @@ const FEATURES: readonly CharterFeature[] = [
   siteFlag('warm', true),
   settingFeature('clientAddress', 'passed'),
   externalAccountFeature,
+  rulesFeature('trial', triedSchema),
+  siteFlag('spotChecks', true),
 ];
 
 /** Names of the features that this release can read. */

@@ -103,10 +103,13 @@ export function conflictOf(
   return undefined;
 }
 
-/** Returns the schema of a rule with this schema for its name. */
-export const ruleNamed = <S extends v.GenericSchema<unknown, string | undefined>>(name: S) =>
+/** Returns the schema of a rule with this schema for its name, and with `further` keys. */
+export const ruleNamed = <S extends v.GenericSchema<unknown, string | undefined>>(
+  name: S,
+  further: object = {},
+) =>
   v.pipe(
-    v.strictObject({ name, ...CONDITION_ENTRIES, ...SETTING_ENTRIES }),
+    v.strictObject({ name, ...CONDITION_ENTRIES, ...SETTING_ENTRIES, ...further }),
     v.rawCheck(({ dataset, addIssue }) => {
       const conflict = !dataset.issues && conflictOf(dataset.value as Conditions & Settings);
       if (!conflict) return;
@@ -124,6 +127,23 @@ const rule = ruleNamed(fullName);
 /** Schemas of `Site.rules` and `Site.preset`. One more rule than listed holds the other settings. */
 export const rulesSchema = listOf(rule, RULES_MAX + 1);
 export const presetSchema = v.strictObject({ name: fullName, rules: rulesSchema });
+
+/** Schema of `Site.trial`. */
+export const triedSchema = v.pipe(
+  v.strictObject({
+    rules: rulesSchema,
+    positions: listOf(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(RULES_MAX)), RULES_MAX),
+    preset: v.exactOptional(presetSchema),
+    normalise: v.exactOptional(
+      v.strictObject({
+        dropParameters: listOf(textLike(/^.{1,128}$/s, 'a name')),
+        sortParameters: v.boolean(),
+        ignoreQuery: v.boolean(),
+      }),
+    ),
+  }),
+  v.check(({ rules, positions }) => rules.length === positions.length),
+);
 
 /** Converts the written settings of a valid rule to those that the edge reads. */
 export const settingsOf = (written: Rule): Settings =>

@@ -149,6 +149,10 @@ export const METRICS = {
   edge_refetched_total: counter(
     'Responses that were fetched once more without unknown request headers, to share them; see `http.harmlessHeaders`.',
   ),
+  spot_checks_total: counter(
+    'Hits that were compared with the origin: `equal`, or the cause of the difference.',
+    'result',
+  ),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
   shielded_requests_total: counter(
     'Misses that this PoP has sent through a shield, by outcome: answered or an error code.',

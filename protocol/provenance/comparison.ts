@@ -2,7 +2,7 @@ import { CLEARED_FIELD, type Replica } from '../replica.ts';
 import { HEAD_STATUS } from '../slices.ts';
 
 /** Fields that differ between two fetches of the same response. `expiresAlike` compares Expires. */
-const PER_REQUEST = new Set([
+export const PER_REQUEST: ReadonlySet<string> = new Set([
   CLEARED_FIELD,
   'age',
   'cache-status',

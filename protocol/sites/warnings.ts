@@ -21,6 +21,7 @@ import {
 } from './misspellings.ts';
 import { matches, patternOf } from './patterns.ts';
 import { isLoop, shadowsIn } from './rule-order.ts';
+import { candidateOf } from './tried-rules.ts';
 
 type CheckedSite = Omit<Site, 'secret' | 'accessKeys'>;
 
@@ -35,7 +36,7 @@ const COMPARED_MAX = 256;
  * no errors.
  */
 export function siteWarnings(sites: readonly CheckedSite[]): string[] {
-  const all = sites.flatMap((site) => [...ofSite(site)]);
+  const all = sites.flatMap((site) => [...ofSite(candidateOf(site))]);
   const more = all.length - WARNINGS_MAX;
   return more > 0 ? [...all.slice(0, WARNINGS_MAX), `The sites have ${more} more such warnings.`] : all;
 }

@@ -31,6 +31,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   apply: () => import('./apply.ts'),
   apt: () => import('./apt.ts'),
   certificates: () => import('./certificates.ts'),
+  checks: () => import('./checks.ts'),
   dns: () => import('./dns.ts'),
   http: () => import('./http.ts'),
   hostile: () => import('./hostile/hostile.ts'),

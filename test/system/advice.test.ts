@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { appendFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/rpc/methods/methods.ts';
@@ -38,6 +38,13 @@ it('names a site that stores nothing, and prints rules that store only what stay
   const [explanation, rules = ''] = (await run('advise')).split('Add to the site shop:');
   expect(explanation).toMatch(/no-lifetime +\/api\/\* +7 .* changed/);
   appendFileSync(file, rules);
+  pop.process.kill('SIGHUP');
+  await expect.poll(async () => (await pop.rpc<Result<'checks'>>('checks')).trials).not.toEqual([]);
+  for (let round = 0; round < 105; round += 1) expect(await isHit('/about')).toBe(false);
+  expect(await run('status')).toMatch(/trial of rule-\d: (safe|early)\n.* it would have saved \d\d/);
+  expect(await run('advise')).not.toContain('Add to the site');
+
+  writeFileSync(file, readFileSync(file, 'utf8').replaceAll('trial = true', ''));
   pop.process.kill('SIGHUP');
   await expect.poll(() => Promise.all(paths.map(isHit))).toEqual([true, true, false]);
   for (const path of ['/token', '/token', '/about?a', '/about?a']) expect(await isHit(path)).toBe(false);

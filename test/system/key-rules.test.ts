@@ -19,7 +19,8 @@ it('does not revive a purged response when a change of `normalise` is undone', a
   let probes = 0;
   const dropsParameter = async () => {
     const path = `/probe/${probes++}`;
-    expect((await get(`${path}?x=1`)).status).toBe(200);
+    // The first request for a URL goes as it came.
+    for (const x of [1, 2]) expect((await get(`${path}?x=${x}`)).status).toBe(200);
     return origin.asked.has(path);
   };
 

@@ -26,8 +26,11 @@ it('shares responses under a rule, and takes them back with it from peers, threa
   });
   onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
   await cluster.meshed();
-  const get = (index: number, path = '/', cookie = '_ga=1') =>
-    http({ url: cluster.pops[index]!.ready.http + path, headers: { host: 'www.example', cookie } });
+  const get = (index: number, path = '/', cookie?: string) =>
+    http({
+      url: cluster.pops[index]!.ready.http + path,
+      headers: { host: 'www.example', ...(cookie && { cookie }) },
+    });
   const status = async (index: number, path?: string) =>
     (await get(index, path)).headers['cache-status'] ?? '';
 

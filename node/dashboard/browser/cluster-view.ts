@@ -1,5 +1,6 @@
 import type { Overview } from '../api.ts';
 import { benefitSection } from './benefit.ts';
+import { checkSections } from './checks.ts';
 import { forecastSection } from './forecasts.ts';
 import { html, type Markup } from './markup.ts';
 import { note, prose, section, time } from './parts.ts';
@@ -19,6 +20,7 @@ export function clusterView(overview: Overview): Markup {
       ${problems.length > 0 ? problemTable(problems) : note(overview.headline.before)}
     </section>
     ${siteSection()}
+    ${checkSections()}
     <div class="columns wide">${popSection(overview)}${section('Coming up', '', upcomingList(overview))}</div>
     ${benefitSection(overview)}
     ${whenLoaded(query('spread', {}), ({ resources }) => risingSection(resources))}

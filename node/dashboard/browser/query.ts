@@ -3,8 +3,15 @@ import { type Content, html } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
-/** Interval between two calls of each method, ms. `sites`, `spread` and `purges` query all PoPs. */
-const INTERVALS_MS = { overview: 2_000, history: 5_000, sites: 5_000, spread: 5_000, purges: 10_000 };
+/** Interval between two calls of each method, ms. `sites`, `checks`, `spread` and `purges` query all PoPs. */
+const INTERVALS_MS = {
+  overview: 2_000,
+  history: 5_000,
+  sites: 5_000,
+  checks: 10_000,
+  spread: 5_000,
+  purges: 10_000,
+};
 type Readable = keyof typeof INTERVALS_MS;
 
 /** A call that is repeated while a view reads it. */
@@ -22,6 +29,7 @@ const queries: { [M in Readable]: Map<string, Query<Api[M]['result']>> } = {
   overview: new Map(),
   history: new Map(),
   sites: new Map(),
+  checks: new Map(),
   spread: new Map(),
   purges: new Map(),
 };

@@ -1,4 +1,5 @@
 import type { Overview, Sites } from '../api.ts';
+import { checkSections } from './checks.ts';
 import { display } from './display.ts';
 import { bitRate, counted, duration, names, number, size } from './format.ts';
 import { type Content, html, type Markup } from './markup.ts';
@@ -89,6 +90,7 @@ export function siteView({ problems }: Overview, id: string): Content {
     return [
       html`<section>${answerOf(row)}${own.length > 0 && problemTable(own)}</section>`,
       siteCharts('At all PoPs', result),
+      checkSections(id),
       html`<div class="columns">
         ${section('State', '', [stateList(row), missing(result.unreachable)])}
         ${section('Changes', '', changes.length > 0 ? html`<ul class="list">${changes}</ul>` : note('None since the start of this PoP.'))}

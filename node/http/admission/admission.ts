@@ -149,7 +149,11 @@ export class Admission {
   }
 }
 
-const ruledRequest = ({ request, resolved, client }: Admitted): RuledRequest => ({
+export const ruledRequest = ({
+  request,
+  resolved,
+  client,
+}: Pick<Admitted, 'request' | 'resolved' | 'client'>): RuledRequest => ({
   method: request.method,
   query: queryOf(resolved.verbatim),
   address: client.address,

@@ -146,6 +146,12 @@ export class EdgeRequest {
     this.target = absolute ? `/${absolute[2]}` : target;
   }
 
+  /** Returns the request as it was before any rule was applied. */
+  asReceived(): EdgeRequest {
+    const socket = { encrypted: this.secure } as RequestHead['socket'];
+    return new EdgeRequest({ ...this.head, socket }, this.isFromFront, this.#harmless, this.#address);
+  }
+
   /** Removes an Authorization header that was meant for the edge. */
   consumeAuthorization(): void {
     this.hasAuthorization = false;

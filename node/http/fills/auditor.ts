@@ -9,7 +9,7 @@ import { type Fetched, storedFields } from '../cache/stored-response.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { whyNotStored } from '../semantics/terms.ts';
+import { needsGuest, whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
 import { fillFor } from './fill-request.ts';
@@ -141,6 +141,6 @@ export class Auditor {
 }
 
 function provesUncacheable(outcome: Outcome): boolean {
-  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload') return false;
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload' || needsGuest(outcome.why)) return false;
   return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
 }

@@ -27,8 +27,8 @@ import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
 import { fillFor, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
-import { Manifests } from './manifests.ts';
 import { Guests } from './guests.ts';
+import { Manifests } from './manifests.ts';
 import { Patience } from './patience.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
@@ -255,9 +255,10 @@ export class Fills {
   }
 
   /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
-  #expectedMs({ resolved, stored, isBackground }: FillRequest): number {
+  #expectedMs({ resolved, stored, isBackground, isForMember }: FillRequest): number {
     const isFixed = sliceOf(resolved.key) || namedHashOf(resolved.key);
-    const isShareable = isBackground || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
+    const isPlanned = isForMember ? this.guests.hasSeenEnd(resolved.key16) : isBackground;
+    const isShareable = isPlanned || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 

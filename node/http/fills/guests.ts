@@ -12,7 +12,7 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { namesFile } from '../semantics/media-types.ts';
 import { parseContentRange } from '../semantics/ranges.ts';
-import { hasUnkeyedCookies, whyNotStored } from '../semantics/terms.ts';
+import { hasUnkeyedCookies, needsGuest, whyNotStored } from '../semantics/terms.ts';
 import { FACTS } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { Cacheability } from './cacheability.ts';
@@ -81,6 +81,9 @@ export class Guests {
     const hasCookies = hasUnkeyedCookies(request, names);
     if (!hasCookies && !mustRestore(request)) return 'keyed';
     if (this.#context.deps.clock.monotonic() < guardedUntil) return 'alone';
+    // A guest has got this file, although the origin wants to be asked each time.
+    const isStorable = (this.#cacheability.whyUncacheable(key16) ?? 'unchanged') === 'unchanged';
+    if (stale?.lifetimeMs === 0 && !hasCookies && isStorable && isFile(resolved)) return 'keyed';
     const hasFailed = this.#cacheability.skipsCollapsing({ resolved, lines: request.lines });
     const isShared = !hasFailed && (stale ? stale.lifetimeMs > 0 : this.#cacheability.hasBeenReusable(key16));
     if (isShared && !hasCookies) return 'keyed';
@@ -103,8 +106,9 @@ export class Guests {
     const status = response.status === 206 ? 200 : response.status;
     const terms = this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt);
     const why = whyNotStored(request, terms);
-    const isOpen = !why && terms.lifetimeMs > 0;
-    const isWithheld = (why === 'cookie' || why === 'unchanged') && terms.lifetimeMs > 0;
+    const isWorthStoring = terms.lifetimeMs > 0 || isFile(resolved);
+    const isOpen = !why && isWorthStoring;
+    const isWithheld = needsGuest(why) && isWorthStoring;
     if (!isWithheld && !isForMember && !lesson) return false;
     const outline = outlineOf(request, response, status, terms.names);
     const { withheld, guardedUntil = 0 } = lesson ?? {};
@@ -115,7 +119,7 @@ export class Guests {
     }
     const isExpected = withheld ? areAlike(withheld, outline) : status === 200 || status === stored?.status;
     if (isOpen && isExpected) {
-      if (withheld && status === 200) this.#prove(resolved);
+      if (withheld && status === 200 && terms.lifetimeMs > 0) this.#prove(resolved);
       this.#lessons.delete(key16);
       return false;
     }
@@ -135,6 +139,12 @@ export class Guests {
       guardedUntil: now + PAUSE_MS[isRefused ? 'refused' : 'different'],
     });
     return isForMember === true;
+  }
+
+  /** Whether the response that was withheld cannot have been an endless stream. */
+  hasSeenEnd(key16: Key16): boolean {
+    const { size, etag } = this.#lessons.get(key16)?.withheld ?? {};
+    return (size ?? etag) !== undefined;
   }
 
   forget(site: SiteId): void {
@@ -162,10 +172,21 @@ const NARROWED = new Set([304, 412, 416]);
 export const mustRestore = (request: EdgeRequest): boolean =>
   request.isReduced && !request.needsConsent && !actsInOwnName(request.resolved?.ruling.settings ?? {});
 
-/** Returns what similar files have in common. One page says nothing about the next, which may work only once. */
-function kindOf({ site, key, path, signed, hasQuery }: Resolved): string | undefined {
-  if (signed || !namesFile(key) || /\.json(?:\?|$)/.test(key)) return undefined;
-  return `${site.id} ${printPattern(patternOf(withoutQuery(path)))} ${hasQuery}`;
+const isFile = ({ key, signed }: Resolved): boolean =>
+  !signed && namesFile(key) && !/\.json(?:\?|$)/.test(key);
+
+/** A part of a URL that cannot be guessed, as a link needs that works only once. */
+const SECRET = /[a-z\d]{12}|\?/i;
+/** Files whose names have a hash for another reason. */
+const BUNDLE = /\.(?:css|m?js|woff2?)$/;
+
+/** Returns what similar files have in common. An action or a secret link has no kind, because a guest could use it up. */
+function kindOf(resolved: Resolved): string | undefined {
+  const path = withoutQuery(resolved.path);
+  const pattern = patternOf(path);
+  const isSecret = SECRET.test(resolved.verbatim.slice(pattern.folder.length)) && !BUNDLE.test(path);
+  const isStatic = isFile(resolved) || pattern.ending === '.html';
+  return isStatic && !isSecret ? `${resolved.site.id} ${printPattern(pattern)}` : undefined;
 }
 
 function outlineOf(

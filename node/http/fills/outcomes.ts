@@ -19,6 +19,7 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
+import { needsGuest } from '../semantics/terms.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest, Outcome, Streaming, Unfilled } from './fill.ts';
@@ -267,8 +268,7 @@ export class Outcomes {
     const { response } = outcome;
     const { key16 } = exchange.resolved;
     const source = { why: miss.why, originStatus: response.status, detail: outcome.why };
-    const isWithheld = outcome.why === 'cookie' || outcome.why === 'unchanged';
-    const size = isWithheld ? undefined : rangeIn(response)?.size;
+    const size = needsGuest(outcome.why) ? undefined : rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
     if (wanted.isForMember) {
       response.body.destroy();

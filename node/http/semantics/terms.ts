@@ -148,6 +148,9 @@ export function whyNotStored(request: StoringRequest, terms: Terms): NotStored |
   return !terms.isAlwaysConfirmed && hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
 }
 
+/** Whether a reason not to store a response would not hold for the request of a guest. */
+export const needsGuest = (why: string | undefined): boolean => why === 'cookie' || why === 'unchanged';
+
 /** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
 export const hasUnkeyedCookies = (
   { lines, needsConsent }: StoringRequest,

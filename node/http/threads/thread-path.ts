@@ -6,6 +6,7 @@ import type { Verdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
+import type { Picker } from '../checks/picker.ts';
 import { type Channel, sendPrepared } from '../delivery/delivery.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
@@ -29,6 +30,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly copies: ThreadCache;
   readonly shelf: ShelfPaths | undefined;
   readonly passes: Passes | undefined;
+  readonly picker: Picker;
   readonly relay: Relay;
   readonly log: RequestLog;
 }
@@ -65,7 +67,9 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
     return undefined;
   if (request.range !== undefined) return undefined;
   const passOn = () =>
-    passes?.accepts(admitted) ? (exchange: OpenExchange) => pass(parts, passes, exchange) : undefined;
+    passes?.accepts(admitted) && !parts.picker.takesForTrial(resolved, context.deps.clock.monotonic())
+      ? (exchange: OpenExchange) => pass(parts, passes, exchange)
+      : undefined;
   if (bypass) return bypass === 'rule' && action?.kind !== 'respond' ? passOn() : undefined;
   const { note, snapshot } = directory.get(resolved.key16) ?? {};
   if (!note || !snapshot || request.directives.has('only-if-cached')) return undefined;

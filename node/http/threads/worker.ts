@@ -17,6 +17,7 @@ import type { HitContext } from '../cache/context.ts';
 import { EquivalentUrls } from '../cache/equivalent-urls.ts';
 import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
+import { Offers, Picker } from '../checks/picker.ts';
 import { Delivery } from '../delivery/delivery.ts';
 import { abortStalled } from '../delivery/stalled-responses.ts';
 import { Exchanges } from '../exchanges.ts';
@@ -110,6 +111,7 @@ export class HttpWorker {
     const counts = { ...metrics, track: () => undefined };
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const deps = { clock, metrics: counts, demand: context.deps.demand, memory: this.#memory };
+    const picker = new Picker(new Offers(), options.makesOwnRequests);
     const exchanges = new Exchanges({ options, limits, deps }, clients);
     exchanges.quotas.share(sharedQuotas(quotas, number, clock.monotonic()));
     const parts: ThreadParts = {
@@ -120,7 +122,8 @@ export class HttpWorker {
         { ...options, via },
         { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
-      memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add),
+      memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add, picker),
+      picker,
       exchanges,
       directory: new SharedIndex(data.directory, changes),
       copies,

@@ -9,7 +9,9 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
+import { candidateOf } from '../../../protocol/sites/tried-rules.ts';
 import { counted, percent, printable, span, table } from '../../platform/terminal.ts';
+import { type CheckSource, checkResults, printChecks } from '../results/checks.ts';
 import { choice, count, limit, list, nullable, number, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
@@ -45,6 +47,7 @@ const siteAdvice = v.object({
     v.object({
       preset: nullable(text('Name of the preset; null for a rule')),
       toml: text('Lines for the table of the site'),
+      trialToml: v.optional(text('The same lines with `trial = true`')),
       notes: list(v.string(), 'Evidence, and what to check first'),
       ...shares,
     }),
@@ -55,24 +58,30 @@ type SiteAdvice = v.InferOutput<typeof siteAdvice>;
 
 interface Needs {
   readonly clock: Clock;
+  readonly monitor: CheckSource;
   readonly sites: Sites;
   readonly waits: WaitLedger;
 }
 
 export const advise = method({
-  summary: 'Show why requests wait for the origin, and propose rules',
+  summary: 'Show why requests wait for the origin, propose rules, and report on their trials',
   params: v.strictObject({ site: v.optional(text('Only this site')), limit: limit(10) }),
-  result: v.object({ sites: list(siteAdvice, 'Sites that had requests at this PoP lately') }),
+  result: v.object({
+    sites: list(siteAdvice, 'Sites that had requests at this PoP lately'),
+    checks: v.optional(v.pipe(checkResults, v.description('As from `checks`'))),
+  }),
   command: { options: { site: '--site <ID>', limit: '--limit <N>' } },
 
-  run({ site: wanted, limit: rows }, { clock, sites, waits }: Needs) {
+  async run({ site: wanted, limit: rows }, { clock, monitor, sites, waits }: Needs) {
     const chosen = sites.all.filter(({ id }) => wanted === undefined || id === wanted);
     if (wanted !== undefined && chosen.length === 0) {
       const known = sites.all.map(({ id }) => id).join(', ');
       throw new PresageError('RPC_PARAMS', `site: there is no site ${wanted}; expected one of ${known}`);
     }
+    const checks = await monitor.checks(wanted);
     const now = clock.monotonic();
     return {
+      checks,
       sites: chosen.flatMap((site) => {
         const record = waits.read(site.id, now);
         return record ? adviceFor(site, record, rows, now) : [];
@@ -80,8 +89,9 @@ export const advise = method({
     };
   },
 
-  print: ({ sites }) =>
-    sites.map(printSite).join('\n\n') || 'No requests yet. Use the site for a while, then ask again.',
+  print: ({ sites, checks }) =>
+    [...printChecks(checks), ...sites.map(printSite)].join('\n\n') ||
+    'No requests yet. Use the site for a while, then ask again.',
 });
 
 function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): SiteAdvice {
@@ -113,15 +123,31 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
       .slice(0, rows)
       .map(([name, cost]) => ({ name, ...sharesOf(cost) })),
     proposals: propose(record, {
-      hasPreset: site.preset !== undefined,
-      listsHeaders: rulesOf(site).some((rule) => 'harmlessHeaders' in rule),
+      hasPreset: candidateOf(site).preset !== undefined,
+      listsHeaders: rulesOf(candidateOf(site)).some((rule) => 'harmlessHeaders' in rule),
     })
+      .filter((proposal) => !isTried(proposal, site))
       .slice(0, rows)
-      .map((proposal) => ({ ...appendable(describe(proposal, site), site), ...sharesOf(proposal.cost) })),
+      .map((proposal) => ({
+        ...withTrial(appendable(describe(proposal, site), candidateOf(site))),
+        ...sharesOf(proposal.cost),
+      })),
   };
 }
 
 type Description = Pick<SiteAdvice['proposals'][number], 'preset' | 'toml' | 'notes'>;
+
+/** The requests under a trial still wait, so they would lead to the same proposal again. */
+function isTried(proposal: Proposal, { trial }: Site): boolean {
+  if (!trial || !('path' in proposal)) return false;
+  const tried = trial.rules.flatMap(({ path = [] }) => path);
+  return trial.preset !== undefined || proposal.path.every((path) => tried.includes(path));
+}
+
+const withTrial = (description: Description): Description & { trialToml: string } => ({
+  ...description,
+  trialToml: description.toml.replace(/^(?:preset = |\[\[).*/gm, '$&\ntrial = true'),
+});
 
 /** Returns a rule in TOML. JSON has the same form for plain texts. */
 const ruleToml = (keys: Readonly<Record<string, string | boolean | readonly string[]>>): string =>
@@ -178,7 +204,7 @@ function describe(proposal: Proposal, site: Site): Description {
 function describePreset({ preset, cookies }: Proposal & { kind: 'preset' }, site: Site): Description {
   const lines = [`preset = "${preset}"`];
   const notes = [
-    `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset}.`,
+    `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset} --trial on.`,
   ];
   if (
     preset === 'apt' &&
@@ -224,9 +250,11 @@ function printSite({ site, periodMs, requests, waited, groups, headers, proposal
   // In TOML, a key of the site must precede its rules.
   const changes = proposals
     .toSorted((a, b) => Number(a.preset === null) - Number(b.preset === null))
-    .map(({ toml, notes, waitShare, byteShare }) => {
+    .map(({ toml, trialToml = toml, notes, waitShare, byteShare }) => {
       const gain = `Concerns ${percent(waitShare)} of the waiting time and ${percent(byteShare)} of the origin's bytes.`;
-      return [...[gain, ...notes].map((line) => `# ${line}`), ...toml.split('\n')].map(printable).join('\n');
+      return [...[gain, ...notes].map((line) => `# ${line}`), ...trialToml.split('\n')]
+        .map(printable)
+        .join('\n');
     });
   return [
     headline,

@@ -4,6 +4,7 @@ import { advise } from './advise.ts';
 import { announce } from './announce.ts';
 import { applyConfirm, applyHold, applyPlan, applyRelease, applyTry } from './apply.ts';
 import { certificateList, certificateRenew } from './certificate.ts';
+import { checks } from './checks.ts';
 import { config } from './config.ts';
 import { dnsSet } from './dns-set.ts';
 import { drain, undrain } from './drain.ts';
@@ -56,6 +57,7 @@ export const METHODS = {
   tag,
   explain,
   advise,
+  checks,
   purge,
   purges,
   link,

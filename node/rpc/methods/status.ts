@@ -29,6 +29,7 @@ import { VERSION } from '../../platform/version.ts';
 import type { SignalSources } from '../../signals/sources.ts';
 import type { Store } from '../../storage/storage.ts';
 import { auditRows, audits, auditsOf } from '../results/audits.ts';
+import { type CheckResults, type CheckSource, checkResults, printChecks } from '../results/checks.ts';
 import {
   failingSites,
   failingSitesOf,
@@ -122,6 +123,9 @@ const result = v.object({
   failingSites,
   lacks: list(v.string(), 'Problems, each with its remedy'),
   problems: list(problem, 'The same as data, and those that only `overview` prints'),
+  checks: v.optional(
+    v.pipe(checkResults, v.description('As from `checks`, while a rule is in trial or a PoP shares wrongly')),
+  ),
   startedAt: instant('When the daemon started'),
   now: instant('Real time'),
   demandNow: instant('Demand time'),
@@ -206,7 +210,7 @@ interface Needs extends DrainNeeds {
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
   /** Absent while the monitor itself asks. */
-  readonly monitor?: { peerProblems(): Reported[] };
+  readonly monitor?: CheckSource & { peerProblems(): Reported[] };
   readonly network: Network | undefined;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
   readonly outages?: { list(): NonNullable<Status['outages']> };
@@ -247,6 +251,7 @@ export const status = method({
         [{ name: daemon.identity.name, problems }, ...(daemon.monitor?.peerProblems() ?? [])],
         Math.floor(clock.now()),
       ),
+      checks: await checksOf(daemon, problems),
       lacks: lacksOf(problems),
       problems,
       startedAt,
@@ -299,6 +304,7 @@ export const status = method({
     return [
       ...firstLines(found).map(printable),
       ...problems,
+      ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
       '',
       fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
       ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
@@ -307,6 +313,13 @@ export const status = method({
     ].join('\n');
   },
 });
+
+/** Asks the other PoPs only if there is something to show, because scripts call `status` often. */
+function checksOf({ monitor, operator }: Needs, own: readonly Problem[]): Promise<CheckResults> | undefined {
+  const all = [...own, ...(monitor?.peerProblems().flatMap(({ problems }) => problems) ?? [])];
+  const hasTrial = operator.charters.current().sites.some(({ trial }) => trial);
+  return hasTrial || all.some(({ code }) => code === 'SHARED_WRONGLY') ? monitor?.checks() : undefined;
+}
 
 function firstLines({ failingSites: failing, lacks, cluster, now }: Status): string[] {
   const lines = failing && failureLines(failing, cluster !== null, now);

@@ -156,7 +156,12 @@ class Stage {
     const filled = this.#filled.get(server) ?? new Set();
     if (!filled.has(folder)) {
       const filling = new Clients(server.url, 'http/1.1');
-      await filling.load(folder, inTurn(), FOLDERS[folder].stored);
+      // With cookies, only a second request fills the cache, until some files of the kind have been equal for guests.
+      const { stored, draw } = FOLDERS[folder];
+      const samples = [draw(), draw(), draw(), draw()];
+      for (const id of [...samples, ...samples]) await filling.load(folder, () => id, 1);
+      for (let pass = folder === 'expired' ? 2 : 1; pass > 0; pass -= 1)
+        await filling.load(folder, inTurn(), stored);
       filling.close();
       this.#filled.set(server, filled.add(folder));
     }

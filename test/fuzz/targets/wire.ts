@@ -12,6 +12,7 @@ import {
 import { variantId } from '../../../protocol/catalogue/versions.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
 import { STANDING_PROTOCOL } from '../../../protocol/charter/standing.ts';
+import { CHECKS_PROTOCOL, countsOf } from '../../../protocol/checks/messages.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
@@ -256,6 +257,34 @@ export const wireTargets: readonly Target[] = [
       ]),
     ],
     run: called(REPLICA_PROTOCOL),
+  },
+  {
+    name: 'check-reports',
+    shape,
+    seeds: [
+      CHECKS_PROTOCOL.reply.encode({
+        rules: [
+          {
+            site: 'www',
+            rule: 'pages',
+            isTrial: true,
+            counts: countsOf(() => 3),
+            findings: [
+              {
+                cause: 'request',
+                pattern: '/*',
+                responses: 3,
+                isProblem: false,
+                traits: ['cookie lang'],
+                parts: ['body'],
+                examples: ['/a'],
+              },
+            ],
+          },
+        ],
+      }),
+    ],
+    run: roundTrip(CHECKS_PROTOCOL.reply.decode, CHECKS_PROTOCOL.reply.encode),
   },
   {
     name: 'shield-calls',

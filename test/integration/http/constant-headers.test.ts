@@ -55,7 +55,7 @@ describe('A constant unknown header', () => {
 
   it('is cleared by one request without it', async () => {
     await begin(() => 'file');
-    await get('/a', { ...DIGEST, cookie: 'session=1' });
+    await get('/a', DIGEST);
     await stored(2);
     await dropParticular();
     for (const sent of [DIGEST, {}]) {
@@ -64,7 +64,7 @@ describe('A constant unknown header', () => {
       expect(headers['presage-cleared']).toBeUndefined();
     }
     expect(origin.seen).toHaveLength(2);
-    expect(Object.keys(madeUp()[0]?.headers ?? {}).join()).not.toMatch(/want-digest|cookie/);
+    expect(Object.keys(madeUp()[0]?.headers ?? {}).join()).not.toMatch(/want-digest/);
   });
 
   it('is cleared for the form of a page that Next.js has asked for', async () => {

@@ -206,14 +206,16 @@ describe('Own', () => {
         '#EXTM3U\n#EXTINF:2,\na.ts\n#EXT-X-ENDLIST\n',
       ),
     );
-    await get('/v.m3u8', 'Origin: https://app.example', 'Accept-Encoding: gzip', 'Cookie: a=1');
+    // The first response is not shared, and so may be personal.
+    for (const cookie of ['Cookie: a=1', 'Cookie: a=2'])
+      await get('/v.m3u8', 'Origin: https://app.example', 'Accept-Encoding: gzip', cookie);
     await expect.poll(() => ordered).toHaveLength(1);
     await prefetch(ordered[0]!);
-    expect(origin.seen[1]?.headers).toMatchObject({
+    expect(origin.seen[2]?.headers).toMatchObject({
       origin: 'https://app.example',
       'accept-encoding': 'gzip',
     });
-    expect(origin.seen[1]?.headers.cookie).toBeUndefined();
+    expect(origin.seen[2]?.headers.cookie).toBeUndefined();
   });
 
   it.each(['Cookie: session=1', 'X-Api-Key: 1'])(

@@ -4,7 +4,7 @@ import { http } from '../../e2e/daemon.ts';
 import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
-const BROWSER = { accept: 'image/avif,image/webp,*/*;q=0.8', 'accept-language': 'de', cookie: 'session=1' };
+const BROWSER = { accept: 'image/avif,image/webp,*/*;q=0.8', 'accept-language': 'de' };
 
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
@@ -94,7 +94,7 @@ describe('Prefetching', () => {
 
   it('fetches nothing if clients select their variant with a cookie', async () => {
     await begin((page) => `<img src="/${page}.png">`, 'Cookie');
-    await get('/first.png');
+    await get('/first.png', { ...BROWSER, cookie: 'session=1' });
     expect(await visit(1)).toEqual([]);
     for (const name of ['guest', 'other-guest']) await get(`/${name}.png`, {});
     expect(await visit(2)).toEqual(['/2.png']);

@@ -84,7 +84,7 @@ describe('Refresh before expiry', () => {
     const { origin, clock, counted } = await start({}, { vary }, { ...negotiated, cookie: 'a=b' });
     await clock.advance(DUE_MS);
     await counted('unchanged');
-    const { cookie, accept, ...sent } = origin.seen[1]?.headers ?? {};
+    const { cookie, accept, ...sent } = origin.seen.at(-1)?.headers ?? {};
     expect(sent).toMatchObject(negotiated);
     expect([cookie, accept]).toEqual([undefined, undefined]);
   });

@@ -209,12 +209,13 @@ describe('Personal pages under rules', () => {
 
   it('differ by the cookies and headers of the key, and by no others', async () => {
     await begin(`${MINUTE}\nkey = { cookies = ["lang", "t*"], headers = ["Accept"] }`, sends());
+    expect((await send('/', { cookie: 'user=eve; lang=de' })).body).toBe('for user=eve; lang=de');
     const first = await send('/', { cookie: 'theme=a; user=ann; lang=de' });
     expect(first).toMatchObject({ body: 'for lang=de; theme=a', headers: { vary: 'accept, cookie' } });
     expect((await send('/', { cookie: 'lang=de; theme=a; user=bob' })).cache).toContain('; hit');
     expect((await send('/', { cookie: 'user=bob' })).body).toBe('for guests');
     await send('/', { accept: 'text/plain' });
-    expect(origin.seen).toHaveLength(3);
+    expect(origin.seen).toHaveLength(4);
   });
 
   it('keep the Vary of the origin through a 304 without one', async () => {
@@ -244,7 +245,7 @@ describe('Requests under rules', () => {
     const { body, cache } = await send('/?a=1', { cookie: 'other=1; user=ann' });
     expect([body, cache]).toEqual(['for other=1; user=ann', '"pop-1"; fwd=bypass; detail=session']);
     expect(origin.seen.map(({ url, headers }) => [url, headers['x-forwarded-for']])).toEqual([
-      ['/', '127.0.0.1'],
+      ['/?a=1', '127.0.0.1'],
       ['/?a=1', '127.0.0.1'],
     ]);
     expect((await send('/?b=2')).body).toBe('for guests');

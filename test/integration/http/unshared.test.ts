@@ -73,23 +73,13 @@ describe('A request from which rules remove something', () => {
     expect(await text('/news', 'seen=2')).toBe('/news guest');
   });
 
-  it.each([
-    ['/news', '_ga=1'],
-    ['/logo.png', 'seen=1'],
-  ])('fills the cache at once for %s with %s', async (path, cookie) => {
-    await begin(echo((_, url) => (url === '/a/login' ? { 'set-cookie': 'seen=1' } : {})));
-    await text('/a/login');
-    expect(await text(path, cookie)).toBe(`${path} guest`);
-    await stored();
-  });
-
-  it('keeps a cookie of the origin for files that resemble a refused one', async () => {
+  it('keeps a cookie of the origin for guarded files', async () => {
     await begin(({ method, headers: { cookie } }, response) => {
       if (method === 'POST') response.writeHead(200, { 'set-cookie': 'session=1' }).end();
       else response.writeHead(cookie ? 200 : 403).end(cookie ? 'picture' : 'refused');
     });
     await visit('/login', undefined, 'POST');
-    await text('/media/a.png', 'session=1');
+
     for (const name of ['a', 'b', 'b']) expect(await text(`/media/${name}.png`, 'session=1')).toBe('picture');
     expect(await text('/media/b.png')).toBe('refused');
   });
@@ -117,12 +107,13 @@ describe('A redirect', () => {
     ['https://other.example/sale/', 'https://other.example/sale/'],
   ])('to %s becomes %s for a request with removed parameters', async (location, expected) => {
     await begin(to(location));
+    await visit('/sale?gclid=first');
     expect((await visit('/sale?gclid=a&utm_source=b%20c')).location).toBe(expected);
   });
 
   it.each([0, 1])('from the store gets the parameters of each client, with %i threads', async (threads) => {
     await begin(to('/sale/'), { threads });
-    await visit('/sale?gclid=first');
+    await visit('/sale');
     await stored();
     for (const query of ['', '', '?gclid=a', '?gclid=b', ''])
       expect((await visit(`/sale${query}`)).location).toBe(`/sale/${query}`);

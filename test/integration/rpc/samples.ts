@@ -554,6 +554,33 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     unusedShare: null,
     forecasts: { aheadMs: 30_000, errors: [] },
   },
+  checks: {
+    trials: [],
+    spotChecks: [
+      {
+        site: 'www',
+        rule: HOSTILE,
+        outdatedShare: 0.1,
+        compared: 10,
+        different: 4,
+        outdated: 1,
+        findings: [
+          {
+            cause: 'request',
+            what: HOSTILE,
+            pattern: HOSTILE,
+            responses: 3,
+            isProblem: true,
+            traits: [HOSTILE],
+            parts: [HOSTILE],
+            examples: [HOSTILE],
+            remedy: HOSTILE,
+          },
+        ],
+      },
+    ],
+    unreachable: [HOSTILE],
+  },
   advise: {
     sites: [
       {

@@ -111,6 +111,7 @@ async function ask(pop: number): Promise<void> {
     Promise.all([
       monitor.overview(),
       monitor.sites({ limit: 10, spanMs: 900_000 }),
+      monitor.checks(),
       monitor.spread(key16),
       purges.call({}, at(pop), CALL),
       streams

@@ -54,6 +54,8 @@ describe.runIf(installed('nginx', 'chromium'))('A static site from stock nginx o
   });
 
   it('serves Chromium from the store, also with cookies and on a reload', async () => {
+    // What the first visitor gets with cookies is not shared.
+    await read(await site.visitor());
     const { second, elsewhere } = await site.runs('static, preset', read);
     expect(second.clients).toBeGreaterThan(PATHS.length + 3);
     expect(second.hits, second.listing).toBe(second.clients);

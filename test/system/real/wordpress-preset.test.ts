@@ -56,6 +56,8 @@ describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
     });
 
     it('serves Chromium at least 95 % hits, and no more bytes than nginx with gzip', async () => {
+      // What the first visitor gets with cookies is not shared.
+      await read(await site.visitor());
       const { second, elsewhere } = await site.runs('WordPress, preset', read);
       expect(second.clients).toBeGreaterThan(3);
       expect(second.hits, second.listing).toBeGreaterThanOrEqual(0.95 * second.clients);

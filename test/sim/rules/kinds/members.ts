@@ -62,15 +62,18 @@ export const MEMBERS: Readonly<Record<string, Kind>> = {
     },
   },
 
-  /** Static pages behind middleware, which renews the session of a member and sends guests away. */
+  /** Static pages behind middleware, which sends guests away, and may renew the session of a member. */
   guarded: {
     visits: 12,
     open({ draws, add }) {
       const pages = times(2, (at) => {
         const control = draws.pick(['s-maxage=31536000', 'public, max-age=600', 'public, max-age=3']);
         const refusal = draws.pick([status(307, '', '', { location: '/in' }), ok('max-age=3', 'teaser')]);
+        const renews = refusal.status === 200 || draws.chance(0.3);
         return add(`/members/${at}`, ({ headers: { cookie } }) =>
-          cookie ? ok(control, `members ${at}`, { 'set-cookie': `${cookie}; Max-Age=600` }) : refusal,
+          cookie
+            ? ok(control, `members ${at}`, renews ? { 'set-cookie': `${cookie}; Max-Age=600` } : {})
+            : refusal,
         );
       });
       return (visitor) => browse(visitor, draws.shuffled(pages), draws.chance(0.6) ? session(visitor) : {});

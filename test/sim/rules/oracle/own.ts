@@ -108,6 +108,10 @@ function whyWrongCookie(received: ClientResponse, expected: Response, isOwn: boo
 function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence): string | undefined {
   const { request, response } = source;
   if (!isStorable(request, response)) return 'a client got an unstorable response to another request';
+  const { cookie } = request.headers;
+  const isOnTrust =
+    cookie !== undefined && cookie !== exchange.request.headers.cookie && !('if-range' in request.headers);
+  if (isOnTrust) return 'a client got a response that was fetched with the cookies of another';
   const isOutdated = evidence
     .changesOf(exchange.resource)
     .some((change) => source.at < change.at && deadlineOf(change, exchange.pop) <= exchange.startedAt);

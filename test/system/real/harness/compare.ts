@@ -112,6 +112,9 @@ class Sites {
         run.faults.push(String(error));
       });
       await run.finish();
+      const checks = through && (await pops[0]?.rpc<Result<'checks'>>('checks', { site: through.site.id }));
+      for (const { isProblem, what } of checks?.spotChecks.flatMap(({ findings }) => findings) ?? [])
+        if (isProblem) run.faults.push(`spot checks say that responses ${what}`);
       return run;
     } finally {
       await stage.close();

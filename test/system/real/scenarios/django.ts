@@ -6,7 +6,7 @@ import { PYTHON, pythonPackage, startGunicorn } from '../programs/gunicorn.ts';
 import { writeFiles } from '../stage.ts';
 
 const APP = `
-import os, django
+import os, secrets, django
 from django.conf import settings
 
 contrib = lambda names: ['django.contrib.' + name for name in names.split()]
@@ -25,6 +25,7 @@ django.setup()
 from django.contrib import admin
 from django.contrib.auth.models import Group, User
 from django.core.management import call_command
+from django.core.paginator import Paginator
 from django.core.wsgi import get_wsgi_application
 from django.http import HttpResponse
 from django.shortcuts import redirect
@@ -48,7 +49,14 @@ def welcome(request):
     headers = {'Cache-Control': 'private', 'Surrogate-Control': 'max-age=600'}
     return HttpResponse(f"<h1>Welcome, {request.COOKIES.get('name', 'guest')}</h1>", headers=headers)
 
+def listing(request):
+    return HttpResponse(f"<h1>{list(Paginator(range(50), 10).get_page(request.GET.get('page')))}</h1>")
+
+def form(request):
+    return HttpResponse(f'<input name="token" value="{secrets.token_hex(16)}">')
+
 urlpatterns = [
+    path('list', listing), path('form', form),
     path('', home), path('cart', cart), path('welcome', welcome), path('admin/', admin.site.urls),
     path('static/<path:path>', serve, {'document_root': 'static'})]
 application = get_wsgi_application()

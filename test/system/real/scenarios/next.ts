@@ -16,14 +16,14 @@ const SOURCES = {
   'public/picture.png': readFileSync(
     new URL('../../../../docs/images/purges-phone-light.png', import.meta.url),
   ),
-  // The page for members is static. Only this function guards it, and it renews their session.
+  // The page for members is static. Only this function guards it, and it renews the sessions of some.
   'proxy.js': `import { NextResponse } from 'next/server';
     export const config = { matcher: '/members' };
     export function proxy({ cookies, url }) {
       const session = cookies.get('session');
       if (!session) return NextResponse.redirect(new URL('/me', url));
       const response = NextResponse.next();
-      response.cookies.set('session', session.value, { maxAge: 600 });
+      if (session.value !== 'member') response.cookies.set('session', session.value, { maxAge: 600 });
       return response;
     }`,
   'app/layout.js': `import Link from 'next/link';
@@ -108,7 +108,7 @@ export const next = program({
     member.cookies.set('session', 'member');
 
     await run.twice('Ann follows the link', ann, visit('/', followLink));
-    await run.step('a member reads', member, read('/members'));
+    for (const _ of [1, 2]) await run.step('a member reads', member, read('/members'));
     for (const user of [guest, eve]) await run.step('a guest is refused', user, read('/members'));
     await run.step('Eve follows the link', eve, visit('/', followLink));
 

@@ -1,0 +1,17 @@
+import * as v from 'valibot';
+import { type CheckSource, checkResults, printChecks } from '../results/checks.ts';
+import { text } from '../results/fields.ts';
+import { method } from './method.ts';
+
+export const checks = method({
+  summary: 'Show what rules in trial would save and break, and what spot checks have found, at all PoPs',
+  params: v.strictObject({ site: v.optional(text('Only this site')) }),
+  result: checkResults,
+  command: { options: { site: '--site <ID>' } },
+
+  run: ({ site }, { monitor }: { readonly monitor: CheckSource }) => monitor.checks(site),
+
+  print: (results) =>
+    printChecks(results).join('\n\n') ||
+    'No rule is in trial, and no hit has been checked yet. `presage advise` proposes trials.',
+});

@@ -1,0 +1,94 @@
+import type { Rule } from '../charter/rule.ts';
+import { SETTING_NAMES, type SettingName } from '../charter/rule-settings.ts';
+import {
+  CAUSES,
+  type Cause,
+  countsOf,
+  FINDINGS_MAX,
+  type Finding,
+  NAMED_MAX,
+  type RuleReport,
+} from './messages.ts';
+import { remedyFor } from './traits.ts';
+
+/** Number of equal responses with which a rule has earned its place. */
+export const PROOFS = 100;
+
+export const VERDICTS = ['wrong', 'not-proven', 'early', 'outdated', 'safe'] as const;
+export type Verdict = (typeof VERDICTS)[number];
+
+export type Results = Pick<RuleReport, 'counts' | 'findings'>;
+
+/** Settings whose effect shows in the responses to unchanged requests, or that change no content. */
+const TESTED: readonly SettingName[] = [
+  'lifetime',
+  'ignore',
+  'bypass',
+  'key',
+  'respond',
+  'location',
+  'compress',
+  'harmlessHeaders',
+  'staleIfError',
+  'originTimeout',
+];
+
+/** Returns the settings about which a trial can say nothing, such as `rewrite`. */
+export const untestedIn = (rules: readonly Rule[]): SettingName[] =>
+  SETTING_NAMES.filter((name) => !TESTED.includes(name) && rules.some((rule) => name in rule));
+
+export const byGravity = (a: Finding, b: Finding): number =>
+  Number(b.isProblem) - Number(a.isProblem) ||
+  CAUSES.indexOf(a.cause) - CAUSES.indexOf(b.cause) ||
+  b.responses - a.responses;
+
+/** Adds up the results of several PoPs for one rule. */
+export function merged(all: readonly Results[]): Results {
+  const groups = Map.groupBy(
+    all.flatMap((one) => one.findings).sort(byGravity),
+    ({ cause, pattern }) => cause + pattern,
+  );
+  const findings = [...groups.values()].flatMap((group) => {
+    const few = (list: 'parts' | 'examples') =>
+      [...new Set(group.flatMap((one) => one[list]))].slice(0, NAMED_MAX);
+    const responses = group.reduce((sum, one) => sum + one.responses, 0);
+    // The PoP with the most evidence names the traits.
+    return group[0] ? { ...group[0], responses, parts: few('parts'), examples: few('examples') } : [];
+  });
+  return {
+    counts: countsOf((name) => all.reduce((sum, { counts }) => sum + counts[name], 0)),
+    findings: findings.sort(byGravity).slice(0, FINDINGS_MAX),
+  };
+}
+
+export function verdictOf({ counts, findings }: Results, untested: readonly string[]): Verdict {
+  const has = (...causes: Cause[]) => findings.some(({ cause }) => causes.includes(cause));
+  if (has('request', 'token', 'rule')) return 'wrong';
+  if (has('random', 'unknown') || untested.length > 0) return 'not-proven';
+  if (has('time')) return 'outdated';
+  if (counts.uncompared > Math.max(PROOFS, counts.compared)) return 'not-proven';
+  return counts.compared < PROOFS ? 'early' : 'safe';
+}
+
+/** Returns a rule that ends a difference, as an inline table of TOML. Without `path`, it covers the whole site. */
+export function ruleAgainst(
+  { cause, traits: [trait] }: Finding,
+  path: readonly string[],
+): string | undefined {
+  const where = path.length > 0 ? `path = ${JSON.stringify(path).replaceAll('","', '", "')}, ` : '';
+  if (cause === 'request' && trait) return `{ ${where}${remedyFor(trait)} }`;
+  return where && (cause === 'token' || cause === 'random') ? `{ ${where}bypass = true }` : undefined;
+}
+
+/** Completes "the responses …". */
+export function describeCause({ cause, traits }: Pick<Finding, 'cause' | 'traits'>): string {
+  const named = traits.map((trait) => `the ${trait}`).join(' or ');
+  return {
+    request: `depend on ${named || 'the request'}`,
+    token: 'have a token that is new each time',
+    rule: 'are replaced by the rule, or lose their cookie',
+    random: 'differ between equal requests, as with a token, a clock or an A/B test',
+    unknown: `differ, perhaps because of ${named ? `${named}, or ` : ''}an edit`,
+    time: 'were out of date',
+  }[cause];
+}

@@ -1,0 +1,174 @@
+import { gzipSync } from 'node:zlib';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { startEdge } from '../../../edge-under-test.ts';
+import { IS_LONG } from '../../../programs.ts';
+import { type Handler, startOrigin } from '../origin.ts';
+import { type Application, Crowd, resultsOf, siteOf } from './crowd.ts';
+import { HEALTHY, MISTAKES, play } from './sites.ts';
+
+const RULE = '[[rules]]\nname = "pages"\nlifetime = "10m"\nkey.cookies = []\n';
+const TRIED = `${RULE}trial = true`;
+
+async function crowdAt(toml: string, application: Application) {
+  const crowd = await Crowd.start(toml, application);
+  onTestFinished(() => crowd.under.close());
+  /** Returns the distinct bodies that visitors get. */
+  const visit = async (times: number, cookiesOf = (_at: number) => ({}), networks = times) => {
+    const bodies = new Set<string>();
+    for (let at = 0; at < times; at += 1) {
+      const visitor = { ...crowd.visitor(at % networks), headers: {}, cookies: cookiesOf(at) };
+      bodies.add(String((await crowd.get(visitor, '/page')).body));
+    }
+    return [...bodies];
+  };
+  return { crowd, visit, results: () => resultsOf(crowd.under) };
+}
+
+async function onThreads(toml: string, handler: Handler) {
+  const origin = await startOrigin(handler);
+  const under = await startEdge({ origin: origin.url, site: siteOf(toml, origin.url), threads: 1 });
+  onTestFinished(() => under.close().then(origin.close));
+  return {
+    under,
+    get: async (path: string, headers = {}) => (await fetch(under.url + path, { headers })).text(),
+  };
+}
+
+describe('A rule in trial', () => {
+  it.each(['parameter page', 'cookie member', 'cookie plan', 'header accept'] as const)(
+    'serves nobody, and names the %s',
+    async (trait) => {
+      const { trials, ...counts } = await play(MISTAKES[trait], 300, { isTrial: true });
+      expect(counts).toMatchObject({ hits: 0, origin: 300, madeUp: 0 });
+      expect(trials[0]?.verdict).toBe('wrong');
+      expect(trials[0]?.findings[0]?.traits).toEqual([trait]);
+      expect(JSON.stringify(trials)).not.toContain('secret');
+    },
+  );
+
+  it('is not proven for a page that differs in every response', async () => {
+    const { trials } = await play(MISTAKES.token, 200, { isTrial: true });
+    expect(trials).toMatchObject([
+      { verdict: 'not-proven', findings: [{ cause: 'random', examples: ['/contact'] }] },
+    ]);
+  });
+
+  it('earns its place, and then shows an edit', async () => {
+    let body = 'old';
+    const { visit, results } = await crowdAt(TRIED, () => ({ body }));
+    await visit(100);
+    expect(results().trials).toMatchObject([
+      { verdict: 'early', requests: 100, savedHits: 99, savedBytes: 297 },
+    ]);
+    await visit(1);
+    expect(results().trials[0]?.verdict).toBe('safe');
+    body = 'new';
+    expect(await visit(3)).toEqual(['new']);
+    expect(results().trials).toMatchObject([{ verdict: 'outdated', outdated: 3 }]);
+  });
+
+  it.each([
+    ['respond = 403', 'wrong'],
+    ['lifetime = "1m"\nignore = ["set-cookie"]', 'wrong'],
+    ['rewrite = "/other"', 'not-proven'],
+  ])('with %s affects no client, and is %s', async (keys, verdict) => {
+    const { visit, results } = await crowdAt(`[[rules]]\ntrial = true\n${keys}`, ({ path }) => ({
+      body: path,
+      headers: { 'set-cookie': 'a=1' },
+    }));
+    expect(await visit(3)).toEqual(['/page']);
+    expect(results().trials[0]?.verdict).toBe(verdict);
+  });
+
+  it('sees the hits of threads, and compares decoded bodies', async () => {
+    const { under, get } = await onThreads(
+      'rules = [{ key.query = [], trial = true }]',
+      ({ url = '' }, response) => {
+        response.setHeader('cache-control', 'max-age=600');
+        if (url.endsWith('zip')) response.setHeader('content-encoding', 'gzip').end(gzipSync('same'));
+        else response.end('same');
+      },
+    );
+    for (let round = 0; round < 5; round += 1)
+      expect([await get('/?zip'), await get('/?a')]).toEqual(['same', 'same']);
+    await expect
+      .poll(() => resultsOf(under).trials)
+      .toMatchObject([{ requests: 10, compared: 9, different: 0 }]);
+  });
+
+  it('leaves the site as it would be without it', () => {
+    const { trial, ...live } = siteOf(`preset = "wordpress"\ntrial = true\n${TRIED}`);
+    expect(live).toEqual(siteOf(''));
+    expect(trial?.normalise?.dropParameters).toContain('gclid');
+    expect(() => siteOf('trial = true')).toThrow('add a `preset`');
+  });
+});
+
+describe('Spot checks', () => {
+  const personal: Application = ({ cookies }) => ({ body: cookies.user ?? 'guest' });
+  const everyOther = (at: number) => (at % 2 === 1 ? { user: `secret${at}` } : {});
+
+  it('name the rule, the pattern, the trait and the rule to add, and go on sharing', async () => {
+    const { visit, results, crowd } = await crowdAt(RULE, personal);
+    await visit(800, everyOther);
+    expect(results().problems).toMatchObject([
+      {
+        what: 'the rule pages of the site test shares responses for /* that depend on the cookie user',
+        remedy: expect.stringContaining('{ path = ["/*"], cookie = ["user"], bypass = true }'),
+      },
+    ]);
+    expect(JSON.stringify(results())).not.toContain('secret');
+    expect(crowd.counts.hits).toBeGreaterThan(790);
+    expect(await visit(5)).toEqual(['guest']);
+  });
+
+  it('give one network neither an alarm nor more than 1 % of its hits', async () => {
+    const { visit, results, crowd } = await crowdAt(RULE, personal);
+    await visit(1);
+    await visit(1_000, (at) => ({ user: 'a', [`c${at.toString(36)}`]: '1' }), 1);
+    expect(results().problems).toEqual([]);
+    expect(crowd.counts.checks).toBeGreaterThan(1);
+    expect(crowd.counts.origin - 1).toBeLessThanOrEqual(11);
+  });
+
+  it('replace a response that is out of date', async () => {
+    let body = 'old';
+    const { visit, results } = await crowdAt(RULE, () => ({ body }));
+    await visit(1);
+    body = 'new';
+    await visit(120);
+    expect(await visit(3)).toEqual(['new']);
+    expect(results()).toMatchObject({ problems: [], spotChecks: [{ rule: 'pages', outdatedShare: 1 }] });
+  });
+
+  it.each([
+    ['', 2],
+    ['spotChecks = false\n', 1],
+  ])('cost no client its page if the origin fails: %j', async (toml, requests) => {
+    const { visit, crowd } = await crowdAt(toml + RULE, (_, { counts }) =>
+      counts.origin > 1 ? { body: 'down', status: 503 } : { body: 'up' },
+    );
+    expect(await visit(120)).toEqual(['up']);
+    expect(crowd.counts.origin).toBe(requests);
+  });
+
+  it('sample the hits of threads', async () => {
+    const { get } = await onThreads(
+      RULE,
+      ({ headers }, response) => void response.end(headers.cookie ?? 'guest'),
+    );
+    await get('/');
+    const bodies = () => Promise.all(Array.from({ length: 20 }, () => get('/', { cookie: 'user=ann' })));
+    await expect.poll(bodies, { interval: 1 }).toContain('user=ann');
+  });
+
+  it.each(Object.entries(HEALTHY).filter(([name]) => IS_LONG || name === 'A/B test on all pages'))(
+    'raise no alarm for %s',
+    async (_, scenario) => {
+      const { problems, checks, hits } = await play(scenario, IS_LONG ? 10_000 : 3_000);
+      expect(problems).toEqual([]);
+      expect(checks).toBeGreaterThan(5);
+      expect(checks).toBeLessThanOrEqual(hits / 100);
+    },
+  );
+});
