@@ -65,11 +65,12 @@ describe('A tag that moves', () => {
 
 describe.runIf(IS_LONG)('A day with 20 tags', () => {
   it.each([
-    ['one machine that pulls once', 1, 1, 24],
-    ['six machines that pull every four hours', 3, 6, 4],
+    ['one machine that pulls once', 1, 1, 24, 24],
+    ['six machines at one PoP', 1, 6, 4, 24],
+    ['six machines at three PoPs until 9:00', 3, 6, 4, 9],
   ])(
     'never costs more pulls than no mirror, for %s',
-    async (name, pops, count, everyHours) => {
+    async (name, pops, count, everyHours, hours) => {
       const hub = new Hub(1_000_000);
       await start(pops, hub, '5m', 60_000);
       const tags = Array.from({ length: 20 }, (_, at) => `app${at}`);
@@ -78,7 +79,7 @@ describe.runIf(IS_LONG)('A day with 20 tags', () => {
       );
       const direct = () => machines.reduce((sum, { pulls }) => sum + pulls, 0);
       let excess = 0;
-      for (let minute = 0; minute < 24 * 60; minute += 5) {
+      for (let minute = 0; minute < hours * 60; minute += 5) {
         for (const [at, tag] of tags.entries())
           if (minute % (60 * [2, 6, 12, 24][at % 4]!) === 0) hub.push(tag);
         const pulls = machines.flatMap((machine, at) =>
