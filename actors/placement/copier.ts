@@ -9,6 +9,7 @@ import type {
   Part,
   ReplicaWorth,
   ReportedDemand,
+  TrailFile,
 } from '../../protocol/placement/replica-worth.ts';
 import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
 import type { Metrics } from '../../protocol/ports/metrics.ts';
@@ -39,6 +40,8 @@ export type CopierMessage =
   | { readonly type: 'rising'; readonly rising: Omit<ReportedDemand, 'requests'> }
   /** A client received content that refers to these resources. */
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
+  /** A client repeats an earlier visit, in which these files came next. */
+  | { readonly type: 'trail'; readonly files: readonly TrailFile[] }
   /** Makes a copy that the warmer has chosen. When `ended` is called, the same resource can be ordered again. */
   | {
       readonly type: 'warm';
@@ -143,6 +146,9 @@ class Copier implements Behavior<Message> {
         return;
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
+        return;
+      case 'trail':
+        this.#queue.add(message.files.flatMap((file) => worth.onTrail(file, demand.now())));
         return;
       case 'warm': {
         const request = worth.warm(message.order, demand.now());

@@ -93,7 +93,9 @@ export class CopyQueue {
 
   add(requests: readonly CopyRequest[]): void {
     for (const request of requests) {
-      const isTooEarly = this.isBackingOff(request.key16);
+      // A trail brings the name that an earlier copy has lacked.
+      const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
+      const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
       if (isTooEarly || this.#waiting.size >= WAITING_MAX) this.#deps.finished(request, undefined);
       else this.#waiting.set(request.key16, request);
     }

@@ -13,6 +13,7 @@ import { membersOf, type PopParts } from './parts.ts';
 import { createReferences, type References } from './references.ts';
 import { releasesOf } from './releases.ts';
 import { superviseStorage } from './storage.ts';
+import { trackerOf } from './trails.ts';
 
 /** The running actors. */
 export interface Actors extends References {
@@ -35,6 +36,7 @@ export async function startActors(
     superviseDemand(system, actors, parts, world),
     system.run(actors.router, routerOf(parts)),
     system.run(actors.divider, dividerOf(parts, world)),
+    system.run(actors.tracker, trackerOf(actors, parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
     system.run(actors.watcher, watcherOf(parts)),

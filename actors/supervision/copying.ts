@@ -22,6 +22,7 @@ const PURPOSE_OF: Partial<Record<CopyKind, CopyOptions['purpose']>> = {
   parts: 'part',
   dependencies: 'part',
   published: 'published',
+  trails: 'trail',
 };
 
 /** Connects the copier to the other parts of its PoP. */

@@ -158,7 +158,7 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
 }
 
 function observerOf(
-  { copier, divider, forecaster, router, sentinel }: References,
+  { copier, divider, forecaster, router, sentinel, tracker }: References,
   { location, charter, observations, network, storage, capacities }: PopParts,
   { clock, demand }: World,
 ) {
@@ -176,6 +176,7 @@ function observerOf(
     seen: (batch) => {
       sentinel.tell({ type: 'seen', batch });
       copier.tell({ type: 'requested', requests: batch });
+      tracker.tell({ type: 'requested', requests: batch });
       if (location.siblings.length > 0) divider.tell({ type: 'requested', requests: batch });
     },
     shared: (summary) => {

@@ -120,7 +120,7 @@ export interface AgreementMembership {
 /** How a resource is copied. */
 export interface CopyOptions {
   /** A row of the edge's table of purposes. Default: `copy`. */
-  readonly purpose?: 'copy' | 'part' | 'published' | 'warming' | undefined;
+  readonly purpose?: 'copy' | 'part' | 'published' | 'trail' | 'warming' | undefined;
   readonly source: ReplicaSource;
   /** Resolves when `bytes` more may be received. */
   readonly pace: (bytes: number) => Promise<void>;
@@ -140,6 +140,8 @@ export interface CopyOptions {
 
 export interface Copying extends WarmingSources {
   readonly bytesPerSecond: number;
+  /** If not, only announced files are copied. */
+  readonly makesOwnRequests: boolean;
   /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;
   /** Whether other PoPs could serve a replica to their clients. */

@@ -8,6 +8,7 @@ import type { AnnouncerMessage } from '../placement/announcer.ts';
 import type { CopierMessage } from '../placement/copier.ts';
 import type { DividerMessage } from '../placement/divider.ts';
 import type { NewFilesMessage } from '../placement/new-files.ts';
+import type { TrackerMessage } from '../placement/tracker.ts';
 import type { WarmerMessage } from '../placement/warmer.ts';
 import type { ReleasesMessage } from '../releases/releases.ts';
 import type { RouterMessage } from '../routing/router.ts';
@@ -25,6 +26,7 @@ export const createReferences = (system: ActorSystem) => ({
   notices: system.reference<NoticesMessage>('notices', commands(4_096)),
   copier: system.reference<CopierMessage>('copier', reports(1_024)),
   divider: system.reference<DividerMessage>('divider', commands(4_096)),
+  tracker: system.reference<TrackerMessage>('tracker', reports(256)),
   warmer: system.reference<WarmerMessage>('warmer', commands(256)),
   forecaster: system.reference<ForecasterMessage>('forecaster', reports(8_192)),
   agreement: system.reference<AgreementMessage>('agreement', commands(8_192)),

@@ -96,9 +96,9 @@ export function createEdge(
       pop.traffic.count(served, now);
       pop.waits.count(served.site.id, served.count ?? 1, now);
       // A new replica without its first request would seem worthless, and a copy unused.
-      const isNeeded = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
-      const count = served.weight ?? (isNeeded ? 1 : sampler.weigh(now));
-      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names));
+      const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
+      const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
+      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));
     },
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),

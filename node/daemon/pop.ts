@@ -428,6 +428,7 @@ function planningOf(
 
 const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   bytesPerSecond: config.mirror.bandwidth,
+  makesOwnRequests: config.http.ownRequests === 'on',
   copy: (site, name, options) => edge.copying.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   isShareable: (replica) => edge.parse(replica).isReusable,

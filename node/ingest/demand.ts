@@ -21,7 +21,7 @@ export interface DemandParts {
 }
 
 /** Converts a request that the edge served into an observation of demand, and records its key in `names` if peers may know it. */
-export function demandOfEdge(seen: Demand, names: Names): Observation {
+export function demandOfEdge(seen: Demand, names: Names, isCold = false): Observation {
   if (seen.shareable) names.learn(seen.key16, { key: seen.key, site: seen.site.id });
   return {
     key16: seen.key16,
@@ -33,6 +33,7 @@ export function demandOfEdge(seen: Demand, names: Names): Observation {
     at: seen.at,
     shareable: seen.shareable,
     askedOrigin: seen.askedOrigin ?? false,
+    isCold,
     query: seen.query,
     kind: kindOfPath(fileKeyOf(seen.key)),
     group: groupOfKey(seen.key),

@@ -32,6 +32,7 @@ import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../protocol/replication/shield.ts';
+import { TRAIL_PROTOCOL } from '../../protocol/trails/messages.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
@@ -63,6 +64,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
   TOKENS_PROTOCOL,
+  TRAIL_PROTOCOL,
   WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */

@@ -9,6 +9,7 @@ import { Foresight, WITHOUT_FORECASTS } from './foresight.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Contribution, Policy, Replay } from './replay.ts';
+import { ReplayedTrails } from './trails.ts';
 import { warmAfterPurge, warmNewPop } from './warming.ts';
 
 /** Default time between two exchanges of summaries, s. */
@@ -39,6 +40,7 @@ export class PresagePolicy implements Policy {
   #epochEnd = 0;
   readonly #hasForecasts: boolean;
   #foresight: Foresight | undefined;
+  #trails: ReplayedTrails | undefined;
 
   constructor({ hasForecasts = true } = {}) {
     this.name = hasForecasts ? 'presage' : WITHOUT_FORECASTS;
@@ -135,6 +137,8 @@ export class PresagePolicy implements Policy {
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
     this.#prefetch(pop, trace.referrer?.[index] ?? -1, resource, replay);
+    this.#trails ??= new ReplayedTrails(replay, this.pops);
+    this.#trails.requested(pop, trace.client[index] ?? 0, resource);
     this.#refreshes[pop]?.add(resource, now, 1);
     const requests = this.#requests[pop];
     requests?.set(resource, (requests.get(resource) ?? 0) + 1);

@@ -112,6 +112,13 @@ export class Sources {
     return this.#neighbors[pop]?.find(({ cache }) => cache.has(resource))?.source;
   }
 
+  /** Whether another PoP has received all of a resource at a time, s, and it is still fresh. */
+  isOffered(pop: number, resource: number, at: number): boolean {
+    return this.#neighbors[pop]!.some(
+      ({ cache }) => cache.has(resource) && cache.readyAt(resource) <= at && at < cache.expiresAt(resource),
+    );
+  }
+
   purgeShield(): void {
     this.#shield?.clear();
   }

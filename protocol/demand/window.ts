@@ -32,6 +32,8 @@ export interface Observation {
   readonly shareable: boolean;
   /** Whether the client waited for its own request to the origin. */
   readonly askedOrigin?: boolean;
+  /** Whether the request was a miss, or the first use of a copy. */
+  readonly isCold?: boolean;
   /** Whether the key has a query. A summary lists it only after requests from `QUERY_PREFIXES_MIN` client prefixes. */
   readonly query?: boolean;
   /** Index in `KINDS`; 0 if unknown. */

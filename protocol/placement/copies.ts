@@ -18,11 +18,13 @@ const PART_FACTORS: Partial<Record<CopyKind, number>> = {
   segments: 0.25,
   published: 0.25,
   dependencies: 0.03,
+  trails: 0.03,
 };
 
 /**
  * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
- * the parts of a page, the next segments of a stream, a new file in an index, a purge, or because it is new itself.
+ * the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself, the
+ * dependencies of a package, or the trail of an earlier visit.
  */
 export const COPY_KINDS = [
   'companions',
@@ -35,6 +37,7 @@ export const COPY_KINDS = [
   'purge',
   'join',
   'dependencies',
+  'trails',
 ] as const;
 export type CopyKind = (typeof COPY_KINDS)[number];
 /** Kinds of copies that are predicted from content. Each site has its own account for them. */
@@ -53,6 +56,7 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
   parts: 1,
   segments: 1,
   dependencies: 1,
+  trails: 1,
   published: 1,
   purge: 1,
   join: 1,

@@ -88,6 +88,12 @@ export interface ReportedDemand {
   readonly requests: number;
 }
 
+/** A file that lies ahead of a client on a trail of `reporter`, with the measured chance of its request. */
+export interface TrailFile extends Omit<ReportedDemand, 'requests'> {
+  readonly site: SiteId;
+  readonly chance: number;
+}
+
 /** Requests for one resource in a batch. */
 interface Requests {
   readonly site: SiteId;
@@ -412,6 +418,12 @@ export class ReplicaWorth {
     const { key16, kind, site } = part;
     const order = this.#worth.part(this.#use(key16, 0, site), kind, hash32(site));
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
+  }
+
+  /** Returns the copy to make because a client follows a trail. */
+  onTrail({ key16, site, size, reporter, chance }: TrailFile, now: number): CopyRequest[] {
+    const order = this.#worth.onTrail(this.#use(key16, size, site), hash32(reporter), chance);
+    return order ? this.#order([order], now / 1000) : [];
   }
 
   /** Returns the copy to make when the turn of a warming order has come, unless one is already on its way. */

@@ -4,7 +4,7 @@ import type { ClusterDemand } from './cluster-demand.ts';
 import { CopyAccounts, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
-import { costMs, fetchMs, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
+import { costMs, fetchMs, isNear, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import { Trends } from './trends.ts';
 import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
@@ -317,6 +317,14 @@ export class Worth {
   /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
   part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
     return this.#named({ resource, kind, reporter: site }, (trust) => trust);
+  }
+
+  /** Returns an order if a file that lies ahead on a trail of the PoP `reporter` should be copied from a peer. */
+  onTrail(resource: number, reporter: number, chance: number): CopyOrder | undefined {
+    const { surroundings } = this.#options;
+    const peer = surroundings.nearestPeer(resource);
+    if (!peer || (isNear(peer) && surroundings.isKeptElsewhere?.(resource))) return undefined;
+    return this.#named({ resource, kind: 'trails', reporter }, (trust) => trust * chance);
   }
 
   /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be copied now. */

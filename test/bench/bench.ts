@@ -30,6 +30,7 @@ interface BenchModule {
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   apply: () => import('./apply.ts'),
   apt: () => import('./apt.ts'),
+  builds: () => import('./builds/builds.ts'),
   certificates: () => import('./certificates.ts'),
   checks: () => import('./checks.ts'),
   dns: () => import('./dns.ts'),

@@ -12,6 +12,7 @@ import { servedTargets } from './targets/served.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
+import { trailTargets } from './targets/trails.ts';
 import { wireTargets } from './targets/wire.ts';
 
 /** All decoders of untrusted input. */
@@ -30,4 +31,5 @@ export const TARGETS: readonly Target[] = [
   ...servedTargets,
   ...certificateTargets,
   ...releaseTargets,
+  ...trailTargets,
 ];

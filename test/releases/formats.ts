@@ -67,6 +67,7 @@ function versions(): Record<string, string> {
     ...each(protocol('name'), 'name-request', 'name-reply'),
     ...each(protocol('charter'), 'document-request', 'document-reply'),
     ...each(protocol('watch'), 'watch-request'),
+    ...each(protocol('trail'), 'trail-request', 'trail-reply'),
     ...each(JOIN_PROTOCOL, 'join-reply'),
     admission: `${ADMIT_PROTOCOL} ${certificate}`,
     operation: `${AGREEMENT_TOPIC.id} ${certificate}`,

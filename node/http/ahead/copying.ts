@@ -53,7 +53,8 @@ export class Copying {
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, copying: options };
     // A client that is about to request a file needs only its head at once.
-    const forSlices = (asked: Asked) => fillFor(purpose === 'warming' ? purpose : 'copy', asked, details);
+    const forSlices = (asked: Asked) =>
+      fillFor(purpose === 'warming' || purpose === 'trail' ? purpose : 'copy', asked, details);
     const slice = sliceOf(name.key);
     if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);

@@ -81,6 +81,13 @@ export class Waiters {
     else cancel();
   }
 
+  /** Cancels the fill if only its leader waits, so that no request can join it any more. Returns whether it did. */
+  abandonIfAlone(): boolean {
+    if (this.#waiting.size > 1) return false;
+    this.#cancellation.abort(ABANDONED);
+    return true;
+  }
+
   #isNeeded(): boolean {
     const arriving = this.#arriving;
     const hasMost = arriving?.length !== undefined && 2 * arriving.body.length > arriving.length;

@@ -63,7 +63,7 @@ const forecast = v.object({
 const copies = v.object({
   kind: choice(
     COPY_KINDS,
-    'Reason of the copies: requests for related resources, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, or dependencies of npm packages',
+    'Reason of the copies: requests for related resources, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, or trails of earlier visits',
   ),
   copies: count('Responses copied before a client requested them here'),
   bytes: count('Size of these copies, bytes'),

@@ -302,6 +302,7 @@ export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   dependencies: 'a package that needs it',
+  trails: 'an earlier visit that a client repeats',
   segments: 'a stream that clients play',
   published: 'its appearance in an index',
   demand: 'demand at other PoPs',

@@ -36,7 +36,8 @@ const SUMMARY_MS = 30_000;
 const placeOf = (pop: number): number => (pop < ORIGIN_MS.length ? pop : NEAR);
 
 /** Returns the body for a path that ends in `~SIZE`. */
-const bodyAt = (path: string): Buffer => bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
+export const bodyAt = (path: string): Buffer =>
+  bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
 
 export interface Options {
   readonly mirror?: Partial<Config['mirror']>;

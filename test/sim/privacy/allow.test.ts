@@ -9,7 +9,9 @@ import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { RELEASE_PAGE_PROTOCOL } from '../../../protocol/release/messages.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import { TRAIL_PROTOCOL } from '../../../protocol/trails/messages.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
+import { build, jobOf } from '../distance/builds.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
 import { showRelease, startRelease } from '../world/releases.ts';
 import { CALL, openServices } from '../world/services.ts';
@@ -25,6 +27,7 @@ const pathOf = (name: string, size = 1_000) => `/${SECRET}/${name}~${size}`;
 const urlOf = (path: string) => `http://${STALE_HOST}${path}`;
 const POPULAR = [...'abcdef'].map((name) => pathOf(`popular/${name}`, 100_000));
 const LARGE = pathOf('large', 9_000_000);
+const JOB = jobOf(`${SECRET}/build`, 24);
 
 let cluster: DistantCluster;
 let release: string;
@@ -117,6 +120,7 @@ async function ask(pop: number): Promise<void> {
       streams
         .call(holder, RELEASE_PAGE_PROTOCOL, { id: release, site, index: 0, revision: 0 }, options)
         .catch(codeOf),
+      streams.call(holder, TRAIL_PROTOCOL, { site, recent: JOB.slice(0, 8).map(key16At) }, options),
       streams.call(holder, NAME_PROTOCOL, [key16], options),
       streams.call(holder, REPLICA_PROTOCOL, [{ key16, variant: undefined }], options),
     ]),
@@ -150,6 +154,7 @@ beforeAll(async () => {
   await serveClients();
   await foretell();
   await invalidate();
+  for (const pop of [NEAR, FAR]) await build(cluster, pop, JOB);
   await burst();
   for (const pop of [NEIGHBOR, EXCLUDED]) await ask(pop);
   // A new PoP is warmed only if the peers that it reaches first know any demand.
@@ -177,6 +182,7 @@ describe('A cluster with every feature', () => {
         'replica',
         'report',
         'signal',
+        'trail',
       ]),
     );
   });
@@ -195,6 +201,7 @@ describe('A cluster with every feature', () => {
       'release-page',
       'replica',
       'shield',
+      'trail',
       'watch',
     ]);
   });
@@ -225,7 +232,7 @@ describe('A cluster with every feature', () => {
     expect(counted(metric, label)).toBeGreaterThan(0);
   });
 
-  it.each(['demand', 'parts', 'published', 'announcement', 'purge', 'join'])(
+  it.each(['demand', 'parts', 'published', 'announcement', 'purge', 'join', 'trails'])(
     'has made copies of the kind %s',
     (kind) => {
       const accounts = ALLOWED.flatMap((pop) => at(pop).store.replicas.catalogue.worth.copies);

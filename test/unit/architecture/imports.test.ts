@@ -16,6 +16,7 @@ const FOLDERS = [
   'protocol/advice',
   'protocol/demand',
   'protocol/placement',
+  'protocol/trails',
   'protocol/agreement',
   'protocol/decision',
   'protocol/notices',

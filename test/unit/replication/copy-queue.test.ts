@@ -39,6 +39,16 @@ describe('CopyQueue', () => {
     expect(fetched).toEqual([5, 4, 3, 2, 1].map(key));
   });
 
+  it('lets a trail repeat a copy at once whose name was unknown', async () => {
+    const names = [undefined, { key: 'www/a' as ResourceKey, site: 'www' as SiteId }];
+    const { clock, queue, copied } = createQueue({ nameOf: async () => names.shift() });
+    for (const kind of ['demand', 'demand', 'trails'] as const) {
+      queue.add([{ ...request(1), kind }]);
+      await clock.advance(0);
+    }
+    expect(copied.map(([, isCopied]) => isCopied)).toEqual([false, false, true]);
+  });
+
   it('runs few large copies concurrently, but many small ones', async () => {
     const atOnce = async (size: number) => {
       let count = 0;
