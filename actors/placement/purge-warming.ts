@@ -67,9 +67,10 @@ export class PurgeWarming {
   /** Learns of purges that have taken effect. The catalogue reports the replicas in memory that they match. */
   purged(purges: readonly PurgeNotice[]): void {
     const { demand, sites, warmedSite } = this.#deps;
-    for (const [hash, ofSite] of Map.groupBy(purges, ({ body }) => body.target.site)) {
-      const site = sites().find((one) => this.#hashOf(one) === hash);
-      if (!site) continue;
+    const bySite = Map.groupBy(purges, ({ body }) => body.target.site);
+    for (const site of sites()) {
+      const ofSite = bySite.get(this.#hashOf(site));
+      if (!ofSite) continue;
       for (const key16 of ofSite.map(({ body }) => key16OfPurge(body))) {
         if (!key16) this.#deps.worth.warming.purgedMany(site.id, demand.now());
         if (!warmedSite(site.id) || this.#suspects === 'all') continue;

@@ -6,10 +6,12 @@ import { FileOrigin } from '../file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 export const USAGE = `npm run bench -- many-sites [--sites N] [--json]
-Purges a surrogate key in all sites of three real daemons, and measures the longest wait of other work meanwhile.`;
+Purges a surrogate key in all sites of three real daemons, and measures the median and the longest wait of other work meanwhile.`;
 export const FLAGS = { sites: 'Number of sites; default 1000' };
 
 const RUNS = 3;
+/** Time in which new PoPs record all their sites, real ms. */
+const SETTLE_MS = 15_000;
 /** Time for which other work is watched at least, and the pause between its calls, real ms. */
 const WATCH_MS = 2_000;
 const PAUSE_MS = 20;
@@ -47,26 +49,28 @@ export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
       void Promise.all([took, sleep(WATCH_MS)]).then(() => {
         isOver = true;
       });
-      const longest = Object.values(others).map(async (other) => {
-        let ms = 0;
-        for (; !isOver; await sleep(PAUSE_MS)) ms = Math.max(ms, await timed(other));
-        return ms;
+      const waits = Object.values(others).map(async (other) => {
+        const times: number[] = [];
+        for (; !isOver; await sleep(PAUSE_MS)) times.push(await timed(other));
+        times.sort((a, b) => a - b);
+        return [times[times.length >> 1] ?? 0, times.at(-1) ?? 0];
       });
-      return Promise.all([took, ...longest]);
+      return [[await took], ...(await Promise.all(waits))];
     };
     const idle = async () => undefined;
+    await sleep(SETTLE_MS);
     await measure(idle);
-    const rows: [string, number[]][] = [['none', await measure(idle)]];
+    const rows: [string, number[][]][] = [['none', await measure(idle)]];
     for (let number = 1; number <= RUNS; number += 1) {
       const params = { tag: `news-${number}`, wait: true, timeoutMs: 60_000 };
       rows.push([params.tag, await measure(() => complete(issuer.rpc('purge', params)))]);
     }
     const shown = rows.map(([name, times]) => [
       name,
-      ...times.map((ms) => (Number.isFinite(ms) ? `${ms} ms` : 'failed')),
+      ...times.map((ms) => (ms.every(Number.isFinite) ? `${ms.join(' / ')} ms` : 'failed')),
     ]);
     if (!json) process.stdout.write(`${table(['key', 'its purge', ...Object.keys(others)], shown)}\n`);
-    const [peerMs = 0, ...runs] = rows.map(([, [, ...waits]]) => Math.max(...waits));
+    const [peerMs = 0, ...runs] = rows.map(([, [, ...waits]]) => Math.max(...waits.flat()));
     const ours = Math.max(...runs);
     return {
       name: 'many-sites',

@@ -135,7 +135,7 @@ export const purge = method({
 });
 
 /** Number of purges that are signed, written and sent together. Other work runs between two such batches. */
-const BATCH = 64;
+const BATCH = 16;
 
 /** Yields a purge for each site and scope, in batches. Only PoPs with a site's secret can match its purges. */
 function* requestsFor(

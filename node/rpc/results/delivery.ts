@@ -4,9 +4,9 @@ import type { PopId } from '../../../protocol/ids.ts';
 import { absentFrom } from '../../../protocol/membership/serving.ts';
 import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
 import type { NoticeRequest } from '../../../protocol/notices/steps.ts';
+import { inTurns, TURN_WAIT_MS } from '../../../protocol/notices/turns.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { Peers } from '../../../protocol/ports/peers.ts';
-import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { Identity } from '../../cluster/identity.ts';
 import type { Census, Hearsay } from '../../network/census.ts';
 import type { Network } from '../../network/network.ts';
@@ -28,11 +28,6 @@ const REMEDIES: Readonly<Record<string, (name: string) => string>> = {
     `${name} may still serve clients, but its certificate or that of this PoP has expired: run \`presage keys renew --all\``,
   POP_CLONED: (name) => `several machines run with the key of ${name}: stop all but one`,
 };
-
-/** Requests of one call that wait for peers concurrently, so that other calls find room on the streams to them. */
-const WINDOW = 2;
-/** Time after which the next request is issued although the window is full, real ms. A silent peer must not delay it. */
-const PATIENCE_MS = 100;
 
 /** Parameters of methods that send a notice to all PoPs. */
 export const waiting = {
@@ -80,14 +75,18 @@ export async function deliver(
   requests: Iterable<Request>,
   { wait, timeoutMs }: { readonly wait: boolean; readonly timeoutMs: number },
 ): Promise<{ seqs: number[]; delivery: Delivery }> {
-  const { actors, clock } = daemon;
+  const { actors, clock, peers } = daemon;
   const startedAt = clock.monotonic();
-  const issue = (request: Request) =>
-    actors.notices.ask<Acknowledged>(
-      (reply) => ({ type: 'issue', request: { ...request, wait, waitMs: timeoutMs }, reply }),
-      timeoutMs + WRITE_MS,
+  const issue = (request: Request, isLast: boolean) => {
+    // Acknowledgments set the pace, even if the caller does not wait for them.
+    const waits = wait || isLast ? { wait, waitMs: timeoutMs } : { wait: true, waitMs: TURN_WAIT_MS };
+    return actors.notices.ask<Acknowledged>(
+      (reply) => ({ type: 'issue', request: { ...request, ...waits }, reply }),
+      waits.waitMs + WRITE_MS,
     );
-  const issued = inTurns(requests, issue, clock);
+  };
+  const roundTrips = peers.connected().map((pop) => peers.roundTripMs(pop, 'without-stalls') ?? 0);
+  const issued = inTurns(requests, issue, Math.max(0, ...roundTrips), clock);
   const asked = wait ? daemon.census.ask() : undefined;
   const results = await issued;
   const everywhere = [...(results[0]?.acknowledged.keys() ?? [])].filter((id) =>
@@ -101,24 +100,6 @@ export async function deliver(
       tookMs: clock.monotonic() - startedAt,
     },
   };
-}
-
-/** Issues requests a few at a time, so that they fill neither a mailbox nor a turn of the event loop. */
-async function inTurns(
-  requests: Iterable<Request>,
-  issue: (request: Request) => Promise<Acknowledged>,
-  clock: Clock,
-): Promise<Acknowledged[]> {
-  const issued: Promise<Acknowledged>[] = [];
-  for (const request of requests) {
-    const earlier = issued.at(-WINDOW);
-    if (earlier) await Promise.race([earlier, sleep(clock, PATIENCE_MS)]);
-    const result = issue(request);
-    // It may fail while the loop waits for another one.
-    result.catch(() => undefined);
-    issued.push(result);
-  }
-  return Promise.all(issued);
 }
 
 /** `everywhere`: the peers that have acknowledged all notices. */
