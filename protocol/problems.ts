@@ -27,7 +27,7 @@ const KINDS = {
     effect: 'Responses, signed URLs and certificates may expire too early or too late.',
   },
   ORIGIN_DOWN: {
-    meaning: 'The origin of a site does not respond.',
+    meaning: 'The origin of a site does not respond, or expired responses stand in for its errors.',
     subject: 'site',
     effect: 'Requests fail unless a PoP has a response that may still be served.',
     isUnlisted: true,

@@ -1,5 +1,6 @@
 import type { Site } from '../../protocol/charter/charter.ts';
 import type { SiteId } from '../../protocol/ids.ts';
+import { type Problem, problem } from '../../protocol/problems.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';
@@ -14,6 +15,30 @@ export interface Outage extends Failing {
   /** Requests that got an expired response. */
   stale: number;
 }
+
+/** Expired responses, and time, from which an outage is a problem although the origin responds, real ms. */
+const STALE_MIN = 3;
+const LASTING_MS = 5_000;
+
+/** Names the outages that expired responses hide from clients. Those of `downSites` are a problem already. */
+export const hiddenOutages = (
+  outages: readonly Outage[],
+  downSites: readonly string[],
+  now: number,
+): Problem[] =>
+  outages
+    .filter(
+      ({ site, stale, since }) =>
+        stale >= STALE_MIN && now - since >= LASTING_MS && !downSites.includes(site),
+    )
+    .map(({ site, reason }) =>
+      problem(
+        'ORIGIN_DOWN',
+        `the origin of ${site} fails with ${reason}, so clients get expired responses`,
+        'Check the origin, and do not purge the site meanwhile.',
+        site,
+      ),
+    );
 
 /** Counts the requests of each site while its origins fail. */
 export class Outages {
@@ -39,6 +64,7 @@ export class Outages {
 
   /** Returns the outages that last, the longest first. */
   list(): Outage[] {
+    if (!this.#health.hasFailing) return [];
     return this.#sites.all
       .flatMap((site) => {
         const failing = this.#health.failing(mainOriginsOf(site), 'certainly');

@@ -22,6 +22,7 @@ import { auditProblems, auditsOf } from '../rpc/results/audits.ts';
 import type { AutomaticCertificates } from './certificates.ts';
 import { memberProblems } from './member-problems.ts';
 import type { Origins } from './origins.ts';
+import { hiddenOutages, type Outages } from './outages.ts';
 import type { Pop } from './pop.ts';
 
 /** Maximum number of missing members that a problem names. In a large cluster, most are never connected to this PoP. */
@@ -53,6 +54,7 @@ export interface Examined
   readonly measurements: Pick<Measurements, 'latest'>;
   readonly memory: Memory;
   readonly origins: Pick<Origins, 'problems'>;
+  readonly outages: Pick<Outages, 'list'>;
   readonly tokens: Pick<PurgeTokens, 'current'>;
   reloadProblems(): readonly Problem[];
 }
@@ -68,6 +70,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...charterProblems(pop),
     ...blockingProblems(pop),
     ...measuredProblems(pop.measurements.latest, pop.clock.now()),
+    ...hiddenOutages(pop.outages.list(), pop.measurements.latest.downSites, pop.clock.now()),
     ...resourceProblems(pop),
     ...documentProblems(pop),
     ...versionProblems(pop),

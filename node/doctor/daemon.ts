@@ -6,7 +6,7 @@ import { fileShortage } from '../platform/open-files.ts';
 import { VERSION } from '../platform/version.ts';
 import { rpcClient } from '../rpc/client.ts';
 import type { Result } from '../rpc/methods/methods.ts';
-import { failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
+import { failureLines, NO_SITE_FAILS, originLine } from '../rpc/results/clients.ts';
 import { type Finding, failure, findingOf, ok, reasonOf, skipped, warning } from './finding.ts';
 
 export interface DaemonReport extends Result<'peers'> {
@@ -43,8 +43,10 @@ export function checkClients(daemon: DaemonReport | undefined): Finding[] {
   // A daemon of an earlier release does not know.
   if (!daemon?.status.failingSites)
     return [skipped('What clients get is known only to a running daemon of this release.')];
-  const { failingSites, cluster, now } = daemon.status;
-  if (failingSites.length === 0) return [ok(NO_SITE_FAILS)];
+  const { failingSites, problems, cluster, now } = daemon.status;
+  const origin = originLine(problems);
+  if (failingSites.length === 0)
+    return [origin ? warning(origin, 'Check the origin and the route to it.') : ok(NO_SITE_FAILS)];
   return failingSites.map((failing) => {
     const { problem, effect } = failureLines([failing], cluster !== null, now) ?? {};
     return failure(`${problem} ${effect}`, failing.remedy);

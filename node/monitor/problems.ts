@@ -70,7 +70,7 @@ const isolation = (lost: readonly PopState[], self: string, consequences: readon
   what: `${self} reaches no other PoP`,
   since: Math.max(...lost.map(({ since }) => since)),
   effect: ['It receives no purges and no copies.', ...consequences].join(' '),
-  remedy: `Check the network of ${self}. Another PoP can show whether the rest of the cluster is well.`,
+  remedy: `Check the network and the clock of ${self}. Another PoP can show whether the rest of the cluster is well.`,
 });
 
 function loss({ name, region, since, fallback }: PopState, consequences: readonly string[]): Problem {
@@ -84,7 +84,7 @@ function loss({ name, region, since, fallback }: PopState, consequences: readonl
     what: `${name} does not respond`,
     since,
     effect: [detour, ...consequences].join(' '),
-    remedy: `Check the machine and its network. When ${name} is back, it catches up by itself.`,
+    remedy: `Check the machine, its network and its clock. When ${name} is back, it catches up by itself.`,
   };
 }
 
@@ -143,7 +143,11 @@ export function headlineOf(
       report?.problems.some(({ code }) => code === 'NO_SITE' || code === 'ORIGIN_DOWN'),
     );
     const effect = `${isOpen || isIsolated(pops) ? '' : NO_SITE_FAILS}${more}`.trim();
-    return { problem: `${first.what}.`, effect, before };
+    // The TLS handshake between PoPs fails if their clocks differ by more than an hour.
+    const clock =
+      isIsolated(pops) &&
+      pops.find(({ isUp }) => isUp)?.report?.problems.find(({ code }) => code === 'CLOCK_WRONG');
+    return { problem: `${first.what}${clock ? `, and ${clock.what}` : ''}.`, effect, before };
   }
   const state = first.severity === 'lost' ? 'lost' : 'drained';
   const absent = pops.filter((pop) => pop.state === state);

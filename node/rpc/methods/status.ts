@@ -35,6 +35,7 @@ import {
   failingSitesOf,
   failureLines,
   NO_SITE_FAILS,
+  originLine,
   type Reported,
 } from '../results/clients.ts';
 import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
@@ -321,14 +322,16 @@ function checksOf({ monitor, operator }: Needs, own: readonly Problem[]): Promis
   return hasTrial || all.some(({ code }) => code === 'SHARED_WRONGLY') ? monitor?.checks() : undefined;
 }
 
-function firstLines({ failingSites: failing, lacks, cluster, now }: Status): string[] {
+function firstLines({ failingSites: failing, problems, lacks, cluster, now }: Status): string[] {
   const lines = failing && failureLines(failing, cluster !== null, now);
   if (lines) {
     const others = failing.slice(1).map(({ what }) => `problem: ${what}`);
     return [`${lines.problem} ${lines.effect}`, `  → ${failing[0]?.remedy}`, ...others];
   }
   // Until its restart, the daemon may run an earlier release.
-  const clients = failing ? NO_SITE_FAILS : 'This daemon does not know whether a site fails.';
+  const clients = failing
+    ? (originLine(problems) ?? NO_SITE_FAILS)
+    : 'This daemon does not know whether a site fails.';
   return [lacks.length === 0 ? clients : `${clients} This PoP has ${counted(lacks.length, 'problem')}.`];
 }
 

@@ -6,6 +6,12 @@ import { instant, list, text } from './fields.ts';
 
 export const NO_SITE_FAILS = 'No site fails.';
 
+/** Returns the sentence with which `status` and `doctor` begin if no site fails yet, but an origin does. */
+export function originLine(problems: readonly Pick<Problem, 'code' | 'what'>[]): string | undefined {
+  const down = problems.find(({ code }) => code === 'ORIGIN_DOWN');
+  return down && asSentence(down.what);
+}
+
 export const failingSites = list(
   v.object({
     site: text('Id of the site; empty in a row that stands for further sites'),

@@ -37,6 +37,7 @@ export async function openServices(simulated: SimulatedPop, onClose: OnClose) {
     failures: new SiteFailures({ ...pop, clock: world.clock }),
     memory: { spareBytes: 1 << 30, isExhausted: false } as Memory,
     origins: { problems: () => [] },
+    outages: { list: () => [] },
     reloadProblems: () => [],
     tokens: new PurgeTokens(config.dataDir),
   };

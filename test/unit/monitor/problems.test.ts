@@ -1,6 +1,7 @@
 import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import type { Config } from '../../../node/config/config.ts';
+import { hiddenOutages } from '../../../node/daemon/outages.ts';
 import { checkDaemon, type DaemonReport } from '../../../node/doctor/daemon.ts';
 import { type Measured, measuredProblems, upcomingOf } from '../../../node/monitor/measurements.ts';
 import { Members } from '../../../node/monitor/members.ts';
@@ -9,7 +10,7 @@ import { clusterProblems, headlineOf } from '../../../node/monitor/problems.ts';
 import { reportedProblems } from '../../../node/monitor/reporter.ts';
 import { risingResources } from '../../../node/monitor/resources.ts';
 import { VERSION } from '../../../node/platform/version.ts';
-import type { Key16, PopId } from '../../../protocol/ids.ts';
+import type { Key16, PopId, SiteId } from '../../../protocol/ids.ts';
 import { readLack } from '../../../protocol/legacy/problems.ts';
 import { figuresOf, type PopReport, REPORT_TOPIC } from '../../../protocol/monitoring/messages.ts';
 import { versionsOf } from '../../../protocol/ports/versions.ts';
@@ -82,6 +83,35 @@ describe('Problems of the cluster', () => {
     expect(problems(down('a', 7), down('b', 5), pop('c'))).toMatchObject([
       { what: 'a and b: the origin of www does not respond', since: 5 },
     ]);
+  });
+
+  it('include an origin whose errors are hidden by expired responses', () => {
+    const outage = {
+      site: 'www' as SiteId,
+      since: 0,
+      reason: 'status 503',
+      requests: 9,
+      answered: 9,
+      stale: 9,
+    };
+    const pops = [pop('a', { report: report(hiddenOutages([outage], [], DAY)) })];
+    expect(headlineOf(pops, problems(...pops), 0)).toMatchObject({
+      problem: 'a: the origin of www fails with status 503, so clients get expired responses.',
+      effect: '',
+    });
+    expect(hiddenOutages([outage], ['www'], DAY)).toEqual([]);
+    expect(hiddenOutages([{ ...outage, stale: 0 }], [], DAY)).toEqual([]);
+  });
+
+  it('name the clock of a PoP that reaches no other', () => {
+    const pops = [
+      pop('a', { report: report([problem('CLOCK_WRONG', 'the clock is off', null)]) }),
+      lost('b'),
+      lost('c'),
+    ];
+    expect(headlineOf(pops, problems(...pops), 0).problem).toBe(
+      'a reaches no other PoP, and the clock is off.',
+    );
   });
 
   it('show a missing quorum as the effect of a lost PoP', () => {
