@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TrialReport } from '../../protocol/changes/reports.ts';
 import type { SampledRequest } from '../../protocol/changes/sample.ts';
-import { sumOfFigures } from '../../protocol/changes/verdict.ts';
+import { hitWarnings, sumOfFigures } from '../../protocol/changes/verdict.ts';
 import { coded, codeOf } from '../../protocol/errors.ts';
 import type { Plan } from '../changes/plan.ts';
 import { HOLD_MS } from '../changes/trials.ts';
@@ -80,7 +80,7 @@ async function steps(target: Target, options: RunOptions, progress: Progress): P
   if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
 
   // 4: the acknowledgments. A renewal comes first, because PoPs with expired certificates have no peers.
-  const warnings: string[] = [];
+  const warnings = trial ? hitWarnings(trial) : [];
   const renewed = await target.renew().catch((error: unknown) => {
     warnings.push(`certificates were not renewed: ${coded(error).message}`);
     return [];

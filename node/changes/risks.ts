@@ -3,6 +3,7 @@ import type { Effect, Preview } from '../../protocol/changes/reports.ts';
 import { type SampledRequest, testsHiddenValue } from '../../protocol/changes/sample.ts';
 import { removedHosts } from '../../protocol/changes/trial-sites.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
+import type { Rule } from '../../protocol/charter/rule.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import { rulesOf } from '../../protocol/sites/ruling.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
@@ -58,16 +59,19 @@ export function assess(
       (known && failures.length === origin.length ? risks : warnings).push(...lines);
     }
     const earlier = new Set(
-      (known ? rulesOf(known) : []).filter(testsHiddenValue).map((rule) => JSON.stringify(rule)),
+      (known ? rulesOf(known) : []).filter(whyUnpredictable).map((rule) => JSON.stringify(rule)),
     );
-    for (const rule of rulesOf(site).filter(testsHiddenValue)) {
-      if (!earlier.has(JSON.stringify(rule)))
-        warnings.push(
-          `the rule ${site.id}/${rule.name} tests values that samples lack, so its effect may differ`,
-        );
+    for (const rule of rulesOf(site)) {
+      const why = whyUnpredictable(rule);
+      if (why && !earlier.has(JSON.stringify(rule))) warnings.push(`the rule ${site.id}/${rule.name} ${why}`);
     }
   }
   return { risks: [...new Set(risks)], warnings: [...new Set(warnings)] };
+}
+
+function whyUnpredictable(rule: Rule): string | undefined {
+  if (rule.rate) return 'limits a rate, so only the trial shows how many requests get 429';
+  return testsHiddenValue(rule) ? 'tests values that samples lack, so its effect may differ' : undefined;
 }
 
 function risksIn(effect: Effect, site: string, subject: (share: number) => string): string[] {

@@ -1,6 +1,6 @@
 import { NO_SITE } from '../monitoring/response-counts.ts';
 import { shareOf } from './effect.ts';
-import type { Effect, Figures } from './reports.ts';
+import type { Effect, Figures, TrialReport } from './reports.ts';
 
 export type SiteFigures = ReadonlyMap<string, Figures>;
 
@@ -50,6 +50,16 @@ interface Share {
 
 const ratio = ({ count, of }: Share): number => (of > 0 ? count / of : 0);
 const percent = (share: Share): string => `${Math.round(100 * ratio(share))} %`;
+
+/** Returns a warning if the share of hits has halved. That fails no trial, because a new key or a purge does it for a while. */
+export function hitWarnings({ before, during }: Pick<TrialReport, 'before' | 'during'>): string[] {
+  const past = { count: before.hits, of: before.requests };
+  const now = { count: during.hits, of: during.requests };
+  if ((now.of * ratio(past)) / 2 - now.count < EARLY_SURPLUS) return [];
+  return [
+    `hits fell from ${percent(past)} to ${percent(now)} in the trial; check with \`presage sites\` that they recover`,
+  ];
+}
 
 /** Returns what got worse for clients in a trial. Empty if nothing did, or chance could explain it. */
 export function judge({ sites, periods, during, stuck, expected, isFinal }: Observations): string[] {

@@ -41,6 +41,13 @@ describe('The risks of a change', () => {
     expect(risksOf(after, [])).toContain(words);
   });
 
+  it('come with a warning for a rate, which no sample predicts', () => {
+    const { sites } = charter('rate = "1/m"');
+    const preview = { effect: effectOf(new Sites(BEFORE), new Sites({ sites }), []), unreachable: [] };
+    expect(assess(BEFORE.sites, sites, preview).warnings).toEqual([expect.stringContaining('429')]);
+    expect(assess(sites, sites, preview).warnings).toEqual([]);
+  });
+
   it('are none for a redirect that ends', () => {
     expect(risksOf(charter('rules = [{ path = ["/a"], respond = 301, location = "/b" }]'))).toBe('');
   });
