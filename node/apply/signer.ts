@@ -5,7 +5,7 @@ import { checkDelegation } from '../../protocol/membership/delegation.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
 import type { CharterKey } from '../cluster/charter-keys.ts';
 import { charterFromTable } from '../cluster/charter-toml.ts';
-import { withSecrets } from '../cluster/delegated-secrets.ts';
+import { withInherited, withSecrets } from '../cluster/delegated-secrets.ts';
 import { loadCharter, toPem, writePrivate } from '../cluster/files.ts';
 import { CHARTER_FILE, type OperatorFiles } from '../cluster/issue.ts';
 import { inFile } from '../cluster/toml-issues.ts';
@@ -32,7 +32,10 @@ export function signTable(
 ): SignedCharter {
   const { cluster, genesis, key, operatorKey } = signer;
   return inFile(file, () => {
-    const stated = { ...(isOperator(signer) ? table : withSecrets(table, known, key)), version };
+    const stated = {
+      ...(isOperator(signer) ? withInherited(table, signer.inherited) : withSecrets(table, known, key)),
+      version,
+    };
     const charter = charterFromTable(stated, cluster.name, genesis, key, known[0], dirname(file));
     const delegation = isOperator(signer) ? undefined : signer.delegation;
     return openCharter(encodeCharter(charter, genesis, key, delegation), operatorKey, genesis);

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { PresageError } from '../../protocol/errors.ts';
-import { openOperator } from '../cluster/issue.ts';
+import { issuedPops, openOperator, standingCertificate } from '../cluster/issue.ts';
 import type { Approval } from '../joining/approval.ts';
 import { peerAddress } from '../joining/invitations.ts';
 import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
@@ -70,7 +70,16 @@ async function approve(
   io: CommandIo,
 ): Promise<void> {
   const { timeout = TIMEOUT_MS, force = false, json = false } = options;
-  const requests = await approval.waitFor(wanted, timeout, (text) => json || io.stderr.write(`${text}\n`));
+  const before = force ? new Set<string>() : await approvedBefore(options);
+  const requests = await approval.waitFor(
+    wanted,
+    before,
+    timeout,
+    (text) => json || io.stderr.write(`${text}\n`),
+  );
+  const unchanged = wanted.filter(
+    (one) => !requests.some(({ pop, fields }) => [pop, fields.name].includes(one)),
+  );
   const candidates = await Promise.all(requests.map((one) => approval.draft(one, fieldsOf(options), force)));
   const asks =
     'isTTY' in io.stdin && io.stdin.isTTY === true && requests.some(({ pop }) => !wanted.includes(pop));
@@ -83,8 +92,26 @@ async function approve(
   const displaced = founded ? [] : candidates.flatMap((one) => one.displaced ?? []);
   const reform = await retireDisplaced(await openOperator(options.dir), displaced, [], options);
   for (const warning of reform?.warnings ?? []) io.stderr.write(`warning: ${printable(warning)}\n`);
-  const lines = reform ? `${text}\n${reform.text}` : text;
-  io.stdout.write(`${json ? jsonText({ approved, founded, ...reform?.result }) : lines}\n`);
+  const changed = approved.length > 0;
+  const lines = [
+    changed && text,
+    unchanged.length > 0 && `Already approved: ${unchanged.join(', ')}.`,
+    reform?.text,
+  ];
+  const result = { approved, unchanged, founded, changed, ...reform?.result };
+  io.stdout.write(`${json ? jsonText(result) : lines.filter(Boolean).join('\n')}\n`);
+}
+
+/** Returns the names and peer ids of the PoPs whose certificates are as the options demand. */
+async function approvedBefore(options: ApproveOptions): Promise<Set<string>> {
+  const operator = await openOperator(options.dir);
+  const approved = new Set<string>();
+  for (const { certificate } of await issuedPops(operator)) {
+    const { name, pop } = certificate;
+    if (await standingCertificate(operator, { name, ...fieldsOf(options) }, Date.now()))
+      approved.add(name).add(pop);
+  }
+  return approved;
 }
 
 /** Throws `CANCELLED` unless the answer is yes. */

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { coded } from '../../protocol/errors.ts';
 import { createCharterKey } from '../cluster/charter-keys.ts';
-import { type OperatorFiles, openOperator } from '../cluster/issue.ts';
+import { type OperatorFiles, openOperator, revocationsOf } from '../cluster/issue.ts';
 import { CHARTER_KEY_VARIABLE } from '../config/config.ts';
 import { knownAddresses } from '../operator/addresses.ts';
 import { type CommandIo, fields, instant, jsonText, printable } from '../platform/terminal.ts';
@@ -31,15 +31,25 @@ export function delegateCommand(command: Command, io: CommandIo): void {
       const operator = await openOperator(options.dir);
       const expiry = Math.round(Date.now() + (options.expires ?? VALID_MS));
       const { addresses, warnings } = await findAddresses(operator, options);
-      const made = await createCharterKey(operator, { name, expiry }, { path: options.out, addresses });
+      const { revoked } = await revocationsOf(operator);
+      const made = await createCharterKey(
+        operator,
+        { name, expiry },
+        {
+          path: options.out,
+          addresses,
+          isValid: (earlier) =>
+            Date.now() < earlier.expiry && !revoked.some(({ pop }) => pop === earlier.key),
+        },
+      );
       for (const warning of warnings) io.stderr.write(`warning: ${printable(warning)}\n`);
       const text = fields([
-        ['key', made.path],
-        ['expires', instant(expiry)],
+        ['key', made.changed ? made.path : `${made.path}, which exists already`],
+        ['expires', instant(made.expiry)],
         ['to use it', `presage apply FILE --key ${made.path}, or put its text into ${CHARTER_KEY_VARIABLE}`],
         ['to revoke it', `presage keys revoke ${made.record}`],
       ]);
-      io.stdout.write(`${options.json ? jsonText({ name, ...made, expiry, addresses, warnings }) : text}\n`);
+      io.stdout.write(`${options.json ? jsonText({ name, ...made, addresses, warnings }) : text}\n`);
     });
 }
 

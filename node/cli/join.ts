@@ -3,20 +3,21 @@ import { once } from 'node:events';
 import { join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
+import { PresageError } from '../../protocol/errors.ts';
+import {
+  type ApprovedToken,
+  isApprovedToken,
+  openApprovedToken,
+} from '../../protocol/joining/approved-token.ts';
 import { checkExpiry, openToken, type Token } from '../../protocol/joining/invitation.ts';
 import { signRequest } from '../../protocol/joining/request.ts';
+import { renews } from '../../protocol/membership/certificate.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
-import { exists, writePrivate } from '../cluster/files.ts';
-import { loadConfig } from '../config/config.ts';
+import { exists, type Membership, writePrivate } from '../cluster/files.ts';
+import { type Config, loadConfig } from '../config/config.ts';
 import { peerAddress } from '../joining/invitations.ts';
-import {
-  CONFIG_FILE,
-  configurationFor,
-  currentCertificate,
-  installGrant,
-  obtainKey,
-} from '../joining/pop-directory.ts';
-import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
+import { CONFIG_FILE, configurationFor, PopDirectory } from '../joining/pop-directory.ts';
+import { type CommandIo, instant, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
   printCertificate,
@@ -33,6 +34,7 @@ interface JoinOptions extends ServiceOptions {
   readonly listen?: readonly string[];
   readonly transfer?: string;
   readonly timeout?: number;
+  readonly force?: boolean;
   readonly json?: boolean;
 }
 
@@ -40,9 +42,9 @@ interface JoinOptions extends ServiceOptions {
 export function joinCommand(command: Command, io: CommandIo): void {
   command
     .description(
-      'Create the key of this PoP, request a certificate, and wait for `presage keys approve`. Then write all files and ' +
-        'a configuration. Without --address, request the address from which this machine reaches the cluster. ' +
-        'If the PoP has joined before, renew its certificate.',
+      'Write the key, the documents and a configuration of this PoP. A token for a name needs nothing else. With another ' +
+        'token, request a certificate, and wait for `presage keys approve`; without --address, request the address from ' +
+        'which this machine reaches the cluster. The same token again changes nothing, and a new one renews the certificate.',
     )
     .argument('<TOKEN>', 'Token from `presage keys invite`; - for standard input')
     .option('--name <NAME>', 'Name of the PoP, unique in the cluster [the host name]');
@@ -56,27 +58,105 @@ export function joinCommand(command: Command, io: CommandIo): void {
     )
     .option('--transfer <HOST:PORT>', 'Address from which other PoPs copy content (p2p.transfer)')
     .option('--timeout <DURATION>', 'Maximum wait [until the token expires]', duration)
+    .option('--force', 'Leave another cluster, or take the key in the token instead of the existing one')
     .option('--json', 'Print the result as JSON')
     .action(async (text: string, options: JoinOptions) => {
-      const token = openToken(text === '-' ? await readAll(io.stdin) : text);
-      checkExpiry(token.invitation, Date.now());
-      await run(token, { ...options, dir: resolve(io.cwd, options.dir) }, io);
+      await run(
+        text === '-' ? await readAll(io.stdin) : text,
+        { ...options, dir: resolve(io.cwd, options.dir) },
+        io,
+      );
     });
 }
 
-async function run(token: Token, options: JoinOptions, io: CommandIo): Promise<void> {
-  const { dir, listen, transfer, timeout: timeoutMs = Number.POSITIVE_INFINITY } = options;
-  const { bootstrap } = token.invitation;
-  const report = (line: string) => void io.stderr.write(`${printable(line)}\n`);
-  const current = await currentCertificate(dir, token);
+interface Joined {
+  readonly membership: Membership;
+  /** False if the directory had the result of this token already. */
+  readonly isNew: boolean;
+}
+
+async function run(text: string, options: JoinOptions, io: CommandIo): Promise<void> {
+  const { dir, region, listen, transfer, force = false } = options;
+  const token = isApprovedToken(text) ? openApprovedToken(text) : openToken(text);
+  const directory = new PopDirectory(dir, token.cluster, force);
+  const current = await directory.certificate();
   // Reports invalid options before the token is used, and provides the defaults of the daemon.
-  const settings = loadConfig({
-    flags: { name: options.name ?? current?.name, region: options.region, listen, transfer },
-  });
+  const settings = loadConfig({ flags: { name: options.name ?? current?.name, region, listen, transfer } });
+  const { membership, isNew } =
+    'grant' in token
+      ? await joinApproved(token, directory, options)
+      : await joinOnRequest(token, directory, settings, options, io);
+  const certificate = membership.own;
+  const previous =
+    current?.pop === certificate.pop && current.name === certificate.name ? current : undefined;
+
+  const config = join(dir, CONFIG_FILE);
+  const { bootstrap } = 'grant' in token ? token : token.invitation;
+  const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
+  const toml = configurationFor(membership, { dataDir, p2p: { bootstrap, listen, transfer } });
+  const hasConfig = await exists(config);
+  if (!hasConfig) await writePrivate(config, toml);
+  else if (!previous)
+    io.stderr.write(`${config} exists and was not changed. It needs these settings:\n\n${toml}\n`);
+
+  let next = `Joined. Next, run: presage start --config ${config}`;
+  if (previous && hasConfig)
+    next = isNew ? 'Renewed. Restart the PoP.' : 'Joined already; nothing was changed.';
+  const result = {
+    ...certificate,
+    changed: isNew || !hasConfig,
+    changes: changesOf({ certificate, previous }),
+    config,
+  };
+  io.stdout.write(
+    `${options.json ? jsonText(result) : `${printCertificate({ certificate, previous })}\n\n${next}`}\n`,
+  );
+}
+
+async function joinApproved(
+  token: ApprovedToken,
+  directory: PopDirectory,
+  options: JoinOptions,
+): Promise<Joined> {
+  const { own } = token;
+  const approved = { ...own, ...own.ports, address: [...own.addressesV4, ...own.addressesV6].sort() };
+  const given = { ...options, address: options.address?.toSorted() };
+  for (const option of ['name', 'region', 'address', 'http', 'https', 'dns'] as const) {
+    const [wanted, fixed] = [given[option], String(approved[option])];
+    if (wanted === undefined || String(wanted) === fixed) continue;
+    const remedy = 'Omit the option, or get a token with this value from `presage keys invite`.';
+    throw new PresageError(
+      'JOIN_TOKEN',
+      `--${option} ${wanted}: the token is approved for ${fixed || 'none'}`,
+      { remedy },
+    );
+  }
+  const membership = await directory.membership();
+  if (membership?.own.pop === own.pop && !renews(own, membership.own)) return { membership, isNew: false };
+  if (Date.now() >= own.expiry)
+    throw new PresageError('JOIN_TOKEN', `the token expired at ${instant(own.expiry)}`);
+  await directory.takeKey(token);
+  return { membership: await directory.install(token.grant, token.members), isNew: true };
+}
+
+async function joinOnRequest(
+  token: Token,
+  directory: PopDirectory,
+  settings: Config,
+  options: JoinOptions,
+  io: CommandIo,
+): Promise<Joined> {
+  const { invitation } = token;
+  const { timeout: timeoutMs = Number.POSITIVE_INFINITY } = options;
+  const report = (line: string) => void io.stderr.write(`${printable(line)}\n`);
   const name = settings.name.toLowerCase();
-  const key = await obtainKey(dir);
-  const previous = current?.pop === popIdOf(key) && current.name === name ? current : undefined;
-  const addresses = options.address ?? (previous ? undefined : await sourceAddress(bootstrap));
+  const before = await directory.membership();
+  if (before?.own.name === name && (await directory.hasUsed(invitation)))
+    return { membership: before, isNew: false };
+  checkExpiry(invitation, Date.now());
+  const [key, current] = [await directory.obtainKey(), await directory.certificate()];
+  const isRenewal = current?.pop === popIdOf(key) && current.name === name;
+  const addresses = options.address ?? (isRenewal ? undefined : await sourceAddress(invitation.bootstrap));
   const request = signRequest({ ...options, name, addresses }, key, token);
   report(`Joining ${token.cluster.name} as ${name}, with the peer id ${popIdOf(key)}.`);
   report(`On the operator's machine, run: presage keys approve ${name}`);
@@ -84,21 +164,9 @@ async function run(token: Token, options: JoinOptions, io: CommandIo): Promise<v
   // Imported on demand, because libp2p loads slowly.
   const { requestGrant } = await import('../joining/applicant.ts');
   const grant = await requestGrant({ token, key, request, listen: settings.p2p.listen, timeoutMs, report });
-  const membership = await installGrant(dir, grant, token);
-  const certificate = membership.own;
-
-  const config = join(dir, CONFIG_FILE);
-  const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
-  const toml = configurationFor(membership, { dataDir, p2p: { bootstrap, listen, transfer } });
-  if (!(await exists(config))) await writePrivate(config, toml);
-  else if (!previous)
-    io.stderr.write(`${config} exists and was not changed. It needs these settings:\n\n${toml}\n`);
-
-  const next = previous ? 'Renewed. Restart the PoP.' : `Joined. Next, run: presage start --config ${config}`;
-  const result = { ...certificate, changes: changesOf({ certificate, previous }), config };
-  io.stdout.write(
-    `${options.json ? jsonText(result) : `${printCertificate({ certificate, previous })}\n\n${next}`}\n`,
-  );
+  const membership = await directory.install(grant);
+  await directory.markUsed(invitation);
+  return { membership, isNew: true };
 }
 
 /** Returns the local address of the route to the first multiaddr that has one. Sends no packet. */

@@ -44,18 +44,21 @@ import { inviteCommand } from './invite.ts';
 import type { Common, Print } from './keys-output.ts';
 import { membersCommand, replaceCommand, retireCommand, retireDisplaced } from './members.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { recoverCommand } from './recover.ts';
 import { renewCommand } from './renew.ts';
 import { deliver, type ViaOptions, withVia } from './via.ts';
 
 /** Adds the subcommands of `keys`. They run on the operator's machine, because the operator's key belongs on no PoP. */
 export function keysCommand(keys: Command, io: CommandIo): void {
   keys.description(
-    'Manage the keys and signed documents of a cluster. Run `cluster` once, `charter` after each change of the ' +
-      'charter, and `invite` and `approve` for each PoP. To copy files by hand instead, use `pop` and `founders`. ' +
+    'Manage the keys and signed documents of a cluster. Run `cluster` and `charter` once, and `invite` for the ' +
+      'PoPs. To copy files by hand instead, use `pop` and `founders`. All five can be repeated. ' +
       'Keep the directory with operator.key off all PoPs.',
   );
   const print: Print = ({ json }, result, text, warnings) => {
     for (const warning of warnings ?? []) io.stderr.write(`warning: ${warning}\n`);
+    if (!json && 'changed' in result && !result.changed)
+      io.stderr.write('It exists already; nothing was changed.\n');
     io.stdout.write(json ? `${jsonText({ ...result, ...(warnings && { warnings }) })}\n` : `${text}\n`);
   };
   const add = (name: string, summary: string, directory = operatorDirectory(io.cwd, '.')) =>
@@ -66,7 +69,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
       .option('--dir <DIR>', "Operator's directory", directory)
       .option('--json', 'Print the result as JSON');
   clusterCommand(add('cluster', "Create a cluster and its operator's key", '.'), print);
-  inviteCommand(add('invite', 'Create a token with which one machine can request to join'), io);
+  inviteCommand(add('invite', 'Create tokens with which machines join'), io);
   approveCommand(add('approve', 'Answer or list requests to join'), io);
   renewCommand(add('renew', 'Renew the certificates of PoPs'), io);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
@@ -78,6 +81,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
   replaceCommand(add('replace', 'Give a PoP a new key, and retire the old one'), print);
   retireCommand(add('retire', 'Remove PoPs for good, without distrusting them'), print);
   membersCommand(add('members', 'Restore a lost quorum'), print);
+  recoverCommand(add('recover', 'Replace a lost operator.key, and keep the caches', '.'), print);
   zoneCommand(add('zone', 'Create or print the DNSSEC key of a zone', '.'), print);
   revokeCommand(add('revoke', 'Revoke the identities of PoPs permanently'), print);
   add('show', 'Show the content of a key or signed document')
@@ -100,8 +104,13 @@ function clusterCommand(command: Command, print: Print): void {
     .option('--force', 'Overwrite existing files')
     .action(async (options: Common & { name: string; generation: number }) => {
       const { dir, name, generation, force = false } = options;
-      const { genesis, directory } = await createOperator({ directory: dir, name, generation, force });
-      print(options, { genesis, directory }, `cluster ${genesis}`);
+      const { genesis, directory, changed } = await createOperator({
+        directory: dir,
+        name,
+        generation,
+        force,
+      });
+      print(options, { genesis, directory, changed }, `cluster ${genesis}`);
     });
 }
 
@@ -199,6 +208,7 @@ function popCommand(command: Command, print: Print): void {
             pop: made.pop,
             key: made.keyPath,
             certificate: made.certificatePath,
+            changed: made.changed,
             changes: changesOf(made),
             ...reform?.result,
           },

@@ -9,9 +9,9 @@ import { exists, MEMBERS_FILE, toPem } from '../cluster/files.ts';
 import {
   createPop,
   FOUNDERS_FILE,
+  fieldsIn,
   type OperatorFiles,
   openOperator,
-  type PopFields,
   regionWarnings,
 } from '../cluster/issue.ts';
 import { type Reception, Reform, type SignedReform } from '../operator/reform.ts';
@@ -98,7 +98,7 @@ export function replaceCommand(command: Command, print: Print): void {
         const previous = old.reduce((a, b) => (b.notBefore > a.notBefore ? b : a));
         const made = await createPop(
           operator,
-          { ...inherited(previous), ...fieldsOf(options) },
+          { ...fieldsIn(previous), ...fieldsOf(options) },
           { now: Date.now(), force: true, keyPath: options.key, directory: options.out },
         );
         const retiring = old.filter(({ pop }) => pop !== made.pop);
@@ -167,8 +167,6 @@ async function find(
     });
   });
 }
-
-const inherited = ({ ports, ...certificate }: Certificate): PopFields => ({ ...certificate, ...ports });
 
 /** Delivers a list, and describes what has happened. */
 async function enact(

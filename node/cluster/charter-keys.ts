@@ -16,7 +16,7 @@ import {
 } from '../../protocol/membership/genesis.ts';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { popIdOf } from '../../protocol/membership/pop-key.ts';
-import { exists, fromPem, toPem, writePrivate } from './files.ts';
+import { exists, fromPem, readText, toPem, writePrivate } from './files.ts';
 
 /**
  * Files of keys that may only sign charters. `NAME.key` has all that `presage apply` needs on another machine: the private
@@ -42,12 +42,16 @@ export interface CharterKey extends ClusterKey, Omit<Delegation, 'key'> {
 const publicPart = ({ cluster }: ClusterKey, delegation: Uint8Array): string =>
   toPem('CLUSTER', encodeCluster(cluster)) + toPem('DELEGATION', delegation);
 
-/** Creates a charter key. Throws `CONFIG_INVALID` if the name is taken. */
+/** Creates a charter key, unless its files exist and it is valid. Throws `CONFIG_INVALID` if the name is taken otherwise. */
 export async function createCharterKey(
   operator: ClusterKey & { readonly directory: string },
   { name, expiry }: Omit<Delegation, 'key'>,
-  options: { readonly path?: string | undefined; readonly addresses: readonly string[] },
-): Promise<{ key: string; path: string; record: string }> {
+  options: {
+    readonly path?: string | undefined;
+    readonly addresses: readonly string[];
+    readonly isValid?: (earlier: Delegation) => boolean;
+  },
+): Promise<{ key: string; path: string; record: string; expiry: number; changed: boolean }> {
   if (!DELEGATE_NAME.test(name))
     throw new PresageError(
       'CONFIG_INVALID',
@@ -55,6 +59,11 @@ export async function createCharterKey(
     );
   const record = join(operator.directory, DIRECTORY, `${name}.pem`);
   const { path = join(operator.directory, DIRECTORY, `${name}.key`) } = options;
+  if ((await exists(record)) && (await exists(path))) {
+    const earlier = delegationIn(await readText(path, 'the charter key'), path);
+    if (earlier.name === name && earlier.genesis === operator.genesis && options.isValid?.(earlier))
+      return { key: earlier.key, path, record, expiry: earlier.expiry, changed: false };
+  }
   for (const taken of [record, path]) {
     if (await exists(taken)) {
       const remedy = 'Choose another name or file. The record of the earlier key is needed to revoke it.';
@@ -67,7 +76,7 @@ export async function createCharterKey(
   const addresses = options.addresses.map((address) => `${address}\n`).join('');
   await writePrivate(record, known);
   await writePrivate(path, privateKey.export({ format: 'pem', type: 'pkcs8' }) + known + addresses);
-  return { key, path, record };
+  return { key, path, record, expiry, changed: true };
 }
 
 /** Reads the delegation in either file of a charter key. Throws `CONFIG_INVALID` or `OPERATOR_REFUSED`. */

@@ -15,7 +15,7 @@ import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
 import { parseNetwork } from '../../protocol/networks.ts';
 import { parseRate, printDuration } from '../config/units.ts';
 import { acmeTable } from './acme-toml.ts';
-import { chosenSecretOf, FIRST_ACCESS_KEY } from './delegated-secrets.ts';
+import { chosenSecretOf, FIRST_ACCESS_KEY, withInherited } from './delegated-secrets.ts';
 import { readSite, type WrittenAccessKey } from './site-toml.ts';
 import { readTable } from './toml-issues.ts';
 
@@ -47,7 +47,7 @@ const regionHours = v.strictObject({
 });
 /** The charter as an operator writes it in TOML. */
 const schema = v.strictObject({
-  version: whole(1),
+  version: v.optional(whole(1), 1),
   epoch: v.optional(
     v.pipe(
       duration,
@@ -90,14 +90,15 @@ export function charterFromToml(
   operator: KeyObject,
   previous?: Charter,
   directory?: string,
+  inherited?: Charter,
 ): Charter {
-  let raw: unknown;
+  let raw: Record<string, unknown>;
   try {
     raw = parse(text);
   } catch (error) {
     throw new PresageError('CHARTER_INVALID', coded(error).message, {}, error);
   }
-  return charterFromTable(raw, cluster, genesis, operator, previous, directory);
+  return charterFromTable(withInherited(raw, inherited), cluster, genesis, operator, previous, directory);
 }
 
 /** Like `charterFromToml`, for TOML that is already parsed. */

@@ -12,6 +12,8 @@ const CHOSEN_BYTES = 24;
 /** Id of the access key of a private site that lists none. */
 export const FIRST_ACCESS_KEY = '1';
 
+type Table = Record<string, unknown>;
+
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
 const marked = (start: Uint8Array): string =>
@@ -27,40 +29,59 @@ export function chosenSecretOf(charter: Charter | undefined, site: string): Uint
  * Returns a charter's table with all secrets that it omits. `known` are the cluster's charters, the newest first. Leaves
  * what is malformed to the reader of charters. Throws `CHARTER_INVALID` for a new access key.
  */
-export function withSecrets(
-  table: Record<string, unknown>,
-  known: readonly Charter[],
-  key: KeyObject,
-): object {
+export function withSecrets(table: Table, known: readonly Charter[], key: KeyObject): Table {
+  return withKnownSecrets(table, known, {
+    site(id) {
+      const start = createHmac('sha256', key.export({ format: 'der', type: 'pkcs8' })).update(id);
+      return marked(start.digest().subarray(0, CHOSEN_BYTES));
+    },
+    accessKey(site, id) {
+      const remedy =
+        'Apply this change with operator.key, or state the key as { id, publicKey } or { id, secret }.';
+      throw new PresageError(
+        'CHARTER_INVALID',
+        `site ${site}: a charter key cannot create the access key "${id}"`,
+        { remedy },
+      );
+    },
+  });
+}
+
+/** Returns a charter's table with the omitted secrets that derive from a lost `operator.key`. */
+export const withInherited = (table: Table, inherited: Charter | undefined): Table =>
+  inherited ? withKnownSecrets(table, [inherited]) : table;
+
+/** Provides the secrets that no earlier charter has. */
+interface NewSecrets {
+  site(id: string): string;
+  accessKey(site: string, id: string): object;
+}
+
+function withKnownSecrets(table: Table, known: readonly Charter[], fresh?: NewSecrets): Table {
   if (!Array.isArray(table.sites)) return table;
   const earlier = Map.groupBy(
     known.flatMap(({ sites }) => sites),
     ({ id }): unknown => id,
   );
-  const sites = table.sites.map((site: Record<string, unknown>) => {
+  const sites = table.sites.map((site: Table) => {
     const versions = earlier.get(site.id) ?? [];
-    const start = createHmac('sha256', key.export({ format: 'der', type: 'pkcs8' })).update(String(site.id));
-    const secret = versions[0] ? hex(versions[0].secret) : marked(start.digest().subarray(0, CHOSEN_BYTES));
+    const secret = versions[0] ? hex(versions[0].secret) : fresh?.site(String(site.id));
+    if (secret === undefined) return site;
     const { accessKeys = [FIRST_ACCESS_KEY] } = site;
     if (site.private !== true || !Array.isArray(accessKeys)) return { secret, ...site };
     const stated = accessKeys.map((one) =>
-      typeof one === 'string' ? accessKeyOf(site.id, one, versions) : one,
+      typeof one === 'string'
+        ? (accessKeyOf(one, versions) ?? fresh?.accessKey(String(site.id), one) ?? one)
+        : one,
     );
     return { secret, ...site, accessKeys: stated };
   });
   return { ...table, sites };
 }
 
-function accessKeyOf(site: unknown, id: string, versions: readonly Site[]): object {
+function accessKeyOf(id: string, versions: readonly Site[]): object | undefined {
   const key = versions
     .flatMap((one): readonly AccessKey[] => one.accessKeys ?? [])
     .find((one) => one.id === id);
-  if (key) return 'secret' in key ? { id, secret: hex(key.secret) } : { id, publicKey: hex(key.publicKey) };
-  throw new PresageError(
-    'CHARTER_INVALID',
-    `site ${site}: a charter key cannot create the access key "${id}"`,
-    {
-      remedy: 'Apply this change with operator.key, or state the key as { id, publicKey } or { id, secret }.',
-    },
-  );
+  return key && ('secret' in key ? { id, secret: hex(key.secret) } : { id, publicKey: hex(key.publicKey) });
 }

@@ -1,7 +1,8 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { mkdir, open, rename, stat } from 'node:fs/promises';
+import { mkdir, open, readFile, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import * as v from 'valibot';
+import type { Charter } from '../../protocol/charter/charter.ts';
 import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
 import { coded, PresageError } from '../../protocol/errors.ts';
 import {
@@ -39,6 +40,7 @@ export type DocumentLabel =
   | 'MEMBERS'
   | 'REVOCATIONS'
   | 'INVITATION'
+  | 'SURVEY'
   | 'DELEGATION';
 export const REVOCATIONS_FILE = 'revocations.pem';
 export const MEMBERS_FILE = 'members.pem';
@@ -175,6 +177,11 @@ export async function writePrivate(path: string, text: string): Promise<void> {
   }
 }
 
+/** Like `writePrivate`, but leaves a file alone that has this text. */
+export async function writeChanged(path: string, text: string): Promise<void> {
+  if ((await readFile(path, 'utf8').catch(() => undefined)) !== text) await writePrivate(path, text);
+}
+
 export const writePrivateKey = (path: string, key: KeyObject): Promise<void> =>
   writePrivate(path, key.export({ format: 'pem', type: 'pkcs8' }).toString());
 
@@ -280,6 +287,17 @@ export async function loadCharter(
 ): Promise<SignedCharter> {
   const signed = fromPem('CHARTER', await readText(path, 'cluster.charter'), path);
   return openCharter(signed, trust.operatorKey, trust.genesis);
+}
+
+/** Verifies a charter with the cluster in the same text. Throws `CONFIG_INVALID` or `CHARTER_INVALID`. */
+export function charterWithCluster(
+  text: string,
+  where: string,
+): { cluster: Cluster; genesis: Genesis; charter: Charter } {
+  const cluster = decodeCluster(fromPem('CLUSTER', text, where));
+  const genesis = genesisOf(cluster);
+  const { charter } = openCharter(fromPem('CHARTER', text, where), cluster.operatorKey, genesis);
+  return { cluster, genesis, charter };
 }
 
 async function loadFounders(path: string | undefined, operatorKey: Uint8Array, genesis: Genesis) {

@@ -1,9 +1,10 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { readdir } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type { Charter } from '../../protocol/charter/charter.ts';
-import { encodeCharter, featuresNeeded } from '../../protocol/charter/document.ts';
+import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { PopId, RegionId } from '../../protocol/ids.ts';
 import {
@@ -31,6 +32,7 @@ import { accessWarnings } from './access-warnings.ts';
 import { delegationIn } from './charter-keys.ts';
 import { charterFromToml } from './charter-toml.ts';
 import {
+  charterWithCluster,
   decodeCertificateFile,
   encodeCertificateFile,
   exists,
@@ -39,6 +41,7 @@ import {
   MEMBERS_FILE,
   REVOCATIONS_FILE,
   readCertificate,
+  readDocument,
   readMembers,
   readPrivateKey,
   readRevocations,
@@ -55,6 +58,8 @@ export const OPERATOR_KEY = 'operator.key';
 export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
 export const FOUNDERS_FILE = 'founders.pem';
+/** The export from which `keys recover` has created this cluster. */
+export const INHERITED_FILE = 'inherited.export';
 /** Names that a PoP cannot have, because its files would overwrite the operator's. */
 const RESERVED = [
   OPERATOR_KEY,
@@ -74,21 +79,42 @@ export interface OperatorFiles {
   readonly operatorKey: Uint8Array;
   readonly cluster: Cluster;
   readonly genesis: Genesis;
+  /** The last charter of the cluster that this one succeeds. Its sites keep their secrets. */
+  readonly inherited?: Charter | undefined;
 }
 
-/** Creates the operator's key and the identity of a new cluster. */
+/** Part of the result of work that can be repeated. */
+export interface Repeatable {
+  /** False if the result existed already. */
+  readonly changed: boolean;
+}
+
+/** Creates the operator's key and the identity of a cluster, unless the directory has that cluster. */
 export async function createOperator(options: {
   readonly directory: string;
   readonly name: string;
   readonly generation?: number;
   readonly force?: boolean;
-}): Promise<OperatorFiles> {
+}): Promise<OperatorFiles & Repeatable> {
   const { directory, name, generation = 1, force = false } = options;
+  if (!force && (await exists(join(directory, CLUSTER_FILE)))) {
+    const existing = await openOperator(directory);
+    const { cluster: there } = existing;
+    if (there.name === name && there.generation >= generation) return { ...existing, changed: false };
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `${directory} has the cluster ${there.name}, generation ${there.generation}`,
+      {
+        remedy: 'Choose another --dir. --force overwrites its key, which ends your control of that cluster.',
+      },
+    );
+  }
   const { privateKey } = generateKeyPairSync('ed25519');
   const cluster = { operatorKey: rawPublicKey(privateKey), name, generation };
   const document = encodeCluster(cluster);
   decodeCluster(document);
   await absent([join(directory, OPERATOR_KEY), join(directory, CLUSTER_FILE)], force);
+  if (force) await rm(join(directory, INHERITED_FILE), { force: true });
   await writePrivateKey(join(directory, OPERATOR_KEY), privateKey);
   await writePrivate(join(directory, CLUSTER_FILE), toPem('CLUSTER', document));
   return {
@@ -97,6 +123,7 @@ export async function createOperator(options: {
     operatorKey: cluster.operatorKey,
     cluster,
     genesis: genesisOf(cluster),
+    changed: true,
   };
 }
 
@@ -106,7 +133,7 @@ export async function openOperator(directory: string): Promise<OperatorFiles> {
   if (!(await exists(keyPath))) {
     throw new PresageError('CONFIG_INVALID', `the operator's key: ${keyPath} does not exist`, {
       remedy:
-        "Name the operator's directory with --dir. For a new cluster, run `presage keys cluster` first.",
+        "Name the operator's directory with --dir. For a new cluster, run `presage keys cluster` first. If the key is lost, see `presage keys recover --help`.",
     });
   }
   const key = await readPrivateKey(keyPath, "the operator's key");
@@ -115,7 +142,18 @@ export async function openOperator(directory: string): Promise<OperatorFiles> {
   if (!Buffer.from(cluster.operatorKey).equals(rawPublicKey(key))) {
     throw new PresageError('CONFIG_INVALID', `${OPERATOR_KEY} and ${CLUSTER_FILE} do not belong together`);
   }
-  return { directory, key, operatorKey: cluster.operatorKey, cluster, genesis: genesisOf(cluster) };
+  const old = join(directory, INHERITED_FILE);
+  const inherited = (await exists(old))
+    ? charterWithCluster(await readText(old, 'the inherited secrets'), old).charter
+    : undefined;
+  return {
+    directory,
+    key,
+    operatorKey: cluster.operatorKey,
+    cluster,
+    genesis: genesisOf(cluster),
+    inherited,
+  };
 }
 
 /** Fields of a certificate. A renewal keeps those that are not set, except `days`. */
@@ -132,6 +170,8 @@ export interface PopFields {
   readonly days?: number;
 }
 
+export const fieldsIn = ({ ports, ...certificate }: Certificate): PopFields => ({ ...certificate, ...ports });
+
 /** A signed certificate that is not saved yet. */
 export interface CertificateDraft {
   readonly certificate: Certificate;
@@ -142,7 +182,7 @@ export interface CertificateDraft {
   readonly displaced?: Certificate | undefined;
 }
 
-export interface PopFiles extends CertificateDraft {
+export interface PopFiles extends CertificateDraft, Repeatable {
   readonly pop: PopId;
   readonly keyPath: string;
   readonly certificatePath: string;
@@ -221,6 +261,28 @@ export async function draftCertificate(
   };
 }
 
+/** Returns the certificate of a name, as its own `previous`, if it is still valid and has these fields. */
+export async function standingCertificate(
+  operator: OperatorFiles,
+  { days: _, ...fields }: PopFields,
+  now: number,
+): Promise<CertificateDraft | undefined> {
+  const issued = await readIssued(operator, join(operator.directory, `${fields.name}.pem`)).catch(
+    () => undefined,
+  );
+  if (!issued) return undefined;
+  const { certificate } = issued;
+  const has = new Map(Object.entries(fieldsIn(certificate)));
+  const stands =
+    now < certificate.expiry &&
+    Object.entries(fields).every(
+      ([name, value]) => value === undefined || isDeepStrictEqual(value, has.get(name)),
+    ) &&
+    !retires(await membersOf(operator), certificate.pop) &&
+    !(await revocationsOf(operator)).revoked.some(({ pop }) => pop === certificate.pop);
+  return stands ? { ...issued, previous: certificate } : undefined;
+}
+
 /**
  * Writes `NAME.pem` to `directory`, and returns its path. The operator's directory always gets a copy, for `founders`,
  * `renew` and `revoke`.
@@ -237,7 +299,7 @@ export async function saveCertificate(
   return join(directory, file);
 }
 
-/** Writes a PoP's certificate and a new key `NAME.key`. With `keyPath`, certifies that key instead. */
+/** Writes a PoP's certificate and a new key `NAME.key`, unless both exist as wanted. With `keyPath`, certifies that key instead. */
 export async function createPop(
   operator: OperatorFiles,
   fields: PopFields,
@@ -249,21 +311,29 @@ export async function createPop(
   },
 ): Promise<PopFiles> {
   const { force = false, directory = operator.directory } = options;
+  const keyPath = options.keyPath ?? join(directory, `${fields.name}.key`);
+  const certificatePath = join(directory, `${fields.name}.pem`);
+  if (!force && !options.keyPath && (await exists(keyPath)) && (await exists(certificatePath))) {
+    const pop = popIdOf(await readPrivateKey(keyPath, 'the key of the PoP'));
+    const standing = await standingCertificate(operator, fields, options.now);
+    if (standing?.certificate.pop === pop)
+      return { ...standing, pop, keyPath, certificatePath, changed: false };
+  }
   const key = options.keyPath
     ? await readPrivateKey(options.keyPath, 'the key of the PoP')
     : generateKeyPairSync('ed25519').privateKey;
   const pop = popIdOf(key);
   const draft = await draftCertificate(operator, pop, fields, options);
-  const keyPath = options.keyPath ?? join(directory, `${fields.name}.key`);
-  if (!draft.previous) await absent([join(directory, `${fields.name}.pem`)], force);
+  if (!draft.previous) await absent([certificatePath], force);
   if (!options.keyPath) {
     await absent([keyPath], force);
     await writePrivateKey(keyPath, key);
   }
-  return { ...draft, pop, keyPath, certificatePath: await saveCertificate(operator, draft, directory) };
+  await saveCertificate(operator, draft, directory);
+  return { ...draft, pop, keyPath, certificatePath, changed: true };
 }
 
-export interface CharterFile {
+export interface CharterFile extends Repeatable {
   readonly path: string;
   readonly version: number;
   /** Features in use that not every release can read. */
@@ -273,7 +343,7 @@ export interface CharterFile {
 
 /**
  * Signs a charter written in TOML, which was read from `file`, and writes it to `path`. Without `force`, throws
- * `CONFIG_INVALID` unless the version is higher than the one there: a cluster accepts only one charter per version.
+ * `CONFIG_INVALID` if the one there differs and its version is not lower: a cluster accepts only one charter per version.
  */
 export async function createCharter(
   operator: OperatorFiles,
@@ -286,28 +356,31 @@ export async function createCharter(
   const { cluster, genesis, key } = operator;
   const { file } = options;
   const charter = inFile(file, () =>
-    charterFromToml(toml, cluster.name, genesis, key, previous, file && dirname(file)),
+    charterFromToml(toml, cluster.name, genesis, key, previous, file && dirname(file), operator.inherited),
   );
   const document = inFile(file, () => encodeCharter(charter, genesis, key));
-  if (!options.force && (await exists(path))) {
-    const there = await loadCharter(path, operator);
-    if (there.terms.version >= charter.version) {
-      throw new PresageError(
-        'CONFIG_INVALID',
-        `version = ${charter.version}, but ${path} has version ${there.terms.version}`,
-        {
-          remedy: `Set \`version = ${there.terms.version + 1}\` in the TOML. Use --force only if no PoP has seen the signed charter.`,
-        },
-      );
-    }
+  const there =
+    !options.force && (await exists(path)) ? (await loadCharter(path, operator)).charter : undefined;
+  const version = Math.max(charter.version, there?.version ?? 0);
+  const changed = version !== there?.version;
+  if (changed) await writePrivate(path, toPem('CHARTER', document));
+  else if (
+    !isDeepStrictEqual({ ...openCharter(document, operator.operatorKey, genesis).charter, version }, there)
+  ) {
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `version = ${charter.version}, but ${path} has version ${version}`,
+      {
+        remedy: `Set \`version = ${version + 1}\` in the TOML, or change a running cluster with \`presage apply\`. Use --force only if no PoP has seen the signed charter.`,
+      },
+    );
   }
-  await writePrivate(path, toPem('CHARTER', document));
   const warnings = [
     ...accessWarnings(charter, previous),
     ...secretWarnings(charter),
     ...siteWarnings(charter.sites),
   ];
-  return { path, version: charter.version, features: featuresNeeded(charter, document), warnings };
+  return { path, version, changed, features: featuresNeeded(charter, document), warnings };
 }
 
 /** Returns the charter with the highest version in these files. Skips those that are missing or invalid. */
@@ -319,7 +392,7 @@ async function newestCharter(
   return found.flatMap((signed) => signed?.charter ?? []).sort((a, b) => b.version - a.version)[0];
 }
 
-export interface FoundersFile {
+export interface FoundersFile extends Repeatable {
   readonly path: string;
   /** Names of the founders. */
   readonly founders: readonly string[];
@@ -329,7 +402,7 @@ export interface FoundersFile {
 
 /**
  * Signs the list of a cluster's first members. With no `certificates`, uses all in the operator's directory. Throws
- * `FOUNDERS_INVALID`, or `CONFIG_INVALID` if a list exists and `force` is not set.
+ * `FOUNDERS_INVALID`, or `CONFIG_INVALID` if a list of other PoPs exists and `force` is not set.
  */
 export async function createFounders(
   operator: OperatorFiles,
@@ -349,13 +422,27 @@ export async function createFounders(
     files.map(async (file) => decodeCertificateFile(await readText(file, 'a certificate'), file).certificate),
   );
   const document = issueFounders(signed, genesis, key);
-  await absent([path], options.force ?? false);
+  const listed = (list: Uint8Array) =>
+    verifyFounders(list, operator.operatorKey, genesis).map(({ certificate }) => certificate);
+  const wanted = listed(document);
+  const founders = wanted.map(({ name }) => name);
   const replaces = await exists(path);
+  if (replaces && !options.force) {
+    const there = listed(await readDocument('FOUNDERS', path));
+    if (
+      isDeepStrictEqual(
+        there.map(({ pop }) => pop),
+        wanted.map(({ pop }) => pop),
+      )
+    )
+      return { path, founders, changed: false };
+    await absent([path], false);
+  }
   await writePrivate(path, toPem('FOUNDERS', document));
-  const founders = verifyFounders(document, operator.cluster.operatorKey, genesis);
   return {
     path,
-    founders: founders.map(({ certificate }) => certificate.name),
+    founders,
+    changed: true,
     ...(replaces && {
       warning:
         'The founders of a cluster must never change once a PoP has started with them: PoPs with different lists ' +
@@ -378,13 +465,15 @@ export const issuedCertificates = async ({ directory }: OperatorFiles): Promise<
   Promise.all((await certificatesIn(directory)).map((path) => readCertificate(path)));
 
 /** Returns the certificates in the operator's directory that the operator has signed, with their signed form. */
-export async function issuedPops({ directory, operatorKey, genesis }: OperatorFiles): Promise<Founder[]> {
-  const read = async (path: string): Promise<Founder> => {
-    const signed = decodeCertificateFile(await readText(path, 'a certificate'), path).certificate;
-    return { certificate: inspectCertificate(signed, operatorKey, genesis), signed };
-  };
-  const results = await Promise.allSettled((await certificatesIn(directory)).map(read));
+export async function issuedPops(operator: OperatorFiles): Promise<Founder[]> {
+  const paths = await certificatesIn(operator.directory);
+  const results = await Promise.allSettled(paths.map((path) => readIssued(operator, path)));
   return results.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
+}
+
+async function readIssued({ operatorKey, genesis }: OperatorFiles, path: string): Promise<Founder> {
+  const signed = decodeCertificateFile(await readText(path, 'a certificate'), path).certificate;
+  return { certificate: inspectCertificate(signed, operatorKey, genesis), signed };
 }
 
 /** Returns the operator's list of members, if there is one. */

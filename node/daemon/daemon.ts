@@ -180,6 +180,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     config,
     explained,
     identity,
+    desk,
     trials,
     siteFile,
     reload: () => void process.emit('SIGHUP', 'SIGHUP'),

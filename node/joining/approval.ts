@@ -1,23 +1,19 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PresageError } from '../../protocol/errors.ts';
 import { signGrant } from '../../protocol/joining/grant.ts';
+import type { Invitation } from '../../protocol/joining/invitation.ts';
 import { type JoinRequest, verifyRequest } from '../../protocol/joining/request.ts';
-import { exists, loadCharter, readDocument, readRevocations } from '../cluster/files.ts';
 import {
   type CertificateDraft,
-  CHARTER_FILE,
   createFounders,
-  draftCertificate,
-  FOUNDERS_FILE,
-  issuedCertificates,
   type OperatorFiles,
   type PopFields,
   saveCertificate,
   splitAddresses,
 } from '../cluster/issue.ts';
-import { checkToken, readInvitations, redeemToken } from './invitations.ts';
+import { areFounders, draftInCharter, grantOf } from './grants.ts';
+import { checkToken, isRedeemed, readInvitations, redeemToken } from './invitations.ts';
 import { openRelayClient, POLL_MS, type RelayClient } from './relays.ts';
 
 /** A verified request, and the relays that store it. */
@@ -35,24 +31,30 @@ export interface Candidate extends CertificateDraft {
 export class Approval {
   readonly #operator: OperatorFiles;
   readonly #client: RelayClient;
+  readonly #valid: readonly Invitation[];
   readonly #relays: readonly string[];
 
-  private constructor(operator: OperatorFiles, client: RelayClient, relays: readonly string[]) {
+  private constructor(
+    operator: OperatorFiles,
+    client: RelayClient,
+    valid: readonly Invitation[],
+    via: readonly string[] | undefined,
+  ) {
     this.#operator = operator;
     this.#client = client;
-    this.#relays = relays;
+    this.#valid = valid;
+    this.#relays = [...new Set(via ?? valid.flatMap(({ bootstrap }) => bootstrap))];
   }
 
-  /** Uses the relays `via`, or those of all valid tokens. Throws `JOIN_TOKEN` if there are none. */
+  /** Uses the relays `via`, or those of all valid tokens. */
   static async open(operator: OperatorFiles, via?: readonly string[]): Promise<Approval> {
     const valid = (await readInvitations(operator)).filter(({ expiry }) => expiry > Date.now());
-    if (valid.length === 0) throw new PresageError('JOIN_TOKEN', 'no token exists that is still valid');
-    const relays = new Set(via ?? valid.flatMap(({ bootstrap }) => bootstrap));
-    return new Approval(operator, await openRelayClient(operator.key), [...relays]);
+    return new Approval(operator, await openRelayClient(operator.key), valid, via);
   }
 
-  /** Returns the waiting requests, and the error of each relay that failed. */
+  /** Returns the waiting requests, and the error of each relay that failed. Throws `JOIN_TOKEN` if no token is valid. */
   async list(): Promise<{ requests: Pending[]; failures: string[] }> {
+    if (this.#valid.length === 0) throw new PresageError('JOIN_TOKEN', 'no token exists that is still valid');
     const found = new Map<string, Pending>();
     const failures: string[] = [];
     const query = async (relay: string) => {
@@ -69,40 +71,37 @@ export class Approval {
     return { requests: [...found.values()], failures };
   }
 
-  /** Waits until each name or peer id has a request. Throws `JOIN_MISSING`, `JOIN_CONFLICT` or `JOIN_TOKEN`. */
+  /**
+   * Waits until each name or peer id has a request. Those that are `approved` already need none, but are awaited while an
+   * unused token could renew them. Throws `JOIN_MISSING`, `JOIN_CONFLICT` or `JOIN_TOKEN`.
+   */
   async waitFor(
     wanted: readonly string[],
+    approved: ReadonlySet<string>,
     timeoutMs: number,
     waiting: (text: string) => void,
   ): Promise<Pending[]> {
+    if (this.#valid.length === 0 && wanted.every((one) => approved.has(one))) return [];
     const deadline = performance.now() + timeoutMs;
     for (let attempt = 0; ; attempt += 1) {
       const { requests, failures } = await this.list();
       const chosen = await Promise.all(wanted.map((one) => this.#choose(one, requests)));
-      const missing = wanted.filter((_, index) => !chosen[index]).join(', ');
-      if (missing === '') return [...new Set(chosen.flatMap((request) => request ?? []))];
-      if (performance.now() >= deadline) {
+      const silent = wanted.filter((_, index) => !chosen[index]);
+      const missing = silent.filter((one) => !approved.has(one)).join(', ');
+      const isLate = performance.now() >= deadline;
+      if (missing === '' && (silent.length === 0 || isLate || !(await this.#hasUnusedToken(requests))))
+        return [...new Set(chosen.flatMap((request) => request ?? []))];
+      if (isLate)
         throw new PresageError('JOIN_MISSING', [`no request from ${missing}`, ...failures].join('\n'));
-      }
-      if (attempt === 0) waiting(`Waiting for a request from ${missing}.`);
+      if (attempt === 0) waiting(`Waiting for a request from ${silent.join(', ')}.`);
       await sleep(POLL_MS);
     }
   }
 
   /** Drafts the certificate for a request without writing anything. `force` lets it take the name of another PoP. */
   async draft(request: Pending, overrides: Omit<PopFields, 'name'>, force: boolean): Promise<Candidate> {
-    const { charter } = await loadCharter(this.#path(CHARTER_FILE), this.#operator);
     const fields = { ...request.fields, ...splitAddresses(request.fields.addresses), ...overrides };
-    const options = { now: Date.now(), force, defaultRegion: charter.defaultRegion };
-    const draft = await draftCertificate(this.#operator, request.pop, fields, options);
-    const { region } = draft.certificate;
-    if (!charter.regions.includes(region)) {
-      throw new PresageError(
-        'CONFIG_INVALID',
-        `the charter has no region ${region}: set --region to one of ${charter.regions.join(', ')}`,
-      );
-    }
-    return { ...draft, request };
+    return { ...(await draftInCharter(this.#operator, request.pop, fields, force)), request };
   }
 
   /**
@@ -114,14 +113,7 @@ export class Approval {
     const names = new Set(candidates.map(({ certificate }) => certificate.name));
     const tokens = new Set(candidates.map(({ request }) => request.invitation.id));
     if (Math.min(names.size, tokens.size) < candidates.length) throw new PresageError('JOIN_CONFLICT');
-    const founded = !(await exists(this.#path(FOUNDERS_FILE)));
-    // Other PoPs may already run with a list that is stored elsewhere, and two lists would never agree.
-    if (founded && (await issuedCertificates(operator)).some(({ name }) => !names.has(name))) {
-      throw new PresageError(
-        'CONFIG_INVALID',
-        `${this.#path(FOUNDERS_FILE)} is missing: copy it there, or create it with \`presage keys founders\``,
-      );
-    }
+    const founded = candidates.length > 0 && (await areFounders(operator, names));
     for (const candidate of candidates) {
       await redeemToken(operator, candidate.request);
       await saveCertificate(operator, candidate);
@@ -156,14 +148,8 @@ export class Approval {
   }
 
   async #send({ request, signed: certificate }: Candidate): Promise<void> {
-    const documents = {
-      certificate,
-      charter: await readDocument('CHARTER', this.#path(CHARTER_FILE)),
-      founders: await readDocument('FOUNDERS', this.#path(FOUNDERS_FILE)),
-      revocations: await readRevocations({ charter: this.#path(CHARTER_FILE) }),
-    };
     const keys = { operator: this.#operator.key, ephemeral: generateKeyPairSync('x25519').privateKey };
-    const grant = signGrant(documents, request, keys);
+    const grant = signGrant(await grantOf(this.#operator, certificate), request, keys);
     const outcomes = await Promise.all(
       request.relays.map((relay) => this.#client.call(relay, ['grant', request.signed, grant])),
     );
@@ -181,7 +167,8 @@ export class Approval {
     }
   }
 
-  #path(file: string): string {
-    return join(this.#operator.directory, file);
+  async #hasUnusedToken(requests: readonly Pending[]): Promise<boolean> {
+    const unseen = this.#valid.filter(({ id }) => !requests.some(({ invitation }) => invitation.id === id));
+    return (await Promise.all(unseen.map((one) => isRedeemed(this.#operator, one)))).includes(false);
   }
 }

@@ -1,8 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { PresageError } from '../../protocol/errors.ts';
+import { type ApprovedToken, openApprovedToken } from '../../protocol/joining/approved-token.ts';
 import {
   BOOTSTRAP_MAX,
   type Invitation,
@@ -11,6 +12,7 @@ import {
   openToken,
 } from '../../protocol/joining/invitation.ts';
 import type { JoinRequest } from '../../protocol/joining/request.ts';
+import type { Certificate } from '../../protocol/membership/certificate.ts';
 import { exists, readDocument, toPem, writePrivate } from '../cluster/files.ts';
 import {
   CHARTER_FILE,
@@ -27,6 +29,8 @@ import { parseEndpoint } from '../config/units.ts';
  * the token. `ID.used` has the id of the only PoP that the token is valid for from then on.
  */
 const DIRECTORY = 'invitations';
+/** The tokens that are approved in advance, by the names of their PoPs. */
+export const TOKENS_DIRECTORY = 'tokens';
 const DEFAULT_PORT = 7400;
 
 const pathOf = ({ directory }: OperatorFiles, { id }: Invitation, extension: 'pem' | 'used') =>
@@ -37,19 +41,8 @@ export async function invite(
   operator: OperatorFiles,
   options: { readonly bootstrap?: readonly string[] | undefined; readonly expiry: number },
 ): Promise<{ token: string; invitation: Invitation; path: string }> {
-  if (!(await exists(join(operator.directory, CHARTER_FILE)))) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `${CHARTER_FILE} is missing: run \`presage keys charter\` first`,
-    );
-  }
-  const bootstrap = options.bootstrap ?? (await defaultBootstrap(operator));
-  if (bootstrap.length === 0 || bootstrap.length > BOOTSTRAP_MAX) {
-    throw new PresageError(
-      'CONFIG_INVALID',
-      `--bootstrap: name 1 to ${BOOTSTRAP_MAX} running PoPs, or the first machines of a new cluster`,
-    );
-  }
+  await requireCharter(operator);
+  const bootstrap = await chooseBootstrap(operator, options.bootstrap);
   const founding = !(await exists(join(operator.directory, FOUNDERS_FILE)));
   const { privateKey } = generateKeyPairSync('ed25519');
   const token = issueToken({ expiry: options.expiry, bootstrap, founding }, privateKey, operator);
@@ -57,6 +50,12 @@ export async function invite(
   const path = pathOf(operator, invitation, 'pem');
   await writePrivate(path, toPem('INVITATION', signed));
   return { token, invitation, path };
+}
+
+/** Throws `CONFIG_INVALID` unless a charter is signed. */
+export async function requireCharter({ directory }: OperatorFiles): Promise<void> {
+  if (await exists(join(directory, CHARTER_FILE))) return;
+  throw new PresageError('CONFIG_INVALID', `${CHARTER_FILE} is missing: run \`presage keys charter\` first`);
 }
 
 /** Returns the invitations that were not cancelled, the one that expires last first. */
@@ -69,6 +68,10 @@ export async function readInvitations(operator: OperatorFiles): Promise<Invitati
   }
   return found.sort((a, b) => b.expiry - a.expiry);
 }
+
+/** Whether an invitation has admitted a machine. */
+export const isRedeemed = (operator: OperatorFiles, invitation: Invitation): Promise<boolean> =>
+  exists(pathOf(operator, invitation, 'used'));
 
 /** Throws `JOIN_TOKEN` if the token of a request was cancelled, or has admitted another machine. */
 export async function checkToken(
@@ -105,12 +108,44 @@ export function peerAddress(text: string): string {
   return `/${family === 0 ? 'dns' : `ip${family}`}/${endpoint.host}/tcp/${endpoint.port}`;
 }
 
-/** Returns the addresses of an earlier invitation, or else those in the certificates. */
-async function defaultBootstrap(operator: OperatorFiles): Promise<readonly string[]> {
-  const [latest] = await readInvitations(operator);
-  if (latest) return latest.bootstrap;
+/** Returns the multiaddrs for a token. `drafted` are certificates that are not saved yet. Throws `CONFIG_INVALID`. */
+export async function chooseBootstrap(
+  operator: OperatorFiles,
+  given: readonly string[] | undefined,
+  drafted: readonly Certificate[] = [],
+): Promise<readonly string[]> {
+  const bootstrap =
+    given ?? (await earlierBootstraps(operator))[0] ?? (await certifiedAddresses(operator, drafted));
+  if (bootstrap.length > 0 && bootstrap.length <= BOOTSTRAP_MAX) return bootstrap;
+  throw new PresageError(
+    'CONFIG_INVALID',
+    `--bootstrap: name 1 to ${BOOTSTRAP_MAX} running PoPs, or the first machines of a new cluster`,
+  );
+}
+
+/** Returns the multiaddrs of each invitation, and then those of the last approved token. */
+export async function earlierBootstraps(operator: OperatorFiles): Promise<(readonly string[])[]> {
+  // Operators may move the tokens away, or keep other files there.
+  const approved = await lastApprovedToken(operator).catch(() => undefined);
+  return [...(await readInvitations(operator)), ...(approved ? [approved] : [])].map(
+    ({ bootstrap }) => bootstrap,
+  );
+}
+
+async function lastApprovedToken(operator: OperatorFiles): Promise<ApprovedToken | undefined> {
+  const directory = join(operator.directory, TOKENS_DIRECTORY);
+  const paths = (await readdir(directory)).map((name) => join(directory, name));
+  const files = await Promise.all(paths.map(async (path) => ({ path, at: (await stat(path)).mtimeMs })));
+  const [last] = files.sort((a, b) => b.at - a.at);
+  return last && openApprovedToken(await readFile(last.path, 'utf8'));
+}
+
+async function certifiedAddresses(
+  operator: OperatorFiles,
+  drafted: readonly Certificate[],
+): Promise<string[]> {
   const { revoked } = await revocationsOf(operator);
-  const hosts = (await issuedCertificates(operator))
+  const hosts = [...(await issuedCertificates(operator)), ...drafted]
     .filter((certificate) => !revoked.some(({ pop }) => pop === certificate.pop))
     .flatMap(({ addressesV4, addressesV6 }) => addressesV4[0] ?? addressesV6[0] ?? []);
   return [...new Set(hosts)].slice(0, 3).map(peerAddress);

@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
 import { writePrivate } from '../cluster/files.ts';
 import { issuedCertificates, type OperatorFiles } from '../cluster/issue.ts';
-import { peerAddress, readInvitations } from '../joining/invitations.ts';
+import { earlierBootstraps, peerAddress } from '../joining/invitations.ts';
 
 /** The file in the operator's directory with the addresses that the PoPs had at the last connection. */
 const FILE = 'addresses.json';
@@ -13,7 +13,7 @@ const SAVED = v.pipe(v.string(), v.parseJson(), v.array(v.pipe(v.string(), v.che
 /** Returns multiaddrs at which PoPs may listen: those of the last connection, of tokens and of certificates. */
 export async function knownAddresses(operator: OperatorFiles): Promise<string[]> {
   const saved = v.safeParse(SAVED, await readFile(join(operator.directory, FILE), 'utf8').catch(() => ''));
-  const invited = (await readInvitations(operator)).flatMap(({ bootstrap }) => bootstrap);
+  const invited = (await earlierBootstraps(operator)).flat();
   return [...new Set([...(saved.success ? saved.output : []), ...invited])];
 }
 

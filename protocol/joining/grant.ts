@@ -30,7 +30,7 @@ export interface Grant {
   readonly revocations: Uint8Array | undefined;
 }
 
-const DOCUMENTS = messageCodec(
+export const DOCUMENTS = messageCodec(
   'grant',
   v.strictTuple([
     bytes(CERTIFICATE_BYTES),

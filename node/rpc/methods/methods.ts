@@ -10,6 +10,7 @@ import { dnsSet } from './dns-set.ts';
 import { drain, undrain } from './drain.ts';
 import { epochs } from './epochs.ts';
 import { explain } from './explain.ts';
+import { exportDocuments } from './export.ts';
 import { forecast } from './forecast.ts';
 import { frontCheck, frontConfig } from './front.ts';
 import { history } from './history.ts';
@@ -69,6 +70,7 @@ export const METHODS = {
   ingest,
   history,
   spread,
+  export: exportDocuments,
   'release.start': releaseStart,
   'release.upload': releaseUpload,
   'release.list': releaseList,

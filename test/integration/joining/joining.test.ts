@@ -109,6 +109,21 @@ describe('presage join', () => {
     expect((await membershipOf('nyc1')).own.addressesV4).toEqual(['127.0.0.1']);
   });
 
+  it('succeeds without a change when it is repeated, and so does its approval', async () => {
+    const { token } = await invite();
+    await Promise.all([joinAs('osl1', token), keys('approve', 'osl1')]);
+    const { own } = await membershipOf('osl1');
+    for (const { out } of [
+      await joinAs('osl1', token, '--json'),
+      await keys('approve', 'osl1', own.pop, '--json'),
+    ])
+      expect(JSON.parse(out)).toMatchObject({ changed: false });
+    expect((await membershipOf('osl1')).own).toEqual(own);
+    expect(await keys('approve', 'osl1', '--region', 'us', '--timeout', '0s')).toMatchObject(
+      failure('JOIN_MISSING'),
+    );
+  });
+
   it('creates no key for an expired token', async () => {
     expect(await joinAs('late', (await invite('--expires', '0s')).token)).toMatchObject(failure('expired'));
     expect(existsSync(at('late'))).toBe(false);

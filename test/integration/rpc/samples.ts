@@ -637,6 +637,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     ],
     total: 1,
   },
+  export: { path: '/data/export.pem', version: 3 },
   link: { url: 'http://h/a', key: 'h/a', key16: KEY16, label: 'aaa', name: null, link: null },
   config: {
     file: null,

@@ -99,7 +99,7 @@ describe('Charter document', () => {
   });
   it.each([
     ['a key that does not exist', 'version = 1\nregions = ["eu"]\nsomething = 1', 'something'],
-    ['no version', 'regions = ["eu"]', 'version'],
+    ['version 0', 'version = 0\nregions = ["eu"]', 'version'],
     ['a region that is not listed', 'version = 1\nregions = ["eu"]\n[countries]\nDE = "us"', 'us'],
     ['invalid TOML', 'version = = 1', ''],
     ['an epoch that is not a duration', 'version = 1\nregions = ["eu"]\nepoch = "soon"', 'epoch'],

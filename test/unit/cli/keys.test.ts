@@ -70,6 +70,7 @@ describe('presage keys', () => {
     await expect(sign()).rejects.toMatchObject({ remedy: expect.stringContaining('--dir') });
     await keys('cluster', '--name', 'demo');
     await sign();
+    await writeFile(at('charter.toml'), `committee = 5\n${CHARTER}`);
     await expect(sign()).rejects.toMatchObject({ remedy: expect.stringContaining('version = 4') });
   });
 
@@ -118,9 +119,10 @@ describe('presage keys', () => {
     const before = await Promise.all(
       ['operator.key', 'fra1.key', 'charter.pem'].map((f) => readFile(at(f), 'utf8')),
     );
+    await writeFile(at('charter.toml'), `committee = 5\n${CHARTER}`);
     for (const args of [
       ['cluster', '--name', 'other'],
-      ['pop', '--name', 'fra1', '--region', 'eu'],
+      ['pop', '--name', 'fra1', '--region', 'us'],
       ['charter', at('charter.toml')],
     ]) {
       await expect(keys(...args)).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
@@ -133,7 +135,7 @@ describe('presage keys', () => {
     await writeFile(at('charter.toml'), CHARTER.replace('version = 3', 'version = 4'));
     await keys('charter', at('charter.toml'));
     expect(JSON.parse(await keys('show', at('charter.pem'), '--json')).version).toBe(4);
-    await writeFile(at('charter.toml'), CHARTER);
+    await writeFile(at('charter.toml'), `committee = 5\n${CHARTER}`);
     await expect(keys('charter', at('charter.toml'))).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   });
 

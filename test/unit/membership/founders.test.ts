@@ -163,7 +163,7 @@ describe('Founders file', () => {
     await keys('charter', at('charter.toml'));
     expect(JSON.parse(await keys('founders', '--json')).founders.toSorted()).toEqual(['a', 'b']);
     expect(printed.err).toBe('');
-    await expect(keys('founders')).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
+    await expect(keys('founders', at('a.pem'))).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
     const before = await readFile(at('founders.pem'), 'utf8');
     await keys('founders', at('a.pem'), '--force');
     expect(printed.err).toContain('must never change');

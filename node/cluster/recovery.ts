@@ -1,0 +1,80 @@
+import { join } from 'node:path';
+import type { Charter } from '../../protocol/charter/charter.ts';
+import { encodeCharter } from '../../protocol/charter/document.ts';
+import { PresageError } from '../../protocol/errors.ts';
+import { type Certificate, inspectCertificate } from '../../protocol/membership/certificate.ts';
+import { type Cluster, encodeCluster } from '../../protocol/membership/genesis.ts';
+import { retires, verifyMembers } from '../../protocol/membership/members.ts';
+import { issueRevocations, verifyRevocations } from '../../protocol/membership/revocation.ts';
+import { SURVEY_CALL } from '../../protocol/operator/calls.ts';
+import {
+  charterWithCluster,
+  exists,
+  fromPem,
+  REVOCATIONS_FILE,
+  readText,
+  toPem,
+  writePrivate,
+} from './files.ts';
+import { CHARTER_FILE, CLUSTER_FILE, createOperator, INHERITED_FILE, type OperatorFiles } from './issue.ts';
+
+/**
+ * Nothing can be signed for a cluster whose operator.key is lost, so a new cluster succeeds it. That one keeps the keys of
+ * the PoPs and the secrets of the sites, on which stored responses, purges and signed URLs depend.
+ */
+export interface Successor {
+  readonly operator: OperatorFiles;
+  /** The old certificates of the PoPs that were neither retired nor revoked, and the multiaddrs of those PoPs. */
+  readonly pops: readonly { readonly certificate: Certificate; readonly addresses: readonly string[] }[];
+  readonly warnings: readonly string[];
+}
+
+/** Returns the file of `presage export`. `survey` is a reply to `SURVEY_CALL`. */
+export const encodeExport = (cluster: Cluster, charter: Uint8Array, survey: Uint8Array): string =>
+  toPem('CLUSTER', encodeCluster(cluster)) + toPem('CHARTER', charter) + toPem('SURVEY', survey);
+
+/** Creates the key, charter and revocations of the successor of an exported cluster. It can be repeated. */
+export async function createSuccessor(file: string, directory: string): Promise<Successor> {
+  const text = await readText(file, 'the file of `presage export`');
+  const { cluster, genesis, charter } = charterWithCluster(text, file);
+  const { operatorKey, name, generation } = cluster;
+  const survey = SURVEY_CALL.reply.decode(fromPem('SURVEY', text, file));
+  const revocations = survey.revocations && verifyRevocations(survey.revocations, operatorKey, genesis);
+  const members = survey.members && verifyMembers(survey.members, operatorKey, genesis);
+  const pops = survey.pops
+    .map(({ signed, addresses }) => ({
+      certificate: inspectCertificate(signed, operatorKey, genesis),
+      addresses,
+    }))
+    .filter(
+      ({ certificate: { pop } }) =>
+        !retires(members, pop) && !revocations?.revoked.some((one) => one.pop === pop),
+    )
+    .sort((a, b) => a.certificate.notBefore - b.certificate.notBefore);
+
+  const inherited = join(directory, INHERITED_FILE);
+  const isRepeated = (await exists(inherited)) && (await readText(inherited, 'the earlier export')) === text;
+  if (!isRepeated && (await exists(join(directory, CLUSTER_FILE)))) {
+    const remedy = 'Name an empty directory with --dir.';
+    throw new PresageError('CONFIG_INVALID', `${directory} contains a cluster`, { remedy });
+  }
+  await writePrivate(inherited, text);
+  const operator = await createOperator({ directory, name, generation: generation + 1 });
+  if (!(await exists(join(directory, CHARTER_FILE)))) {
+    // Without them, the responses that a stolen PoP has fetched would be trusted again.
+    const list = revocations && issueRevocations({ ...revocations, genesis: operator.genesis }, operator.key);
+    if (list) await writePrivate(join(directory, REVOCATIONS_FILE), toPem('REVOCATIONS', list));
+    const signed = encodeCharter(charter, operator.genesis, operator.key);
+    await writePrivate(join(directory, CHARTER_FILE), toPem('CHARTER', signed));
+  }
+  // Of several keys with one name, the last one counts.
+  const byName = new Map(pops.map((pop) => [pop.certificate.name, pop]));
+  return { operator, pops: [...byName.values()], warnings: signingWarnings(charter) };
+}
+
+const signingWarnings = ({ sites }: Charter): string[] =>
+  sites.flatMap(({ id, accessKeys: [key] = [] }) =>
+    key && 'publicKey' in key
+      ? `site ${id}: URLs of the access key ${key.id} stay valid. If it was derived from the lost key, put a new name first in \`accessKeys\` to sign further ones.`
+      : [],
+  );
