@@ -74,7 +74,7 @@ export const FORWARD_PROTOCOL = streamProtocol({
     'forwarded order',
     v.strictTuple([bytes(DELEGATION_BYTES), bytes(ORDER_BYTES)]),
     (pair: readonly [credential: Uint8Array, order: Uint8Array]) => pair,
-    (pair) => pair,
+    (pair): readonly [credential: Uint8Array, order: Uint8Array] => pair,
   ),
   reply: opaque(OUTCOME.maxBytes),
 });

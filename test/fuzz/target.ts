@@ -1,3 +1,5 @@
+import type { Codec } from '../../protocol/wire/codec.ts';
+
 /** Input format of a decoder, which selects the mutations. */
 export type Shape = 'messagepack' | 'text' | 'bytes';
 
@@ -41,6 +43,23 @@ export function roundTrip<T>(
     return value;
   };
 }
+
+/** Returns the target of a message. `use` does with an accepted one what its receiver would. */
+export const codecTarget = <T>(
+  name: string,
+  codec: Codec<T>,
+  values: readonly NoInfer<T>[],
+  use?: (value: T) => unknown,
+): Target => ({
+  name,
+  shape: 'messagepack',
+  seeds: values.map((value) => codec.encode(value)),
+  run(input) {
+    const value = roundTrip(codec.decode, codec.encode)(input);
+    use?.(value);
+    return value;
+  },
+});
 
 export const textOf = (input: Uint8Array): string => Buffer.from(input).toString('latin1');
 export const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'));

@@ -5,6 +5,7 @@ import { http2Targets } from './targets/http2.ts';
 import { inputTargets } from './targets/input.ts';
 import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
+import { operationTargets } from './targets/operations.ts';
 import { originTargets } from './targets/origins.ts';
 import { releaseTargets } from './targets/release.ts';
 import { scannerTargets } from './targets/scanners.ts';
@@ -20,6 +21,7 @@ export const TARGETS: readonly Target[] = [
   ...wireTargets,
   ...signedTargets,
   ...joiningTargets,
+  ...operationTargets,
   ...agreedTargets,
   ...listenerTargets,
   ...http2Targets,

@@ -1,9 +1,12 @@
 import { createPrivateKey } from 'node:crypto';
+import { issueApprovedToken, openApprovedToken } from '../../../protocol/joining/approved-token.ts';
 import { issueToken, openToken } from '../../../protocol/joining/invitation.ts';
 import { JOIN_REPLY, JoinRelay } from '../../../protocol/joining/relay.ts';
 import { signRequest } from '../../../protocol/joining/request.ts';
+import { issueCertificate } from '../../../protocol/membership/certificate.ts';
 import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
 import { decode, encode } from '../../../protocol/wire/codec.ts';
+import { founder } from '../../property/decision/cluster.ts';
 import { bytesOf, type Target, textOf } from '../target.ts';
 
 /** A fixed key, so that a failure can be repeated. */
@@ -19,8 +22,17 @@ const text = issueToken({ expiry: 1, bootstrap: ['/ip4/192.0.2.1/tcp/7400'], fou
 });
 const token = openToken(text);
 const request = signRequest({ name: 'fra1', region: 'eu', addresses: ['::1'], http: 80 }, key, token);
+const certificate = issueCertificate({ ...founder(1).certificate, genesis: token.trust.genesis }, key);
+const grant = { certificate, charter: request, founders: request, revocations: undefined };
 
 export const joiningTargets: readonly Target[] = [
+  {
+    name: 'approved-token',
+    shape: 'text',
+    share: 0.2,
+    seeds: [bytesOf(issueApprovedToken({ cluster, grant, members: undefined, key, bootstrap: [] }, key))],
+    run: (input) => openApprovedToken(textOf(input)).own.name,
+  },
   {
     name: 'join-token',
     shape: 'text',

@@ -8,6 +8,7 @@ import { issueTerms, openTerms } from '../../../protocol/charter/terms.ts';
 import type { RegionId, SiteId } from '../../../protocol/ids.ts';
 import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
 import { inspectCertificate } from '../../../protocol/membership/certificate.ts';
+import { issueDelegation, openDelegation } from '../../../protocol/membership/delegation.ts';
 import { type EnvelopeKind, openEnvelope, signEnvelope } from '../../../protocol/membership/envelope.ts';
 import { issueFounders, verifyFounders } from '../../../protocol/membership/founders.ts';
 import { decodeCluster, encodeCluster } from '../../../protocol/membership/genesis.ts';
@@ -15,6 +16,7 @@ import { signPeerRecord, verifyPeerRecord } from '../../../protocol/membership/p
 import { rawPublicKey, verifyByPop } from '../../../protocol/membership/pop-key.ts';
 import { issueRevocations, verifyRevocations } from '../../../protocol/membership/revocation.ts';
 import { noticeSigner, readNotice, signNotice, verifyNotice } from '../../../protocol/notices/notice.ts';
+import { OrderVerifier, signOrder } from '../../../protocol/operator/orders.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { decode, encode } from '../../../protocol/wire/codec.ts';
@@ -102,6 +104,25 @@ const opened: Readonly<
     (sealed) => verifyRevocations(sealed, operatorKey, genesis),
   ],
   founders: ['founders', founders, 32_768, (sealed) => verifyFounders(sealed, operatorKey, genesis)],
+  delegation: [
+    'charter-key',
+    issueDelegation({ key: pop.pop, name: 'ci', expiry: START }, genesis, operator),
+    256,
+    (sealed) => openDelegation(sealed, operatorKey, genesis),
+  ],
+  order: [
+    'operator-order',
+    signOrder(
+      { target: pop.pop, name: 'hold', request: terms, at: START, nonce: new Uint8Array(8) },
+      genesis,
+      operator,
+    ),
+    2_048,
+    (sealed) =>
+      new OrderVerifier({ self: pop.pop, operatorKey, genesis, isRevoked: () => false }).open(sealed, {
+        delegation: undefined,
+      }),
+  ],
   'charter-terms': ['charter-terms', terms, 512, (sealed) => openTerms(sealed, operatorKey, genesis)],
 };
 

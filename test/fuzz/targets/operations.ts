@@ -1,0 +1,149 @@
+import { planLines, trialLines } from '../../../node/apply/text.ts';
+import { sumOfEffects } from '../../../protocol/changes/effect.ts';
+import { figuresOf } from '../../../protocol/changes/verdict.ts';
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import {
+  type PurgeToken,
+  receivedFrom,
+  TOKENS_PROTOCOL,
+  TokenSet,
+} from '../../../protocol/invalidation/tokens.ts';
+import { issueDelegation } from '../../../protocol/membership/delegation.ts';
+import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { TALLIED } from '../../../protocol/monitoring/response-counts.ts';
+import { SiteHistory } from '../../../protocol/monitoring/site-history.ts';
+import { SITES_PROTOCOL } from '../../../protocol/monitoring/site-messages.ts';
+import { MEMBERS_CALL, SURVEY_CALL } from '../../../protocol/operator/calls.ts';
+import {
+  CHARTERS_CALL,
+  COMMIT_CALL,
+  HOLD_CALL,
+  PREVIEW_CALL,
+  TRY_CALL,
+} from '../../../protocol/operator/change-calls.ts';
+import { FORWARD_PROTOCOL, OrderVerifier, OUTCOME, signOrder } from '../../../protocol/operator/orders.ts';
+import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
+import { founder, genesis, operator, START } from '../../property/decision/cluster.ts';
+import { codecTarget, mustHold, type Target } from '../target.ts';
+
+const [{ pop, signed }, ci] = [founder(1), founder(2)];
+const site = 'shop' as SiteId;
+const [run, key16, hash] = ['ab'.repeat(8), 'ab'.repeat(16) as Key16, 'ab'.repeat(32)];
+const document = new Uint8Array(8);
+const trust = { self: pop, operatorKey: rawPublicKey(operator), genesis, isRevoked: () => false };
+const delegation = issueDelegation({ key: ci.pop, name: 'ci', expiry: START + 1 }, genesis, operator);
+const order = { target: pop, name: 'hold', request: document, at: START, nonce: document };
+const figures = figuresOf(() => 3);
+const tally = TALLIED.map(() => 1.5);
+const token: PurgeToken = {
+  name: 'cms',
+  site,
+  sha256: hash,
+  createdAt: START,
+  expiresAt: START,
+  revokedAt: null,
+  via: [[pop, START]],
+};
+const place = { location: 'fra', storageMiB: 9 };
+
+/** Merges the tokens of a peer as a PoP does, and passes them on. */
+function merge(tokens: readonly PurgeToken[]): void {
+  const revoked = new TokenSet([{ ...token, revokedAt: START }], () => true);
+  const merged = revoked.with(tokens.map((one) => receivedFrom(one, pop, START)));
+  mustHold(merged.get(hash)?.revokedAt === START, 'a revoked token has come back');
+  const { encode, decode } = TOKENS_PROTOCOL.reply;
+  mustHold(decode(encode(merged.differing([], 0))).tokens.length > 0, 'the tokens cannot be passed on');
+}
+
+/** The operator's calls, and the protocols for tokens, reports of sites and locations. */
+export const operationTargets: readonly Target[] = [
+  {
+    ...codecTarget(
+      'forwarded-order',
+      FORWARD_PROTOCOL.request,
+      [
+        [new Uint8Array(), signOrder(order, genesis, operator)],
+        [delegation, signOrder(order, genesis, ci.key)],
+      ],
+      ([credential, sealed]) => {
+        const [{ name, at }] = new OrderVerifier(trust).openForwarded(credential, sealed, START);
+        mustHold(name === order.name && at === order.at, 'a changed order was accepted');
+      },
+    ),
+    share: 0.2,
+  },
+  codecTarget('order-outcome', OUTCOME, [document, new PresageError('CHANGE_BUSY', 'busy')]),
+  codecTarget('survey', SURVEY_CALL.reply, [
+    {
+      pops: [{ signed, addresses: ['/ip4/192.0.2.1/tcp/7400'], release: '1.2.3', features: ['rules'] }],
+      revocations: document,
+    },
+  ]),
+  codecTarget('members-report', MEMBERS_CALL.reply, [{ decided: genesis, lacking: ['fra1'] }]),
+  codecTarget('change-charters', CHARTERS_CALL.reply, [[document, document]]),
+  codecTarget('change-hold', HOLD_CALL.request, [run]),
+  codecTarget('change-try', TRY_CALL.request, [{ run, base: hash, draft: document, durationMs: 1000 }]),
+  codecTarget('change-commit', COMMIT_CALL.request, [{ run, charter: document }]),
+  codecTarget('change-standing', COMMIT_CALL.reply, [
+    { version: 2, hash, seen: 3, needsRestart: false, drained: [pop] },
+  ]),
+  codecTarget(
+    'change-preview',
+    PREVIEW_CALL.reply,
+    [
+      {
+        effect: {
+          requests: 9,
+          sites: [{ site, requests: 9, cacheable: 4 }],
+          shifts: [{ site, kind: 'error', from: '200', to: '403', rule: 'block', requests: 9 }],
+        },
+        traffic: 9,
+        unreachable: [{ origin: 'http://origin.example', reason: 'ECONNREFUSED' }],
+      },
+    ],
+    ({ effect }) => {
+      const differences = [{ where: '', key: 'a', from: null, to: 'b' }];
+      planLines(
+        { differences, effect: sumOfEffects([effect, effect]), risks: [], warnings: [], changesSites: true },
+        1,
+      );
+    },
+  ),
+  codecTarget(
+    'change-trial',
+    HOLD_CALL.reply,
+    [{ state: 'passed', elapsedMs: 9, before: figures, during: figures, reasons: ['5xx'] }],
+    (report) => report && trialLines({ ...report, pop }),
+  ),
+  codecTarget(
+    'tokens-call',
+    TOKENS_PROTOCOL.request,
+    [
+      { type: 'push', tokens: [token, { ...token, sha256: 'cd'.repeat(32) }] },
+      { type: 'pull', digest: [1, 2], first: 0 },
+    ],
+    (call) =>
+      call.type === 'push'
+        ? merge(call.tokens)
+        : new TokenSet([token], () => true).differing(call.digest, call.first),
+  ),
+  codecTarget('tokens-reply', TOKENS_PROTOCOL.reply, [{ tokens: [token], next: 3 }], ({ tokens }) =>
+    merge(tokens),
+  ),
+  codecTarget('sites-request', SITES_PROTOCOL.request, [{ site, spanMs: 60_000 }], ({ spanMs }) =>
+    new SiteHistory().read(site, spanMs, START),
+  ),
+  codecTarget('sites-report', SITES_PROTOCOL.reply, [
+    {
+      rows: [
+        { site, totals: tally, rates: tally, isOriginFailing: true, failure: { what: '503', ageMs: 9 } },
+      ],
+      steps: [null, tally],
+    },
+  ]),
+  codecTarget('location-call', LOCATION_PROTOCOL.request, [
+    { ...place, uses: [{ key16, site, size: 9, requests: 2, holding: 'new' }] },
+  ]),
+  codecTarget('location-reply', LOCATION_PROTOCOL.reply, [{ ...place, unwanted: [key16] }]),
+];
