@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { VERSION } from '../../node/platform/version.ts';
@@ -9,7 +9,7 @@ import { http, scratch } from '../e2e/daemon.ts';
 import { canCreateMachines, Machines } from '../machines.ts';
 import { execute, install, pack, ROOT } from '../package.ts';
 import { freePort } from '../ports.ts';
-import { available } from '../programs.ts';
+import { available, installed } from '../programs.ts';
 
 const PYTHON = '/usr/bin/python3';
 /** Tests that install from git, build the image or run the commands of containers take a minute: `npm run test:containers`. */
@@ -155,7 +155,10 @@ async function containers(context: TestContext, names: readonly string[]) {
   const machines = await Machines.create(Object.fromEntries(addresses));
   onTestFinished(() => machines.close());
   const hosts = join(directory, 'hosts');
-  writeFileSync(hosts, addresses.map(([name, address]) => `${address} ${name}\n`).join(''));
+  writeFileSync(
+    hosts,
+    addresses.map(([name, address]) => `${address} ${name} ${name}.presage-peers\n`).join(''),
+  );
   for (const name of names) machines.setUp(name, `mount --bind ${hosts} /etc/hosts`);
   const mounted = (text: string) =>
     text.replaceAll('/tokens', folder('tokens')).replace('/charter.toml', example('docker/charter.toml'));
@@ -215,6 +218,19 @@ describe('Compose file', () => {
   });
 });
 
+const NEW_RULE = 'rules = [{ path = ["/new"], respond = 204 }]\n';
+
+/** Kubernetes needs a container engine, so the test starts the pods. This hands it the secret, and forwards a port. */
+const KUBECTL = `#!/bin/sh
+case $1 in
+  create) cp operator/tokens/* TOKENS ;;
+  rollout) until [ -f ready ]; do sleep 1; done ;;
+  port-forward) exec node --eval "
+    const server = net.createServer((from) => stream.pipeline(from, net.connect(7400, '$2'), from, () => {}));
+    server.listen(0, '127.0.0.1', () => console.log('Forwarding from 127.0.0.1:' + server.address().port + ' -> 7400'));" ;;
+esac
+`;
+
 describe('Kubernetes manifest', () => {
   async function readManifest(context: TestContext) {
     needs(context, PYTHON, '-c', 'import kubernetes');
@@ -230,31 +246,75 @@ describe('Kubernetes manifest', () => {
     expect(understood).toEqual(written);
   });
 
-  long('has a container that joins and passes all probes', async (context) => {
-    const { written } = await readManifest(context);
-    const run = await containers(context, ['presage-0', 'admin']);
-    const keys = (...args: string[]) => presage(['keys', ...args, '--dir', folder('admin')]);
-    await keys('cluster', '--name', 'test');
-    await keys('charter', example('docker/charter.toml'));
-    writeFileSync(
-      join(folder('tokens'), 'presage-0'),
-      (await keys('invite', '--bootstrap', 'presage-0')).out,
-    );
-    const { command, env, ports, startupProbe, livenessProbe, readinessProbe } =
-      written[0].spec.template.spec.containers[0];
-    void run(
-      'presage-0',
-      command,
-      Object.fromEntries(env.map(({ name, value = 'presage-0' }: Record<string, string>) => [name, value])),
-    );
-    expect(
-      await run('admin', 'presage keys approve presage-0 --via 192.0.2.1 --timeout 2m'.split(' ')),
-    ).toMatchObject({ code: 0 });
-    for (const { httpGet } of [startupProbe, livenessProbe, readinessProbe]) {
-      const { containerPort } = ports.find(({ name }: { name: string }) => name === httpGet.port);
-      const probe = () =>
-        run('admin', ['curl', '--fail-with-body', `http://192.0.2.1:${containerPort}${httpGet.path}`]);
-      await expect.poll(probe, SLOW).toMatchObject({ code: 0 });
-    }
-  });
+  long(
+    'has a script that starts three pods, can be repeated, and applies a new charter',
+    async (context) => {
+      const {
+        initContainers,
+        containers: [main],
+      } = (await readManifest(context)).written[0].spec.template.spec;
+      const pods = ['presage-0', 'presage-1', 'presage-2'];
+      const run = await containers(context, [...pods, 'admin']);
+      cpSync(example('kubernetes'), folder('admin'), { recursive: true });
+      writeFileSync(program.replace(/presage$/, 'kubectl'), KUBECTL.replace('TOKENS', folder('tokens')), {
+        mode: 0o755,
+      });
+      const start = (pod: string, { command, env }: { command: string[]; env: Record<string, string>[] }) =>
+        run(pod, command, Object.fromEntries(env.map(({ name, value = pod }) => [name, value])));
+      const get = (pod: string, path: string) =>
+        run('admin', ['curl', '--fail-with-body', `http://${pod}:8080${path}`]);
+      const saying = (text: string) => ({ code: 0, stdout: expect.stringContaining(text) });
+
+      const deployed = run('admin', ['./deploy.sh']);
+      for (const pod of pods) {
+        await expect.poll(() => start(pod, initContainers[0]), SLOW).toMatchObject(saying('Joined.'));
+        void start(pod, main);
+      }
+      for (const pod of pods)
+        for (const { httpGet } of [main.startupProbe, main.livenessProbe, main.readinessProbe])
+          await expect.poll(() => get(pod, httpGet.path), SLOW).toMatchObject({ code: 0 });
+      writeFileSync(join(folder('admin'), 'ready'), '');
+      expect(await deployed).toMatchObject(saying('Unchanged'));
+
+      appendFileSync(join(folder('admin'), 'charter.toml'), NEW_RULE);
+      expect(await run('admin', ['./deploy.sh', '--trial', '1s'])).toMatchObject(
+        saying(`acknowledged: ${pods.join(', ')}`),
+      );
+      expect(await get('presage-2', '/new')).toMatchObject({ code: 0 });
+      expect(await start('presage-2', initContainers[0])).toMatchObject(saying('nothing was changed'));
+    },
+    3 * SLOW.timeout,
+  );
+});
+
+describe('Ansible playbook', () => {
+  long(
+    'builds three PoPs, changes nothing on its second run, and applies a new charter',
+    async (context) => {
+      context.skip(!installed('ansible-playbook'));
+      const run = await containers(context, ['lab']);
+      cpSync(example('ansible'), folder('lab'), { recursive: true });
+      await run('lab', ['sh', '-ec', 'mount -t tmpfs none /run; ip address flush eth0']);
+      /** Returns the number of changes for fra1, localhost, nyc1 and sin1. */
+      const play = async (file = 'playbook.yml') => {
+        // Ansible refuses the sockets that Node uses as pipes.
+        const script = `set -o pipefail; ansible-playbook --inventory lab/inventory.yml ${file} 2>&1 | cat`;
+        const { code, stdout } = await run('lab', ['bash', '-c', script], {
+          HOME: folder('lab'),
+          LC_ALL: 'C.UTF-8',
+        });
+        expect(code, stdout).toBe(0);
+        return [...stdout.matchAll(/ changed=(\d+)/g)].map(([, count]) => Number(count));
+      };
+      expect(await play()).not.toContain(0);
+      expect(await play()).toEqual([0, 0, 0, 0]);
+      appendFileSync(join(folder('lab'), 'charter.toml'), NEW_RULE);
+      expect(await play()).toEqual([0, 1, 0, 0]);
+      const request = ['curl', '--fail', '--header', 'Host: www.example.net', 'http://192.0.2.12/new'];
+      expect(await run('lab', request)).toMatchObject({ code: 0 });
+      await play('lab/remove.yml');
+      expect((await run('lab', ['ip', 'netns'])).stdout).toBe('');
+    },
+    4 * SLOW.timeout,
+  );
 });

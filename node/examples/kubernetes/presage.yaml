@@ -1,4 +1,4 @@
-# Three PoPs in one Kubernetes cluster. docs/install.md shows how to create their tokens and approve them.
+# Three PoPs in one Kubernetes cluster. deploy.sh creates their tokens, and applies this file.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,20 +30,28 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: presage }
-      containers:
-        - name: presage
-          image: registry.example.net/presage:0.3.0
-          # Not an init container: `kubectl port-forward` reaches only running pods.
-          command:
-            - sh
-            - -ec
-            - |
-              [ -f presage.toml ] || presage join - --name "$NAME" --http 8080 --dns 0 < "/tokens/$NAME"
-              exec presage start --config presage.toml
+      # Only this container sees the tokens. After the first start, it changes nothing, unless
+      # `presage keys replace` or `recover` has made a new token.
+      initContainers:
+        - name: join
+          image: &image registry.example.net/presage:0.3.0
+          command: [sh, -ec, 'presage join - --force < "/tokens/$NAME"']
           env:
             - name: NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+          securityContext: &unprivileged
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/presage }
+            - { name: tokens, mountPath: /tokens, readOnly: true }
+      containers:
+        - name: presage
+          image: *image
+          command: [presage, start, --config, presage.toml]
+          env:
             # The Service distributes the clients, because the addresses of pods change.
             - { name: PRESAGE_DNS_LISTEN, value: "off" }
             - { name: PRESAGE_STORAGE_BUDGET, value: 16GiB }
@@ -51,7 +59,7 @@ spec:
             - { name: http, containerPort: 8080 }
             - { name: p2p, containerPort: 7400 }
             - { name: transfer, containerPort: 7401 }
-          # Allows an hour for the approval.
+          # Allows an hour for the migration of a large data directory.
           startupProbe:
             httpGet: { path: /.well-known/presage/health/healthz, port: http }
             periodSeconds: 2
@@ -70,16 +78,12 @@ spec:
           resources:
             requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 2Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: *unprivileged
           volumeMounts:
             - { name: data, mountPath: /var/lib/presage }
-            - { name: tokens, mountPath: /tokens, readOnly: true }
       volumes:
         - name: tokens
-          secret: { secretName: presage-tokens, optional: true }
+          secret: { secretName: presage-tokens }
   volumeClaimTemplates:
     - metadata:
         name: data
