@@ -1,12 +1,11 @@
 import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
 import type { Peers } from '../../protocol/ports/peers.ts';
 import type { Streams } from '../../protocol/ports/streams.ts';
-import { NAME_PROTOCOL } from '../../protocol/replication/messages.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
+import { NameCalls } from './name-calls.ts';
 
 /** Maximum number of PoPs that are queried for one name. */
 const ASKED_MAX = 3;
-const DEADLINE_MS = 2_000;
 
 export interface NameFinderDeps {
   readonly streams: Streams;
@@ -19,19 +18,19 @@ export interface NameFinderDeps {
   learn(key16: Key16, key: ResourceKey): Name | undefined;
 }
 
-/** Looks up the name of a resource. Summaries and announcements carry only its key16. */
-export async function findName(key16: Key16, deps: NameFinderDeps): Promise<Name | undefined> {
+/** Looks up the name of a resource. Summaries and announcements carry only its key16. Frequent callers keep their `calls`. */
+export async function findName(
+  key16: Key16,
+  deps: NameFinderDeps,
+  calls: NameCalls = new NameCalls(deps.streams),
+): Promise<Name | undefined> {
   const known = deps.nameOf(key16);
   if (known) return known;
   const pops = new Set([...deps.holders(key16), ...deps.peers.connected()]);
   for (const pop of [...pops].slice(0, ASKED_MAX)) {
-    const names = await deps.streams
-      .call(pop, NAME_PROTOCOL, [key16], { deadlineMs: DEADLINE_MS })
-      .catch(() => []);
-    for (const [named, key] of names) {
-      const name = named === key16 ? deps.learn(key16, key) : undefined;
-      if (name) return name;
-    }
+    const key = await calls.ask(pop, key16);
+    const name = key && deps.learn(key16, key);
+    if (name) return name;
   }
   return undefined;
 }

@@ -13,6 +13,7 @@ import type { Sites } from '../../protocol/sites/sites.ts';
 import { fileKeyOf } from '../../protocol/slices.ts';
 import type { CopierDeps } from '../placement/copier.ts';
 import { sourceOf } from '../placement/copy-queue.ts';
+import { NameCalls } from '../placement/name-calls.ts';
 import { findName } from '../placement/name-finder.ts';
 import type { CopyOptions, PopParts } from './parts.ts';
 import type { References } from './references.ts';
@@ -35,6 +36,7 @@ export function copierDeps(
   const { streams, peers, audience } = network;
   const { replicas, worth } = storage;
   const { names, sites } = resources;
+  const nameCalls = new NameCalls(streams);
   return {
     worth,
     peers,
@@ -46,13 +48,17 @@ export function copierDeps(
       replicas.catalogue.has(key16) && !(kind === 'announcement' && worth.isPartial(key16)),
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
-      findName(key16, {
-        streams,
-        peers,
-        holders: (wanted) => replicas.holders(wanted, peers.connected()),
-        nameOf: (known) => names.get(known),
-        learn: (wanted, key) => learnName(resources, audience, wanted, key),
-      }),
+      findName(
+        key16,
+        {
+          streams,
+          peers,
+          holders: (wanted) => replicas.holders(wanted, peers.connected()),
+          nameOf: (known) => names.get(known),
+          learn: (wanted, key) => learnName(resources, audience, wanted, key),
+        },
+        nameCalls,
+      ),
     fetch: async (key16, { key, site: id, isLocal }, source, pace, request) => {
       const site = sites.ofId(id);
       if (!site || !audience.allowsSelf(site)) return undefined;

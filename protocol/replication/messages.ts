@@ -299,7 +299,7 @@ export const REPLICA_PROTOCOL = streamProtocol({
 });
 
 /** Maximum number of key16s per request. */
-const NAMES_MAX = 32;
+export const NAMES_MAX = 32;
 
 /** Resolves key16s to canonical keys. The reply omits those whose site does not allow the calling PoP. */
 export const NAME_PROTOCOL = streamProtocol({
