@@ -3,7 +3,6 @@ import type { Site } from '../../protocol/charter/charter.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
 import { parseDuration, parseRate, parseSize } from '../config/units.ts';
-import type { LogEntry } from '../ingest/formats/entry.ts';
 import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
@@ -11,7 +10,7 @@ import { bytes, type CommandIo, counted, jsonText, printable, span } from '../pl
 import { comparePolicies } from '../simulation/comparison.ts';
 import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
 import { byLongitude } from '../simulation/longitudes.ts';
-import { isPartName } from '../simulation/parts.ts';
+import { referrerOf } from '../simulation/parts.ts';
 import { guessPublished, readPublished, withPublished } from '../simulation/published.ts';
 import type { ReplayOptions } from '../simulation/replay.ts';
 import { htmlReport, textReport, verdict } from '../simulation/report.ts';
@@ -143,12 +142,6 @@ async function publisher(given: string | undefined): Promise<(trace: Trace, buil
   }
   const listed = await readPublished(given);
   return (trace, builder) => withPublished(trace, builder.keys, listed);
-}
-
-/** Returns the key of the file that embeds a part. It ignores the host in Referer, because many logs name none. */
-function referrerOf({ url, host, referer = '' }: LogEntry): string | undefined {
-  const [, path] = (isPartName(url) && /^https?:\/\/[^/]+(\/[^#]*)/.exec(referer)) || [];
-  return path === undefined ? undefined : host + path;
 }
 
 async function readLogs(

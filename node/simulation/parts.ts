@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../protocol/bounded-map.ts';
+import type { LogEntry } from '../ingest/formats/entry.ts';
 import type { Trace } from './trace.ts';
 
 /** Time within which a browser requests the parts of a page, s. Lazy images and links follow later. */
@@ -10,6 +11,12 @@ const PART_NAME = /\.(?:css|m?js|avif|gif|jpe?g|png|svg|webp|woff2?|[ot]tf)(?:\?
 
 /** Whether a URL looks like something that a page or a style sheet embeds. */
 export const isPartName = (url: string): boolean => PART_NAME.test(url);
+
+/** Returns the key of the file that embeds a part. It ignores the host in Referer, because many logs name none. */
+export function referrerOf({ url, host, referer = '' }: LogEntry): string | undefined {
+  const [, path] = (isPartName(url) && /^https?:\/\/[^/]+(\/[^#]*)/.exec(referer)) || [];
+  return path === undefined ? undefined : host + path;
+}
 
 /**
  * Finds the parts of pages and style sheets. A log has no bodies, but the Referer of a request that follows at once

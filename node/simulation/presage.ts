@@ -1,6 +1,8 @@
+import { clientBit } from '../../protocol/demand/summary.ts';
 import { ClusterDemand } from '../../protocol/placement/cluster-demand.ts';
 import { leastWorth } from '../../protocol/placement/least-worth.ts';
 import { weightsOf } from '../../protocol/placement/rate-weights.ts';
+import type { Sighting } from '../../protocol/placement/sightings.ts';
 import { Worth } from '../../protocol/placement/worth.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import type { Disruption } from './disruptions.ts';
@@ -29,7 +31,7 @@ export class PresagePolicy implements Policy {
   readonly pops: Worth[] = [];
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
-  readonly #requests: Map<number, number>[] = [];
+  readonly #requests: Map<number, Sighting>[] = [];
   /** One for each PoP, if responses expire. */
   readonly #refreshes: Refreshes[] = [];
   /** For each PoP, creates the state of a new one in its place. */
@@ -112,17 +114,20 @@ export class PresagePolicy implements Policy {
     const changed = new Set<number>();
     this.#requests.forEach((requests, pop) => {
       const others = this.#refreshes.filter((_, other) => other !== pop);
-      for (const [resource, count] of requests) {
+      const sightings = [...requests.values()];
+      const counts = sightings.map((one) => [one.resource, one.requests] as const);
+      for (const [resource, count] of counts) {
         changed.add(resource);
         for (const refreshes of others) refreshes.add(resource, now, count);
       }
-      this.#cluster?.add(pop, [...requests], now);
+      this.#cluster?.add(pop, counts, now);
+      this.#cluster?.sightings.add(sightings, now);
       requests.clear();
     });
     const weights = weightsOf(this.pops.map((worth) => worth.weights.sums));
     this.pops.forEach((worth, pop) => {
       worth.weights.replace(weights);
-      for (const resource of changed) {
+      for (const resource of worth.reported([...changed], now)) {
         const order = worth.demandElsewhere(resource, now);
         if (!order) continue;
         replay.copy(pop, resource);
@@ -140,8 +145,14 @@ export class PresagePolicy implements Policy {
     this.#trails ??= new ReplayedTrails(replay, this.pops);
     this.#trails.requested(pop, trace.client[index] ?? 0, resource);
     this.#refreshes[pop]?.add(resource, now, 1);
-    const requests = this.#requests[pop];
-    requests?.set(resource, (requests.get(resource) ?? 0) + 1);
+    const { requests = 0, clients = [0, 0] } = this.#requests[pop]?.get(resource) ?? {};
+    const [low, high] = clientBit(trace.client[index] ?? 0);
+    this.#requests[pop]?.set(resource, {
+      resource,
+      requests: requests + 1,
+      kind: trace.kinds?.[resource] ?? 0,
+      clients: [clients[0] | low, clients[1] | high],
+    });
     this.pops[pop]?.count(resource, now);
     this.#foresight?.requested(resource, pop);
   }

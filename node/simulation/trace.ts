@@ -1,3 +1,4 @@
+import { kindOfPath } from '../../protocol/demand/summary.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 
 /** A request that another cache logged. */
@@ -35,6 +36,8 @@ export interface Trace {
   readonly pops: number;
   /** Size of each resource, bytes: the largest response in the log. */
   readonly sizes: Float64Array;
+  /** Kind of each resource, an index in `KINDS`. */
+  readonly kinds?: Uint8Array;
   /** Bytes served: the sum of the sizes over all requests. */
   readonly bytes: number;
   /** The new files of indexes, in order of time. */
@@ -144,7 +147,8 @@ export class TraceBuilder {
     });
     const sizes = new Float64Array(new SharedArrayBuffer(8 * this.#resources.size));
     sizes.set(this.#sizes.subarray(0, sizes.length));
-    const trace = { requests: order.length, at, client, resource, pop, pops, sizes, bytes };
+    const kinds = Uint8Array.from(this.keys, kindOfPath);
+    const trace = { requests: order.length, at, client, resource, pop, pops, sizes, kinds, bytes };
     if (!this.#hasReferrers) return trace;
     const referrer = new Int32Array(new SharedArrayBuffer(4 * order.length));
     order.forEach((from, to) => {

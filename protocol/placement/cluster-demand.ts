@@ -2,11 +2,13 @@ import { ReportedVolumes } from '../demand/reported-volumes.ts';
 import { CompanionCounts } from './companion-counts.ts';
 import { DecayingCounts } from './decaying-counts.ts';
 import { PopSizes } from './pop-sizes.ts';
+import { Sightings } from './sightings.ts';
 
 /** Demand at all PoPs, from their summaries. Resources and PoPs are identified by numbers. */
 export class ClusterDemand {
   readonly counts: DecayingCounts;
   readonly companions: CompanionCounts;
+  readonly sightings: Sightings;
   pops = 1;
   readonly #sizes = new PopSizes();
   readonly #volumes = new ReportedVolumes<number>();
@@ -14,6 +16,7 @@ export class ClusterDemand {
   constructor(capacity: number) {
     this.counts = new DecayingCounts(capacity);
     this.companions = new CompanionCounts(capacity);
+    this.sightings = new Sightings(capacity);
   }
 
   /** Number of faulty PoPs that the cluster tolerates. */
@@ -43,5 +46,6 @@ export class ClusterDemand {
   forget(resource: number): void {
     this.counts.clear(resource);
     this.companions.clear(resource);
+    this.sightings.forget(resource);
   }
 }

@@ -1,3 +1,5 @@
+import { WasteLimit } from './waste-limit.ts';
+
 /** Target share of copied bytes that stay unused. It is below the limit of 50 %, because uses lag behind copies. */
 const UNUSED = 0.4;
 /** Learning rate of trust. */
@@ -46,6 +48,10 @@ export type PartKind = Extract<CopyKind, 'parts' | 'segments' | 'dependencies'>;
 export type WarmKind = Extract<CopyKind, 'purge' | 'join'>;
 
 export const isWarming = (kind: CopyKind): kind is WarmKind => kind === 'purge' || kind === 'join';
+
+/** Whether such copies come long before their use, on an operator's word. `WasteLimit` leaves them out. */
+const isStock = (kind: CopyKind): boolean =>
+  isWarming(kind) || kind === 'announcement' || kind === 'published';
 
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
@@ -119,6 +125,7 @@ export interface SavedCopies {
  * it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
  */
 export class CopyAccounts {
+  readonly waste = new WasteLimit();
   readonly #accounts = new Map<string, OpenAccount>();
   readonly #unused = new Map<number, OpenCopy>();
   readonly #counts = new Map<CopyKind, CopyCounts>();
@@ -148,6 +155,11 @@ export class CopyAccounts {
     return bytes - usedBytes - evictedBytes;
   }
 
+  /** Number of unused copies of a kind without a reporter. All those of earlier runs count as unused. */
+  unusedCopies(kind: CopyKind): number {
+    return (this.#accounts.get(`${kind} 0`)?.copies ?? 0) - this.countsOf(kind).uses;
+  }
+
   trustIn(kind: CopyKind, reporter = 0): number {
     return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST[kind];
   }
@@ -166,8 +178,7 @@ export class CopyAccounts {
     this.evicted(resource);
     const account = this.#open(kind, reporter);
     this.#adjustTrust(account, size, -STEP);
-    account.copies += 1;
-    account.bytes += size;
+    this.#book(account, 1, size);
     this.#unused.set(resource, { account, chance, size, protectedUntil });
   }
 
@@ -185,8 +196,7 @@ export class CopyAccounts {
     if (!copy) return;
     this.#unused.delete(resource);
     this.#adjustTrust(copy.account, copy.size, STEP);
-    copy.account.copies -= 1;
-    copy.account.bytes -= copy.size;
+    this.#book(copy.account, -1, -copy.size);
   }
 
   /** Records a client's request. Returns the copy if this was its first use. */
@@ -197,6 +207,7 @@ export class CopyAccounts {
     // The copy of a sliced file is larger than the head that clients request.
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
+    if (!isStock(copy.account.kind)) this.waste.used(copy.size);
     this.#count(copy.account.kind, 'uses');
     this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
     return copy;
@@ -275,8 +286,14 @@ export class CopyAccounts {
     return opened;
   }
 
+  #book(account: OpenAccount, copies: number, bytes: number): void {
+    account.copies += copies;
+    account.bytes += bytes;
+    if (!isStock(account.kind)) this.waste.copied(copies, bytes);
+  }
+
   #resize(copy: OpenCopy, size: number): void {
-    copy.account.bytes += size - copy.size;
+    this.#book(copy.account, 0, size - copy.size);
     copy.size = size;
   }
 

@@ -234,6 +234,7 @@ export class ReplicaWorth {
         nearestOutside: (resource) =>
           this.#nearestPeer(resource, policy.location?.siblingsFor(this.#sites[resource])),
         originOf: (resource) => this.#originOf(this.#sites[resource]),
+        siteOf: (resource) => hash32(this.#sites[resource] ?? ''),
         storage: stored.budgetBytes,
         randomStored: () => this.#randomStored(),
       },
@@ -322,6 +323,15 @@ export class ReplicaWorth {
       now,
       summary.tail.requests,
     );
+    this.#cluster.sightings.add(
+      resources.map(({ kind, clients }, i) => ({
+        resource: numbers[i] ?? 0,
+        requests: counts[i] ?? 0,
+        kind,
+        clients,
+      })),
+      now,
+    );
     if (rateSums.length === 2 * RATES) {
       const sums = Float64Array.from(rateSums, (sum) => sum / MILLI);
       this.#sums.set(pop, { actual: sums.subarray(0, RATES), predicted: sums.subarray(RATES) });
@@ -340,7 +350,7 @@ export class ReplicaWorth {
     });
     for (const [leader, follower, visits] of companions)
       this.#cluster.companions.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
-    return this.#copyForDemand(numbers, now);
+    return this.#copyForDemand(this.#worth.reported(this.#targeted(numbers), now), now);
   }
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
@@ -616,12 +626,17 @@ export class ReplicaWorth {
     return resource;
   }
 
-  /** Orders one copy after the other, because each lowers the trust in the next. */
-  #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
+  /** Returns the resources of the sites for which this PoP is a target. */
+  #targeted(resources: readonly number[]): number[] {
     const sites = new Set(resources.map((resource) => this.#sites[resource]));
     for (const site of sites) if (site !== undefined && !this.#policy.isTarget(site)) sites.delete(site);
-    return resources.flatMap((resource) => {
-      if (!sites.has(this.#sites[resource]) || this.#isLeftToWarming(resource, now)) return [];
+    return resources.filter((resource) => sites.has(this.#sites[resource]));
+  }
+
+  /** Orders one copy after the other, because each lowers the trust in the next. */
+  #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
+    return this.#targeted(resources).flatMap((resource) => {
+      if (this.#isLeftToWarming(resource, now)) return [];
       const order = this.#worth.demandElsewhere(resource, now);
       return order ? this.#order([order], now) : [];
     });

@@ -113,7 +113,7 @@ export function* takeSnapshot(
     keys,
     resources,
     companions: Uint32Array.from(companions),
-    stay: worth.stay,
+    stay: worth.retention.stay,
     actual: [...worth.weights.sums.actual],
     predicted: [...worth.weights.sums.predicted],
     accounts: [...accounts],
@@ -160,6 +160,6 @@ export function restoreSnapshot(
   });
   worth.copies.restore({ accounts, unused });
   worth.weights.restore({ actual: Float64Array.from(actual), predicted: Float64Array.from(predicted) });
-  worth.stay = stay;
+  worth.retention.stay = stay;
   return { unused };
 }

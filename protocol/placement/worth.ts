@@ -6,7 +6,9 @@ import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
 import { costMs, fetchMs, isNear, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
+import { Retention } from './retention.ts';
 import { Trends } from './trends.ts';
+import { UseForecast } from './use-forecast.ts';
 import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 
 /** Metadata of a stored response, bytes. */
@@ -37,14 +39,10 @@ export const COPY_SHARE_MAX = 1 / 5;
 const BURST_REQUESTS_MAX = 100;
 /** How long before and after its start an announcement causes copies, s. */
 export const ANNOUNCED_S = 600;
-/** Maximum time that an unused copy is assumed to stay stored, s. */
-const STAY_MAX_S = 72 * 3_600;
-/** Share of the storage below which it may well have room for everything. */
-const FILLING_SHARE = 1 / 4;
-/** Minimum time over which the filling of an empty store is averaged, s. The first requests of a PoP are all misses. */
-const FILLING_MIN_S = 600;
-/** Weight of the newest eviction in the moving average `stay`. */
-const STAY_STEP = 0.02;
+/** Requests from which the rate of a file is a first guess for its class. */
+const REPEATED_REQUESTS = 3;
+/** Number of unused copies that a new PoP risks for files with so many requests within minutes, whatever their class. */
+const FIRST_COPIES = { unused: 32, requests: 3 };
 /** Maximum number of parts that are remembered after they were refused for lack of trust. */
 const DOUBTED_MAX = 4_096;
 /** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
@@ -68,6 +66,8 @@ export interface Surroundings {
   /** Like `nearestPeer`, without the PoPs of this location, which rely on its keeper. */
   nearestOutside?(resource: number): Source | undefined;
   originOf(resource: number): Source;
+  /** Number of the resource's site, if there may be several. */
+  siteOf?(resource: number): number;
   /** Storage of this PoP, bytes. */
   readonly storage: number;
   /** Returns a random stored resource. */
@@ -134,6 +134,8 @@ export class Worth {
   readonly weights = new RateWeights();
   readonly copies = new CopyAccounts();
   readonly trends = new Trends();
+  readonly uses = new UseForecast();
+  readonly retention: Retention;
   readonly #options: WorthOptions;
   /** Requests of clients at this PoP. */
   readonly counts: DecayingCounts;
@@ -150,11 +152,6 @@ export class Worth {
   readonly #doubted = new BoundedMap<number, CopyOrder>(DOUBTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
-  /** Size of the resources that clients have requested here, and the time of the first request. */
-  #requestedBytes = 0;
-  #firstRequestAt: number | undefined;
-  /** Mean time for which replicas stayed unused before they were evicted, s; 0 before the first eviction. */
-  stay = 0;
   /** Whether the region of this PoP is in an off-peak window. */
   isOffPeak = false;
   readonly #rates = new Float64Array(RATES);
@@ -163,6 +160,7 @@ export class Worth {
 
   constructor(options: WorthOptions) {
     this.#options = options;
+    this.retention = new Retention(options.surroundings.storage);
     this.counts = new DecayingCounts(options.capacity);
     this.#purges = new PurgeHistory(options.capacity);
     this.#requests = new Uint32Array(options.capacity);
@@ -182,6 +180,7 @@ export class Worth {
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
     this.trends.forget(resource);
+    this.uses.drop(resource);
     this.#borrowed[resource] = 0;
     this.#purges.clear(resource);
     this.#doubted.delete(resource);
@@ -194,8 +193,11 @@ export class Worth {
     this.#learn(now);
     this.trends.requested(resource, requests, now);
     const size = this.#options.surroundings.sizeOf(resource);
-    this.#firstRequestAt ??= now;
-    if (this.#requests[resource] === 0) this.#requestedBytes += size;
+    this.retention.requested(this.#requests[resource] === 0 ? size : 0, now);
+    if (this.uses.has(resource)) {
+      if (this.#wouldLast(resource, now)) this.uses.confirm(resource, now);
+      else this.uses.drop(resource);
+    }
     const copy = this.copies.used(resource, size);
     if (copy) this.copies.saved(copy, this.#missMs(resource));
     const announced = this.#announced.get(resource);
@@ -237,12 +239,29 @@ export class Worth {
     return orders;
   }
 
+  /** Begins trials for the resources in a summary. Returns those to pass to `demandElsewhere`. */
+  reported(resources: readonly number[], now: number): readonly number[] {
+    const { surroundings } = this.#options;
+    this.copies.waste.fade(now);
+    for (const resource of resources) {
+      const isCandidate =
+        this.copies.get(resource)?.account.kind === 'demand' || !surroundings.isStored(resource);
+      if (!isCandidate || surroundings.isKeptElsewhere?.(resource)) continue;
+      if (this.#wouldLast(resource, now)) this.uses.open(resource, this.#classesOf(resource), now);
+      else this.uses.drop(resource);
+    }
+    // The first files that a PoP hears of are the most popular, but come before it has any evidence.
+    const earlier = this.retention.reach(0) > 1 ? this.uses.takeTurn(resources.length) : [];
+    return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
+  }
+
   /** Returns an order if demand at other PoPs justifies a copy now. */
   demandElsewhere(resource: number, now: number): CopyOrder | undefined {
-    if (this.#options.surroundings.isKeptElsewhere?.(resource)) return undefined;
+    const { surroundings } = this.#options;
+    if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
     // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
-    if (isPurged && !this.#options.surroundings.nearestPeer(resource)) return undefined;
+    if (isPurged && !surroundings.nearestPeer(resource)) return undefined;
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
   }
@@ -336,7 +355,7 @@ export class Worth {
     this.#borrowed[resource] = rate;
     if (!mayOrder) return undefined;
     // A copy that the next busy hours will need is cheaper now.
-    const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.stay || FRESH_S);
+    const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.retention.stay || FRESH_S);
     // Trust scales the requests and not the chance, so that a strong forecast counts after many unused copies.
     return this.#named({ resource, kind: 'published', reporter }, (trust) => 1 - Math.exp(-trust * requests));
   }
@@ -416,7 +435,8 @@ export class Worth {
   /** Records an eviction. `storedAt`: when the replica was stored, s. */
   evicted(resource: number, storedAt: number, now: number): void {
     const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
-    this.stay += (unused - this.stay) * (this.stay > 0 ? STAY_STEP : 1);
+    this.retention.evicted(unused, this.savedPerByte(resource, now), now);
+    this.uses.drop(resource);
     this.copies.evicted(resource);
   }
 
@@ -455,22 +475,47 @@ export class Worth {
   }
 
   #demandOrder(resource: number, now: number): CopyOrder {
-    const stay = Math.min(STAY_MAX_S, this.stay || this.#firstStay(resource, now));
-    const chance = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
+    this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
+    const stay = this.retention.stayOfCopy((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
+    const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
+    const chance = Math.min(byRate, this.#chanceByClass(resource, byRate, now));
     return { resource, kind: 'demand', reporter: 0, chance };
   }
 
-  /**
-   * Stands for `stay` until the first eviction, s: the time in which the requests of clients would fill the storage. If
-   * all copies seemed to stay for days, a single request anywhere would justify one. That time is too short for a site
-   * that fits into the storage, so a mostly empty one does assume days for what was requested repeatedly.
-   */
-  #firstStay(resource: number, now: number): number {
+  /** Returns the chance of use that follows from what became of similar files. */
+  #chanceByClass(resource: number, byRate: number, now: number): number {
+    const { sightings, counts } = this.#options.cluster;
+    const requests = sightings.requestsOf(resource);
+    // A forecast from signals or from an earlier run needs no summary.
+    if (requests === 0) return byRate;
+    if (!this.#wouldLast(resource, now)) return 0;
+    const size = this.#options.surroundings.sizeOf(resource);
+    const guess = requests < REPEATED_REQUESTS || sightings.isFleeting(resource) ? 0 : byRate;
+    const chance = this.uses.chance(
+      this.#classesOf(resource),
+      guess,
+      sightings.isFleeting(resource) ? 1 : this.retention.reach(size),
+    );
+    counts.read(resource, now, this.#clusterCounts);
+    const isFirst =
+      (this.#clusterCounts[0] ?? 0) >= FIRST_COPIES.requests &&
+      this.copies.unusedCopies('demand') < FIRST_COPIES.unused;
+    return isFirst ? Math.max(guess, chance) : chance;
+  }
+
+  #classesOf(resource: number): number[] {
     const { cluster, surroundings } = this.#options;
-    const share = this.#requestedBytes / surroundings.storage;
-    cluster.counts.read(resource, now, this.#clusterCounts);
-    if (share < FILLING_SHARE && (this.#clusterCounts[SPEEDS - 1] ?? 0) > 1) return STAY_MAX_S;
-    return share > 0 ? Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share : STAY_MAX_S;
+    return cluster.sightings.classesOf(
+      resource,
+      surroundings.siteOf?.(resource) ?? 0,
+      surroundings.sizeOf(resource),
+    );
+  }
+
+  /** Whether a copy of the resource is in the store, or is worth enough to stay there. */
+  #wouldLast(resource: number, now: number): boolean {
+    const least = this.retention.lastingWorth(now);
+    return least === 0 || !!this.copies.get(resource) || this.savedPerByte(resource, now) >= least;
   }
 
   #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): CopyOrder {
@@ -496,7 +541,11 @@ export class Worth {
     // If the copy is used, the price of its traffic would have been paid anyway.
     const pays =
       chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
-    return pays ? undefined : 'not-worth-its-bytes';
+    if (!pays) return 'not-worth-its-bytes';
+    // Other kinds are used within moments or not at all, so trust steers them in time.
+    if (kind !== 'demand' || this.isOffPeak) return undefined;
+    const pending = this.uses.pending(this.retention.reach(size));
+    return this.copies.waste.admits(size, chance, pending) ? undefined : 'not-worth-its-bytes';
   }
 
   /** Writes the rates that estimate the demand: four of this PoP, four of the others at its size, and the forecast. */

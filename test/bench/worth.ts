@@ -5,16 +5,19 @@ import { table } from '../../node/platform/terminal.ts';
 import type { DisruptionOptions } from '../../node/simulation/disruptions.ts';
 import { type Layout, ringLayout } from '../../node/simulation/layout.ts';
 import { byLongitude } from '../../node/simulation/longitudes.ts';
+import { referrerOf } from '../../node/simulation/parts.ts';
 import { REACTIVE_POLICIES } from '../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../node/simulation/presage.ts';
 import { type Policy, Replay, type ReplayOptions } from '../../node/simulation/replay.ts';
 import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
+import { FLEETING_LOADS, spread } from './fleeting-loads.ts';
 import { youngForecasts } from './young.ts';
 
 const CRAN = 'cran-downloads-2014-05.tsv.gz';
 const LOGS = ['nasa-http-1995-08-01.tsv', 'wikipedia-top-pages-2012-02.tsv.gz', CRAN];
+const MORE_LOGS = ['apache-combined-2015-05.log', 'hotel-2018.tsv.gz', 'maven-ci-2023.tsv.gz'];
 /** Storage of each PoP as a share of the unique bytes of the log. */
 const SHARES = [0.02, 0.1, 1];
 const POPS = 5;
@@ -34,9 +37,11 @@ export async function readLog(
   const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
   const builder = new TraceBuilder();
   for await (const batch of readLogFile(resolve(folder, file), { host: 'site' })) {
-    for (const { at, client, method, host, url, status, bytes } of batch)
+    for (const entry of batch) {
+      const { at, client, method, host, url, status, bytes } = entry;
       if (method === 'GET' && status === 200 && bytes > 0)
-        builder.add({ at, client, key: nameOf(host + url, at), bytes });
+        builder.add({ at, client, key: nameOf(host + url, at), bytes, referrer: referrerOf(entry) });
+    }
   }
   return builder.finish(POPS, labelOf, placed);
 }
@@ -56,7 +61,7 @@ interface Row extends Readonly<Record<string, string | number>> {
   readonly peer: number;
 }
 
-const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
+export const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
   ...layout,
   storage: share * trace.sizes.reduce((sum, size) => sum + size, 0),
   bandwidth: 50 << 20,
@@ -116,6 +121,13 @@ async function* disrupted(disruption: DisruptionOptions, targets: readonly numbe
 const CASES: Readonly<Record<string, () => AsyncIterable<Row> | Iterable<Row>>> = {
   async *logs() {
     for (const log of LOGS) yield* againstCooperative(log, await readLog(log));
+  },
+  async *'more-logs'() {
+    for (const log of MORE_LOGS) yield* againstCooperative(log, await readLog(log), [0.1, 1]);
+  },
+  *fleeting() {
+    for (const [name, load] of Object.entries(FLEETING_LOADS))
+      yield* againstCooperative(name, spread(load(1), POPS), [0.1, 1]);
   },
   async *renamed() {
     for (const log of LOGS)

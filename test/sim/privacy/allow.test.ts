@@ -70,6 +70,8 @@ async function serveClients(): Promise<void> {
   await cluster.get(LARGE, FAR, NEIGHBOR);
   cluster.origin.pages.set(PAGE, { type: 'text/html', body: `<script src="${pathOf('part')}"></script>` });
   await cluster.get(PAGE, FAR);
+  // A single request causes no copy at other PoPs.
+  await cluster.get(pathOf('regional'), ...new Array<number>(8).fill(FAR));
   // Clients keep asking for files that soon expire.
   cluster.origin.cacheControl = 'max-age=15';
   for (let round = 0; round < 25; round += 1) await cluster.get(pathOf('brief'), NEAR, FAR, NEIGHBOR);

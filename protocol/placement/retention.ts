@@ -1,0 +1,71 @@
+/** Maximum time that an unused copy is assumed to stay stored, s. */
+const STAY_MAX_S = 72 * 3_600;
+/** Share of the storage below which it may well have room for everything. */
+const FILLING_SHARE = 1 / 4;
+/** Minimum time over which the filling of an empty store is averaged, s. The first requests of a PoP are all misses. */
+const FILLING_MIN_S = 600;
+/** Weight of the newest eviction in the moving averages. */
+const STEP = 0.02;
+/** Share of the usual worth of evicted replicas below which a replica does not last. Eviction only takes samples. */
+const LASTING_SHARE = 0.5;
+/** Share of the storage above which a file is among the first to go when the store fills. */
+const LARGE_SHARE = 1 / 128;
+/** Time that a PoP gives its first copies to be used, s: all hours of a day. */
+const PATIENCE_S = 86_400;
+
+/** Estimates how long the store of a PoP keeps a replica that no client requests. Times are in seconds. */
+export class Retention {
+  /** Mean time for which replicas stayed unused before they were evicted; 0 before the first eviction. */
+  stay = 0;
+  readonly #storage: number;
+  /** Size of the resources that clients have requested here, and the times of the first and the last request. */
+  #requestedBytes = 0;
+  #firstRequestAt: number | undefined;
+  #lastRequestAt = 0;
+  /** Geometric mean of the worth of evicted replicas. */
+  #evictedWorth = 0;
+  #evictedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(storage: number) {
+    this.#storage = storage;
+  }
+
+  /** Records a request. `newBytes` is the size of its resource if that is new here. */
+  requested(newBytes: number, now: number): void {
+    this.#firstRequestAt ??= now;
+    this.#lastRequestAt = now;
+    this.#requestedBytes += newBytes;
+  }
+
+  evicted(unusedS: number, worth: number, now: number): void {
+    this.stay += (unusedS - this.stay) * (this.stay > 0 ? STEP : 1);
+    this.#evictedWorth = (this.#evictedWorth || worth) ** (1 - STEP) * worth ** STEP;
+    this.#evictedAt = now;
+  }
+
+  /** Returns the worth below which a replica is soon evicted; 0 while the store has room. */
+  lastingWorth(now: number): number {
+    const isFull = now - this.#evictedAt < Math.max(FILLING_MIN_S, this.stay);
+    return isFull ? LASTING_SHARE * this.#evictedWorth : 0;
+  }
+
+  /**
+   * Returns how long a copy would stay. Until the first eviction, that is the time in which the requests of clients
+   * would fill the storage. If all copies seemed to stay for days, a single request anywhere would justify one. That
+   * time is too short for a site that fits, so a mostly empty storage does assume days for what `isRepeated`.
+   */
+  stayOfCopy(isRepeated: boolean, now: number): number {
+    if (this.stay > 0) return Math.min(STAY_MAX_S, this.stay);
+    const share = this.#requestedBytes / this.#storage;
+    if (share === 0 || (share < FILLING_SHARE && isRepeated)) return STAY_MAX_S;
+    return Math.min(STAY_MAX_S, Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share);
+  }
+
+  /** Returns the time that a new PoP's copies of a size have to be used, as a multiple of its age; at least 1. */
+  reach(size: number): number {
+    if (size > LARGE_SHARE * this.#storage) return 1;
+    const now = this.#lastRequestAt;
+    const observed = Math.max(1, now - (this.#firstRequestAt ?? now));
+    return Math.max(1, Math.min(PATIENCE_S, this.stayOfCopy(false, now)) / observed);
+  }
+}

@@ -1,0 +1,40 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { startCluster } from '../../e2e/cluster.ts';
+import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
+import { startOrigin } from '../../e2e/origin.ts';
+import { IS_LONG } from '../../programs.ts';
+
+const HOST = 'files.example';
+const SWEPT = 800;
+
+it.runIf(IS_LONG)(
+  'copies a popular file, but nothing that one client has swept',
+  { timeout: 200_000 },
+  async () => {
+    const origin = await startOrigin();
+    onTestFinished(() => origin.close());
+    const cluster = await startCluster(scratch(onTestFinished), 3, { origin: origin.url, epoch: '2s' });
+    onTestFinished(async () => {
+      await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')));
+    });
+    await cluster.meshed();
+    const [first, ...others] = cluster.pops as [Daemon, Daemon, Daemon];
+    const get = (path: string) => http({ url: `${first.ready.http}${path}`, headers: { host: HOST } });
+    const copiesAt = async (pop: Daemon, path: string) => {
+      const { replicas } = await pop.rpc<{ replicas: { source: string }[] }>('replicas', {
+        prefix: HOST + path,
+      });
+      return replicas.filter(({ source }) => source === 'plan' || source === 'speculative').length;
+    };
+
+    for (let file = 0; file < SWEPT; file += 1) await get(`/swept/${file}`);
+    for (const pop of others) {
+      // This copy also shows that the summaries of the sweep have arrived.
+      await until('the popular file is copied', async () => {
+        await get('/popular');
+        return (await copiesAt(pop, '/popular')) === 1;
+      });
+      expect(await copiesAt(pop, '/swept/')).toBe(0);
+    }
+  },
+);
