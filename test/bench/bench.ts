@@ -45,6 +45,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   join: () => import('./join.ts'),
   location: () => import('./location.ts'),
   'many-sites': () => import('./many-sites.ts'),
+  mechanisms: () => import('./mechanisms/mechanisms.ts'),
   migrate: () => import('./migrate.ts'),
   plan: () => import('./plan.ts'),
   agree: () => import('./agree.ts'),

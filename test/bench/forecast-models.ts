@@ -3,7 +3,12 @@ import type { Model } from '../../forecasting/models/model.ts';
 import { freshNetwork, recurrent } from '../../forecasting/models/recurrent.ts';
 import { combine } from '../../forecasting/series/combination.ts';
 import { select } from '../../forecasting/series/selection.ts';
-import { trainNetwork } from '../../forecasting/training/trainer.ts';
+import {
+  EVALUATION_HOURS,
+  evaluateNetwork,
+  type NetworkEvaluation,
+  trainNetwork,
+} from '../../forecasting/training/trainer.ts';
 import { seededRandom } from '../../protocol/ports/random.ts';
 import type { Sample } from './forecast-data.ts';
 import { type Forecaster, HORIZON, scoreM4 } from './forecast-m4.ts';
@@ -80,4 +85,15 @@ const alone =
 function trained(samples: readonly Sample[]): Float64Array {
   const seen = samples.map(({ values }) => values.slice(0, values.length - UNSEEN));
   return trainNetwork(freshNetwork(seededRandom(3)), seen, WINDOWS, seededRandom(4));
+}
+
+/** Backtests as the daemon does: trains on two weeks except the last day, then forecasts that day six hours ahead. */
+export function networkTrial(samples: readonly Sample[], shift: number): NetworkEvaluation {
+  const series = samples.map(({ id, values }) => {
+    const end = values.length - shift;
+    return { id, startMs: 0, stepMs: 3_600_000, values: values.slice(end - 14 * 24, end) };
+  });
+  const seen = series.map(({ values }) => values.slice(0, -EVALUATION_HOURS));
+  const parameters = trainNetwork(freshNetwork(seededRandom(3)), seen, WINDOWS, seededRandom(4));
+  return evaluateNetwork(series, parameters);
 }

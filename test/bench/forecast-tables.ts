@@ -1,12 +1,9 @@
 import { exponentialSmoothing } from '../../forecasting/models/exponential-smoothing.ts';
-import { freshNetwork } from '../../forecasting/models/recurrent.ts';
 import { predictSeries } from '../../forecasting/series/prediction.ts';
-import { EVALUATION_HOURS, evaluateNetwork, trainNetwork } from '../../forecasting/training/trainer.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
 import { bursts } from './forecast-bursts.ts';
 import { absent, m4Hourly, nabCounts, nasaHourly, type Sample, shopCounts, summed } from './forecast-data.ts';
 import { presage, row, SHIFTS, scoreM4 } from './forecast-m4.ts';
-import { modelLine, modelTable } from './forecast-models.ts';
+import { modelLine, modelTable, networkTrial } from './forecast-models.ts';
 import { countProbabilities, poissonDeviance, spreadCoverage } from './forecast-scores.ts';
 
 /** `node test/bench/forecast-tables.ts [models|network|counts|shop|bursts]…` prints tables of forecast accuracy. */
@@ -26,21 +23,8 @@ function models(): void {
 function network(): void {
   const samples = m4Hourly();
   if (samples === undefined) return void say(absent('m4-hourly-train.csv'));
-  trials(samples);
-}
-
-const WINDOWS = 16_000;
-
-/** Backtests as the daemon does: trains on two weeks except the last day, then forecasts that day six hours ahead. */
-function trials(samples: readonly Sample[]): void {
   for (const shift of [0, 100, 200]) {
-    const series = samples.map(({ id, values }) => {
-      const end = values.length - shift;
-      return { id, startMs: 0, stepMs: 3_600_000, values: values.slice(end - FORTNIGHT, end) };
-    });
-    const seen = series.map(({ values }) => values.slice(0, -EVALUATION_HOURS));
-    const parameters = trainNetwork(freshNetwork(seededRandom(3)), seen, WINDOWS, seededRandom(4));
-    const trial = evaluateNetwork(series, parameters);
+    const trial = networkTrial(samples, shift);
     const gain = (100 * (trial.without - trial.with)) / trial.without;
     say(
       `  two weeks, shift ${shift}: error ${trial.without.toFixed(4)} of the mean without the neural network, ` +
@@ -48,7 +32,6 @@ function trials(samples: readonly Sample[]): void {
     );
   }
 }
-const FORTNIGHT = 336;
 
 const STEPS = 24;
 const ORIGINS = 24;

@@ -9,7 +9,7 @@ const POPS = 5;
 const STORAGE_SHARE = 0.1;
 const USUAL = { seed: 1, families: 20, filesPerDay: 12, abroad: 0.05 };
 
-const SITES: Readonly<Record<string, Publisher>> = {
+export const SITES: Readonly<Record<string, Publisher>> = {
   editions: USUAL,
   touring: { ...USUAL, seed: 2, movesAfterHours: 72 },
   rare: { ...USUAL, seed: 3, filesPerDay: 2 },
