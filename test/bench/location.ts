@@ -5,7 +5,7 @@ import { Agent, request } from 'undici';
 import { decimal, bytes as formatBytes, table } from '../../node/platform/terminal.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 import { startCluster } from '../e2e/cluster.ts';
-import { scratch } from '../e2e/daemon.ts';
+import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { absent, dataPath } from './forecast-data.ts';
@@ -21,6 +21,7 @@ const SETTLE_MS = 2_000;
 const SETUPS = {
   divided: { pops: MACHINES, shares: 1, flags: ['--cluster-location', 'fra'] },
   undivided: { pops: MACHINES, shares: 1, flags: [] },
+  apart: { pops: MACHINES, shares: 1, flags: [], isApart: true },
   one: { pops: 1, shares: 1, flags: [] },
   triple: { pops: 1, shares: MACHINES, flags: [] },
 } as const;
@@ -28,12 +29,14 @@ const SETUPS = {
 export const USAGE = `npm run bench -- location [SETUP…] [--log FILE] [--share N] [--json]
 Replays a log at real daemons, and counts the requests that reach the origin. SETUP is one of:
   divided    three machines in one location
-  undivided  three PoPs without a location
+  undivided  three PoPs of a cluster without a location
+  apart      three standalone PoPs, which share nothing
   one        one machine
   triple     one machine with the storage of three`;
 export const FLAGS = {
   log: `Access log; default ${NASA} in PRESAGE_DATA. "catalogue" requests 900 files of 32 KiB three times instead`,
   share: 'Storage of a machine, as a share of all files; default 0.1',
+  entries: 'Number of machines that have clients; default all',
   requests: 'Number of requests from the start of the log; default all',
 };
 
@@ -50,7 +53,7 @@ export async function run({ json, cases, flags }: BenchOptions): Promise<BenchRe
   const rows = [];
   for (const [name, setup] of Object.entries(SETUPS))
     if (cases.length === 0 || cases.includes(name))
-      rows.push({ name, ...(await replay(load, setup, storage)) });
+      rows.push({ name, ...(await replay(load, setup, storage, Number(flags.entries ?? MACHINES))) });
   const percent = (share: number) => `${decimal(100 * share)} %`;
   if (!json) {
     const lines = rows.map((row) => [
@@ -100,6 +103,7 @@ async function replay(
   { sizes, requests }: Load,
   setup: (typeof SETUPS)[keyof typeof SETUPS],
   storage: number,
+  entries: number,
 ) {
   const cleanups: (() => unknown)[] = [];
   const origin = new FileOrigin();
@@ -117,20 +121,27 @@ async function replay(
       '--storage-max-object',
       `${Math.min(budget, 64 * MIB)}B`,
     ];
-    const cluster = await startCluster(
-      scratch((remove) => cleanups.push(remove)),
-      setup.pops,
-      { origin: await origin.listen(), epoch: '30s', flags: () => [...limits, ...setup.flags] },
-    );
-    cleanups.unshift(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
-    await cluster.meshed();
+    const url = await origin.listen();
+    const directory = () => scratch((remove) => cleanups.push(remove));
+    const startAlone = () => startDaemon(directory(), ['--origin', url, ...limits]);
+    const cluster =
+      'isApart' in setup
+        ? undefined
+        : await startCluster(directory(), setup.pops, {
+            origin: url,
+            epoch: '30s',
+            flags: () => [...limits, ...setup.flags],
+          });
+    const pops = cluster?.pops ?? (await Promise.all(Array.from({ length: setup.pops }, startAlone)));
+    cleanups.unshift(() => Promise.all(pops.map((pop) => pop.stop('SIGKILL'))));
+    await cluster?.meshed();
     await sleep(SETTLE_MS);
     const counts = { local: 0, peer: 0, failed: 0, bytes: 0, atHalf: 0 };
     const left = requests.entries();
     const client = async () => {
       for (const [at, { file, client: id }] of left) {
         if (at === requests.length >> 1) counts.atHalf = origin.requests.length;
-        const pop = cluster.pops[hash32(String(id)) % setup.pops];
+        const pop = pops[hash32(String(id)) % Math.min(entries, pops.length)];
         const { headers, body } = await request(`${pop?.ready.http}/${file}.bin`, {
           dispatcher,
           headers: { host: 'www.test' },
