@@ -9,6 +9,7 @@ import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
+import { optionWarnings } from './option-warnings.ts';
 import { releaseCommand } from './release-command.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
@@ -44,6 +45,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   let running: Command | undefined;
   program.hook('preAction', (_program, command) => {
     running = command;
+    for (const warning of optionWarnings(command, args)) io.stderr.write(`warning: ${warning}\n`);
   });
   try {
     await program.parseAsync([...args], { from: 'user' });

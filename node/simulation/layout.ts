@@ -88,7 +88,7 @@ export async function readLayout(pops: string): Promise<Layout> {
   try {
     value = JSON.parse(readWritten(pops, FILE_BYTES_MAX).text);
   } catch (error) {
-    throw invalid('neither a number nor a readable JSON file', error);
+    throw invalid(`neither a number nor a readable JSON file: ${(error as Error).message}`, error);
   }
   const parsed = v.safeParse(SCHEMA, value);
   if (!parsed.success) {

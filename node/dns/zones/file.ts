@@ -17,7 +17,8 @@ export function parseZoneFile(
   const reader = new EntryReader(zone);
   const checked = new ZoneRecords(zone);
   const records: RecordConfig[] = [];
-  for (const entry of entriesOf(asciiOf(Buffer.from(file)))) {
+  const text = asciiOf(Buffer.from(file));
+  for (const entry of entriesOf(text)) {
     const warnHere = (warning: string) => warn?.(`line ${entry.line}: ${warning}`);
     try {
       const record = reader.read(entry);
@@ -31,7 +32,9 @@ export function parseZoneFile(
         warnHere(`skipped ${record.name}, which is outside the zone`);
       }
     } catch (error) {
-      if (error instanceof PresageError) refuse(`line ${entry.line}: ${error.message}`);
+      const isPasted = /(?:\\194|(?<!\\\d{3}))\\160/.test(text.split('\n')[entry.line - 1] ?? '');
+      const hint = isPasted ? '; the line has a no-break space' : '';
+      if (error instanceof PresageError) refuse(`line ${entry.line}: ${error.message}${hint}`);
       throw error;
     }
   }

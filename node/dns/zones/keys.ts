@@ -1,6 +1,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PresageError } from '../../../protocol/errors.ts';
+import { decodeWritten } from '../../config/written-text.ts';
 import { ZoneKey } from '../records/key.ts';
 import { keyOfText } from '../records/name.ts';
 import type { ZoneConfig } from './zone.ts';
@@ -20,7 +21,7 @@ export async function readZoneKeys(directory: string, zones: readonly ZoneConfig
   const read = async (file: string): Promise<string | undefined> => {
     const path = join(directory, file);
     try {
-      const pem = await readFile(path, 'utf8');
+      const pem = decodeWritten(await readFile(path)).text;
       new ZoneKey(pem, path);
       return pem;
     } catch (error) {

@@ -130,9 +130,17 @@ export const purge = method({
       : `deleted on this PoP: ${result.removed}`;
     const met = result.kind !== 'url' ? '' : `; responses ${effect}`;
     const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
-    return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${cleared}${deliveryTable(result)}`;
+    return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${patternWarning(result)}${cleared}${deliveryTable(result)}`;
   },
 });
+
+/** A URL may contain a star, so a purge that looks like a pattern is no error. */
+function patternWarning({ kind, target }: { readonly kind: string; readonly target: string }): string {
+  const start = target.replace(kind === 'prefix' ? /\.?\*.*|(?<=\/)\.$|%$/ : /\.?\*.*/, '');
+  if (start === target) return '';
+  const meant = kind === 'tag' ? 'Name each key.' : `Did you mean --prefix ${printable(start)}?`;
+  return `warning: a purge has no patterns, so it matches only this very text. ${meant}\n`;
+}
 
 /** Number of purges that are signed, written and sent together. Other work runs between two such batches. */
 const BATCH = 16;

@@ -3,11 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { explainConfig } from '../../../node/config/config.ts';
+import { unitWarning } from '../../../node/config/units.ts';
 import { decodeWritten } from '../../../node/config/written-text.ts';
+import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { openLog } from '../../../node/platform/log.ts';
+import { purge } from '../../../node/rpc/methods/purge.ts';
 import { readPublished } from '../../../node/simulation/published.ts';
 import { ListReader } from '../../../protocol/release/list.ts';
 import { presage } from '../../command.ts';
+import { SAMPLES } from '../../integration/rpc/samples.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'presage-written-'));
 afterAll(() => rmSync(cwd, { recursive: true }));
@@ -92,3 +96,28 @@ it.each([false, true])('logs no character that controls a terminal, readable: %s
   openLog({ readable, destination: { write } }).warn('a\x9b', { reason: 'b\u202e' });
   expect(line).toMatch(/^[ -~]+\n$/);
 });
+
+it.each([
+  ['100mb/s', '"12.5MB/s"'],
+  ['1.000GB', '"1000GB"'],
+  ['+2M', '"60d"'],
+])('proposes for %s what was probably meant', (typed, meant) => expect(unitWarning(typed)).toContain(meant));
+
+it('warns of the unit of an option', async () => {
+  const { err } = await presage(['release', 'list.txt', '--keep=1M', '--data-dir', '/nonexistent']);
+  expect(err).toContain('warning: --keep "1M" means minutes');
+});
+
+it('names a no-break space in a zone file', () =>
+  expect(() => parseZoneFile('www 60 IN\u00a0A 192.0.2.1\n', 'a.test')).toThrow('no-break space'));
+
+it.each([
+  ['url', 'a.test/images/*', true],
+  ['prefix', 'a.test/images/*.png', true],
+  ['prefix', 'a.test/images/.', true],
+  ['prefix', 'a.test/images/', false],
+] as const)('warns that the %s %s of a purge is no pattern: %s', (kind, target, warns) =>
+  expect(
+    purge.print?.({ ...SAMPLES.purge, kind, target }).includes('Did you mean --prefix a.test/images/?'),
+  ).toBe(warns),
+);
