@@ -5,6 +5,7 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import { wildcardOf } from '../../protocol/charter/acme.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import type { Config } from '../config/config.ts';
+import { decodeWritten } from '../config/written-text.ts';
 
 /** Maximum number of certificates in `http.tls.directory`. */
 const CERTIFICATES_MAX = 4096;
@@ -112,7 +113,8 @@ export function namesOf(certificate: string): string[] {
 
 /** Finds what would fail in a handshake. A secure context alone accepts an empty key, and one of another type. */
 async function readPair(certificate: string, key: string): Promise<KeyPair> {
-  const read = (file: string) => about(`${file} cannot be read`, () => readFile(file, 'utf8'));
+  const read = (file: string) =>
+    about(`${file} cannot be read`, async () => decodeWritten(await readFile(file)).text);
   const pair = { certificate: await read(certificate), key: await read(key) };
   const leaf = await about(
     `${certificate} contains no certificate in PEM`,
