@@ -9,6 +9,7 @@ import type { Config } from '../config/config.ts';
 import type { ClusterFronts } from '../front/cluster-fronts.ts';
 import { type EdgeDependencies, edgeOptions } from '../http/cache/context.ts';
 import { PeerSources } from '../http/cluster/peers.ts';
+import { removedAtPeers } from '../http/cluster/removed-at-peers.ts';
 import { Shields } from '../http/cluster/shield/shields.ts';
 import { Edge } from '../http/edge.ts';
 import { IndexUses } from '../http/watching/uses.ts';
@@ -61,6 +62,7 @@ export function createEdge(
     cluster: {
       hasPeers: () => peers.connected().length > 0,
       audits: store.audits,
+      removed: removedAtPeers({ streams: pop.streams, peers, audience, puller, catalogue: index.catalogue }),
       peers: new PeerSources({
         sizeGuesses,
         fetchTimes,

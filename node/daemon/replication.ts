@@ -1,4 +1,5 @@
 import type { World } from '../../protocol/ports/world.ts';
+import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { serveAsShield } from '../http/cluster/shield/carrier.ts';
@@ -76,6 +77,13 @@ export function servePeers(
   const { replicas: index, blobs } = store;
   const { origin } = edge.core.context.deps;
   serveAsShield({ audience, streams, sites, origin, fetchTimes, clock });
+  streams.handle(REMOVAL_PROTOCOL, async (from, key16) => {
+    const replicas = await index.load(key16);
+    const site = replicas[0] && sites.ofId(replicas[0].site);
+    return (
+      site !== undefined && audience.allows(site, from) && edge.fills.removed.renew(site, key16, replicas)
+    );
+  });
   serveReplicas({
     index,
     blobs,

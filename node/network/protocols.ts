@@ -31,6 +31,7 @@ import {
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
+import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../protocol/replication/shield.ts';
 import { TRAIL_PROTOCOL } from '../../protocol/trails/messages.ts';
 
@@ -58,6 +59,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   RELEASES_PROTOCOL,
   RELEASE_FILE_PROTOCOL,
   RELEASE_PAGE_PROTOCOL,
+  REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
   SITES_PROTOCOL,
@@ -71,6 +73,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
 export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
   CLAIM_PROTOCOL,
   NAME_PROTOCOL,
+  REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
 ];

@@ -194,6 +194,8 @@ export const SETTINGS = {
   harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
   staleIfError: setting(duration),
   rate: setting(rate, { isPerRequest: true }),
+  maxLifetime: setting(duration),
+  keepRemoved: setting(duration),
 };
 
 export type SettingName = keyof typeof SETTINGS;

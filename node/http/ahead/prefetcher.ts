@@ -19,6 +19,7 @@ import { parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { Dependencies, isForInstaller } from './dependencies.ts';
 import { ImageSizes } from './image-sizes.ts';
+import { LazyScripts } from './lazy-scripts.ts';
 import { LivePlaylists } from './live.ts';
 import { Playback } from './playback.ts';
 import { Reader, type References } from './reader.ts';
@@ -63,6 +64,7 @@ export class Prefetcher {
   readonly #cacheability: Cacheability;
   readonly #reader: Reader;
   readonly #dependencies: Dependencies;
+  readonly #scripts: LazyScripts;
   readonly #live: LivePlaylists;
   readonly #sizes = new ImageSizes();
   readonly #playback = new Playback();
@@ -80,6 +82,7 @@ export class Prefetcher {
     this.#dependencies = new Dependencies(context, fills, this.#reader, (from, keys, fields) =>
       this.#order('dependencies', from, keys, { isLocal: false, fields }),
     );
+    this.#scripts = new LazyScripts(context, fills);
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
       this.#checkLive(resolved).catch(this.#failed),
     );
@@ -101,6 +104,7 @@ export class Prefetcher {
     this.#sizes.requested(key);
     if (isReusable) this.variants.count({ request, resolved }, headers);
     const format = formatOf(path, headers);
+    if (!format && isReusable) this.#scripts.served(resolved, request.negotiation);
     // Without a lifetime for packages, there is probably none for their tarballs either.
     if (!format && isReusable && isForInstaller({ request, resolved }, headers))
       this.#dependencies.served({ request, resolved }, content);
@@ -130,6 +134,7 @@ export class Prefetcher {
 
   close(): void {
     this.#live.close();
+    this.#scripts.close();
   }
 
   async #scan(resolved: Resolved, content: Content, trail: Trail): Promise<References | undefined> {

@@ -15,7 +15,15 @@ export interface EdgeCluster {
   readonly shields?: ShieldFinder;
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
+  /** If absent, a PoP serves only the removed files that it stores itself. */
+  readonly removed?: RemovedAtPeers;
 }
+
+/** Yields a pull for each peer that keeps a file which the origin lacks, the quickest first. Nothing rejects. */
+export type RemovedAtPeers = (
+  resource: Pick<Resolved, 'key16' | 'site'>,
+  options: { readonly source: ReplicaSource; readonly awaited: Promise<void> },
+) => AsyncIterable<(variant?: string) => Promise<ArrivingReplica | undefined>>;
 
 /**
  * When a fill takes its response from another PoP.

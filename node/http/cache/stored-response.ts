@@ -36,11 +36,11 @@ export function ruleOf(
   hasTwin = false,
 ): Rule {
   const sharesCookies = site.shareCookies === true;
-  const { ignore, staleIfError } = settings;
+  const { ignore, staleIfError, maxLifetime } = settings;
   if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
-    return { key, heuristic: undefined, sharesCookies };
+    return { key, heuristic: undefined, sharesCookies, maxLifetime };
   const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
-  return { key, heuristic, sharesCookies, lifetime, ignore, staleIfError };
+  return { key, heuristic, sharesCookies, lifetime, ignore, staleIfError, maxLifetime };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */

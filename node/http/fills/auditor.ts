@@ -128,6 +128,8 @@ export class Auditor {
     const { cluster, index, metrics, log } = this.#context.deps;
     const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
     if (!original && !provesUncacheable(outcome)) return;
+    // The origin has nothing left to compare with.
+    if (outcome.kind === 'stored' && outcome.how === 'removed') return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';

@@ -150,10 +150,10 @@ export type Uncacheable = NotStored | 'size' | 'framing' | 'overload';
 
 /** The result of a fill. */
 export type Outcome =
-  /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. */
+  /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. See also `RemovedFiles`. */
   | (ArrivingReplica & {
       readonly kind: 'stored';
-      readonly how: 'peer' | 'revalidated' | 'verified';
+      readonly how: 'peer' | 'revalidated' | 'verified' | 'removed';
       /** Fields for the leader alone, such as Set-Cookie. */
       readonly personal?: Fields;
     })

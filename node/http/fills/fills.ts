@@ -8,6 +8,7 @@ import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
+import { after } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -32,6 +33,7 @@ import { Manifests } from './manifests.ts';
 import { Patience } from './patience.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
+import { RemovedFiles } from './removed-files.ts';
 import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
 import { type Obtained, Upstream } from './upstream.ts';
@@ -51,6 +53,7 @@ export class Fills {
   readonly manifests: Manifests;
   readonly pauses: Pauses;
   readonly guests: Guests;
+  readonly removed: RemovedFiles;
   readonly #commonVariants: CommonVariants;
   readonly #context: EdgeContext;
   readonly #upstream: Upstream;
@@ -68,6 +71,7 @@ export class Fills {
     this.cacheability = new Cacheability(context.deps.clock);
     this.guests = new Guests(context, this.cacheability);
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
+    this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.manifests = new Manifests(context, this);
     this.pauses = new Pauses(context.deps.clock);
@@ -109,9 +113,10 @@ export class Fills {
       this.withdraw(running);
     }
     const ticket = this.#upstream.ticket(request.resolved);
-    const fill = this.#begin(request, ticket, async (begun) =>
-      this.#conclude(begun, request, await this.#upstream.obtain(begun, request)),
-    );
+    const fill = this.#begin(request, ticket, async (begun) => {
+      const obtained = this.removed.inPlaceOf(await this.#upstream.obtain(begun, request), begun, request);
+      return after(obtained, (result) => this.#conclude(begun, request, result));
+    });
     if (!request.copying) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };

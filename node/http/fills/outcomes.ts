@@ -39,6 +39,7 @@ const OBTAINED = {
   peer: { kind: 'peer', detail: 'peer', isStored: true },
   revalidated: { kind: 'revalidated', originStatus: 304 },
   verified: { kind: 'revalidated', detail: 'digest' },
+  removed: { kind: 'revalidated', detail: 'removed' },
 } as const satisfies Record<string, Source>;
 
 /** A request that needs a fetch or a revalidation, and what its attempts have shown. */

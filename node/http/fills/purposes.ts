@@ -55,6 +55,8 @@ export const PURPOSES = {
   refresh: row('younger', 'same', 'by-size', 'joins'),
   /** The present response is needed: by the fetcher of a refresh, for a live playlist, or for the metadata of a package. */
   renewal: row('never', 'same', 'by-size', 'joins'),
+  /** A peer has found a file missing at the origin. A fill in progress may be waiting for that peer. */
+  removal: row('never', 'same', 'same', 'alone'),
   /** A watched index is checked for new files. */
   index: row('never', 'same', 'by-size', 'alone'),
   /** A replica from a peer is compared with the origin. */

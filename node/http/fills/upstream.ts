@@ -17,6 +17,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
+import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
 import { revalidationFields } from '../semantics/validators.ts';
@@ -184,7 +185,8 @@ export class Upstream {
   ): Promise<Obtained> {
     // Unknown headers must not change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
-    let stored = isUnkeyed ? undefined : held;
+    // After a rollback, a 304 would leave a file marked as removed.
+    let stored = isUnkeyed || (held && isRemoved(held.headers)) ? undefined : held;
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest =
         (repeated === 0 && first) || (await this.#fetch(request, stored, fill));

@@ -12,6 +12,7 @@ import {
 } from './freshness.ts';
 import { hasEvents, isFallback } from './media-types.ts';
 import { policyOf } from './policy.ts';
+import { isRemoved } from './removals.ts';
 import { FACTS, type ResponseHead } from './variants.ts';
 import { type RequestLines, varyNames } from './vary.ts';
 
@@ -22,7 +23,7 @@ const UNDERSTOOD = new Set([
 ]);
 /** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
-/** Longest lifetime that Presage itself gives to a page in place of a file, ms. The file may exist at any moment. */
+/** Longest lifetime of what stands in for a missing file: a page, or the removed file itself, ms. It may exist at any moment. */
 const FALLBACK_MS = 60_000;
 
 export type NotStored =
@@ -46,6 +47,7 @@ export interface Rule {
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
   readonly staleIfError?: Settings['staleIfError'];
+  readonly maxLifetime?: Settings['maxLifetime'];
   readonly heuristic: Heuristic | undefined;
   /** See `Site.shareCookies`. */
   readonly sharesCookies: boolean;
@@ -102,6 +104,9 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
   if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
     lifetimeMs = FALLBACK_MS;
+  const longestMs = longestLifetime(rule, headers, ruledMs !== undefined);
+  lifetimeMs = Math.min(lifetimeMs, longestMs);
+  const spareSeconds = (longestMs - lifetimeMs) / 1000;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no consent to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
@@ -120,7 +125,7 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
-    limits,
+    limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
     mayBePersonal,
     isAlwaysConfirmed:
       (mayBePersonal && limits.whileRevalidate === 0) || sliceOf(rule.key ?? '') !== undefined,
@@ -130,6 +135,14 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     mayRenewSession: setsCookie && !rule.sharesCookies,
     refusal,
   };
+}
+
+/** Returns the age from which a response needs the origin, whatever it states, ms. */
+function longestLifetime({ maxLifetime }: Rule, headers: Fields, isRuled: boolean): number {
+  if (isRemoved(headers)) return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
+  if (maxLifetime === undefined) return Number.POSITIVE_INFINITY;
+  // It counts from the fetch. Otherwise nothing from another cache would ever be fresh.
+  return isRuled || maxLifetime === 0 ? maxLifetime : maxLifetime + 1000 * ageValue(headers);
 }
 
 /** Returns the time at which the age of a stored response was 0, in the unit and clock of `receivedAt`: ms. */

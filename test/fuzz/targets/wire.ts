@@ -29,6 +29,7 @@ import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notice
 import type { Replica } from '../../../protocol/replica.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { encode } from '../../../protocol/wire/codec.ts';
 import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
@@ -341,6 +342,12 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])],
     run: called(NAME_PROTOCOL),
+  },
+  {
+    name: 'removal',
+    shape,
+    seeds: [REMOVAL_PROTOCOL.request.encode(key16(1))],
+    run: called(REMOVAL_PROTOCOL),
   },
   {
     name: 'publication',

@@ -39,6 +39,8 @@ interface Seen {
 /** PoPs before an origin that publishes files, on virtual time. Paths below `/files/` always exist. */
 export class Publisher {
   readonly files = new Map<string, File>();
+  /** What the origin sends in place of a missing file. */
+  fallback: File | undefined;
   readonly seen: Seen[] = [];
   readonly pops: SimulatedPop[];
   /** Responds in place of `files`. */
@@ -105,15 +107,15 @@ export class Publisher {
 
   /** Returns the status of the cache for a request: `hit` or `miss`. */
   async get(pop: number, path: string, request: Partial<ClientRequest> = {}): Promise<string> {
-    const response = await this.#request(pop, path, request);
+    const response = await this.request(pop, path, request);
     return response?.headers.get('cache-status')?.includes('; hit') ? 'hit' : 'miss';
   }
 
   async body(pop: number, path: string): Promise<string | undefined> {
-    return (await this.#request(pop, path, {}))?.body.toString();
+    return (await this.request(pop, path, {}))?.body.toString();
   }
 
-  async #request(pop: number, path: string, request: Partial<ClientRequest>) {
+  async request(pop: number, path: string, request: Partial<ClientRequest> = {}) {
     let isDone = false;
     const response = this.pops[pop]!.request({
       host: HOST,
@@ -134,10 +136,10 @@ export class Publisher {
     return statuses;
   }
 
-  purge(path: string): void {
+  purge(path: string, isSoft = false): void {
     const { store, sites, actors } = this.pops[0]!.running!;
     const scope = { kind: 'url', key: (HOST + path) as ResourceKey } as const;
-    const bodies = store.purges.purgesFor(sites.ofHost(HOST)!.id, scope, false);
+    const bodies = store.purges.purgesFor(sites.ofHost(HOST)!.id, scope, isSoft);
     const request = { kind: store.purges.name, bodies, wait: false };
     void actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 5_000);
   }
@@ -169,7 +171,7 @@ export class Publisher {
         const fields = Object.entries(reply.headers).map(([name, value = '']) => [name, value] as const);
         return { ...ownResponse(reply.status, [], reply.text, clock.now()), headers: fields, requestedAt };
       }
-      const file = this.files.get(path) ?? (path.startsWith('/files/') ? { body: path } : undefined);
+      const file = this.files.get(path) ?? (path.startsWith('/files/') ? { body: path } : this.fallback);
       const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
       const etag = `"${hash('sha256', body)}"`;
       const sent = new Map(headers);

@@ -8,6 +8,7 @@ import { codeOf } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { RELEASE_PAGE_PROTOCOL } from '../../../protocol/release/messages.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { TRAIL_PROTOCOL } from '../../../protocol/trails/messages.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
@@ -123,6 +124,7 @@ async function ask(pop: number): Promise<void> {
         .call(holder, RELEASE_PAGE_PROTOCOL, { id: release, site, index: 0, revision: 0 }, options)
         .catch(codeOf),
       streams.call(holder, TRAIL_PROTOCOL, { site, recent: JOB.slice(0, 8).map(key16At) }, options),
+      streams.call(holder, REMOVAL_PROTOCOL, key16, options),
       streams.call(holder, NAME_PROTOCOL, [key16], options),
       streams.call(holder, REPLICA_PROTOCOL, [{ key16, variant: undefined }], options),
     ]),

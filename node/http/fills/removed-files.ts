@@ -1,0 +1,137 @@
+import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import { arrived, type Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
+import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { Lookup } from '../cache/lookup.ts';
+import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
+import { discard } from '../origins/bodies.ts';
+import { formatDate, parseDate } from '../semantics/date.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+import { isRemoval, keepMsOf, REMOVED_FIELD } from '../semantics/removals.ts';
+import { variantOf } from '../semantics/vary.ts';
+import type { Fill, FillRequest } from './fill.ts';
+import { fillFor } from './fill-request.ts';
+import { PURPOSES } from './purposes.ts';
+import { backgroundRequest, fieldsSelecting } from './requests.ts';
+import type { Obtained } from './upstream.ts';
+
+/** Searches at the peers for one site. Each costs many calls, and clients can invent any number of missing files. */
+const SEARCHES: Rate = { perSecond: 20, burst: 500 };
+
+/**
+ * Keeps the files of an earlier deploy for the pages that are still open. The origin's answer that such a file is missing
+ * counts as its revalidation. The replica thus passes soft purges, and reaches threads and peers like any other.
+ */
+export class RemovedFiles {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+  readonly #complete: (request: FillRequest) => Promise<Replica | undefined>;
+  readonly #searches = new Map<SiteId, TokenBucket>();
+  /** The revalidations for peers that are in progress. */
+  readonly #renewals = new Map<Key16, Promise<boolean>>();
+
+  /** `complete` runs a fill without a client. */
+  constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
+    this.#context = context;
+    this.#lookup = new Lookup(context);
+    this.#complete = complete;
+  }
+
+  /** Returns the kept file if the origin has answered that it is missing, and otherwise `obtained`. */
+  inPlaceOf(obtained: Obtained, fill: Fill, request: FillRequest): Obtained | Promise<Obtained> {
+    if (obtained.kind !== 'fetched') return obtained;
+    const { fetched } = obtained;
+    const { key, ruling, signed } = request.resolved;
+    if (!isRemoval(ruling.settings, key, fetched.response) || keepMsOf(ruling.settings, key) === 0)
+      return obtained;
+    // Origins also refuse credentials with 404, or with a login page.
+    if (request.hasAuthorization || request.needsConsent || signed || sliceOf(key)) return obtained;
+    return this.#find(fill, request, fetched).then(
+      (kept) => {
+        if (kept) discard(fetched.response);
+        return kept ?? obtained;
+      },
+      () => obtained,
+    );
+  }
+
+  /** Revalidates the variants of a file that a peer has found missing. Returns whether one can be offered. Never rejects. */
+  renew(site: Site, key16: Key16, replicas: readonly Replica[]): Promise<boolean> {
+    const renewal =
+      this.#renewals.get(key16) ??
+      Promise.all(replicas.map((replica) => this.#renewVariant(site, replica).catch(() => false)))
+        .then((results) => results.includes(true))
+        .finally(() => this.#renewals.delete(key16));
+    this.#renewals.set(key16, renewal);
+    return renewal;
+  }
+
+  async #renewVariant(site: Site, replica: Replica): Promise<boolean> {
+    const { deps, via, options } = this.#context;
+    const stored = this.#context.stored(replica, site);
+    const fields = fieldsSelecting(replica.variant);
+    const asked = fields && backgroundRequest(via, site, replica, fields);
+    if (!asked || !stored.isReusable || !this.#mayKeep(asked.resolved, stored)) return false;
+    if (deps.index.validity(replica) === 'valid' && stored.fresh(deps.demand.now())) return true;
+    if (!options.makesOwnRequests) return false;
+    return (await this.#complete(fillFor('removal', asked, { stored }))) !== undefined;
+  }
+
+  async #find(fill: Fill, request: FillRequest, fetched: Fetched): Promise<Obtained | undefined> {
+    const { index } = this.#context.deps;
+    const { resolved, lines, purpose } = request;
+    const files = (await index.load(resolved.key16)).filter((replica) =>
+      isFile(resolved, this.#context.stored(replica, resolved.site)),
+    );
+    const held = this.#lookup.select(resolved, lines, files)?.stored;
+    if (fill.invalidated) return undefined;
+    if (!held) return PURPOSES[purpose].company === 'alone' ? undefined : this.#fromPeers(fill, request);
+    if (!this.#mayKeep(resolved, held)) return undefined;
+    const { ticket, requestedAt, receivedAt } = fetched;
+    const update: Fields = [
+      [REMOVED_FIELD, firstOf(held.headers, REMOVED_FIELD) ?? formatDate(receivedAt)],
+      ['age', '0'],
+    ];
+    const replica = await index.refresh(ticket, held.replica, update, requestedAt, receivedAt);
+    return replica && { ...arrived(replica), kind: 'stored', how: 'removed' };
+  }
+
+  async #fromPeers(
+    { awaited }: Fill,
+    { resolved, lines, source }: FillRequest,
+  ): Promise<Obtained | undefined> {
+    const now = this.#context.deps.clock.monotonic();
+    const searches = this.#searches.get(resolved.site.id) ?? new TokenBucket(SEARCHES, now);
+    this.#searches.set(resolved.site.id, searches);
+    if (!searches.take(now)) return undefined;
+    const parse = (replica: Replica): StoredResponse => this.#context.stored(replica, resolved.site);
+    for await (const pull of this.#context.deps.cluster?.removed?.(resolved, { source, awaited }) ?? []) {
+      let found = await pull();
+      // Only a replica tells by which headers the file varies.
+      if (found && !parse(found.replica).selectedBy(lines))
+        found = await pull(variantOf(parse(found.replica).names, lines));
+      if (found && parse(found.replica).selectedBy(lines) && this.#mayKeep(resolved, parse(found.replica)))
+        return { ...found, kind: 'stored', how: 'peer' };
+    }
+    return undefined;
+  }
+
+  #mayKeep(resolved: Resolved, stored: StoredResponse): boolean {
+    const { index, demand } = this.#context.deps;
+    const { replica, headers } = stored;
+    // Without a lifetime, the origin wants to judge each request.
+    if (stored.lifetimeMs === 0 || stored.doubt || !isFile(resolved, stored)) return false;
+    if (!index.isTrusted(replica) || index.validity(replica) === 'gone') return false;
+    const now = demand.now();
+    const date = firstOf(headers, REMOVED_FIELD);
+    const removedAt = date === undefined ? now : (parseDate(date, now) ?? 0);
+    // The date may come from the clock of another PoP.
+    return Math.abs(now - removedAt) < keepMsOf(resolved.ruling.settings, resolved.key, headers);
+  }
+}
+
+const isFile = ({ ruling, key }: Resolved, stored: StoredResponse): boolean =>
+  stored.status === 200 && !isRemoval(ruling.settings, key, stored);

@@ -1,0 +1,43 @@
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { withoutQuery } from '../../../protocol/sites/ruling.ts';
+import { Directives } from './directives.ts';
+import { type Fields, firstOf, linesOf } from './fields.ts';
+import { isFallback } from './media-types.ts';
+import type { ResponseHead } from './variants.ts';
+
+/** Field of a stored file that the origin no longer has: the date at which a PoP first noticed that. */
+export const REMOVED_FIELD = 'presage-removed';
+/** Default of `keepRemoved` for the code of pages, ms. */
+const KEEP_MS = 86_400_000;
+
+/** What an open page needs to work. Pictures and documents are left out, because people delete those on purpose. */
+const CODE = /\.(?:m?js|css|wasm|woff2?)$/;
+/** Folders in which bundlers put a hash into every name. That of Vite may look like a word. */
+const BUNDLED = /\/(?:_next\/static|_nuxt|_astro|_app\/immutable)\/|\/assets\/[^/]+-[\w-]{8}\.\w+$/;
+const HASHED = /(?:[/.-][\da-f]{8,64}|[.-](?=[a-z_-]{0,7}[A-Z\d])[\w-]{8})(?:\.(?:chunk|bundle|min))?\.\w+$/;
+
+/** Whether a key names a script, style sheet or font, and has a hash in its path. */
+export function isVersionedCode(key: string): boolean {
+  const path = withoutQuery(key);
+  return CODE.test(path) && (BUNDLED.test(path) || HASHED.test(path));
+}
+
+/** Returns for how long a file outlives its removal, ms. Without its `headers`, the result is an upper bound. */
+export function keepMsOf({ keepRemoved }: Settings, key: string, headers?: Fields): number {
+  if (keepRemoved !== undefined) return keepRemoved;
+  if (!CODE.test(withoutQuery(key))) return 0;
+  const isImmutable = !headers || new Directives(linesOf(headers, 'cache-control')).has('immutable');
+  return isImmutable || isVersionedCode(key) ? KEEP_MS : 0;
+}
+
+/** Whether a response says that the origin lacks a file. A bucket that may not be listed says so with 403. */
+export const isRemoval = (
+  { originAuth }: Settings,
+  key: string,
+  { status, headers }: ResponseHead,
+): boolean =>
+  status === 404 ||
+  (status === 403 && originAuth?.kind === 's3') ||
+  ((status === 200 || status === 206) && isFallback(key, headers));
+
+export const isRemoved = (headers: Fields): boolean => firstOf(headers, REMOVED_FIELD) !== undefined;

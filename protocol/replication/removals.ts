@@ -1,0 +1,27 @@
+import * as v from 'valibot';
+import { idBytes, type Key16 } from '../ids.ts';
+import { streamProtocol } from '../ports/streams.ts';
+import { messageCodec } from '../wire/codec.ts';
+import { key16 } from '../wire/schemas.ts';
+
+/**
+ * Tells a PoP that the origin lacks a file. If the PoP has a stale replica that may outlive that, it asks the origin itself.
+ * It replies whether it now offers the file.
+ */
+export const REMOVAL_PROTOCOL = streamProtocol({
+  name: 'removal',
+  id: '/presage/removal/1',
+  concurrency: 64,
+  request: messageCodec(
+    'removal',
+    key16,
+    (file: Key16) => idBytes(file),
+    (file) => file,
+  ),
+  reply: messageCodec(
+    'removal reply',
+    v.boolean(),
+    (isKept: boolean) => isKept,
+    (isKept) => isKept,
+  ),
+});
