@@ -7,12 +7,19 @@ import { type Kind, type Software, TRAIT_NAMES, type Trait } from './software.ts
 const REQUESTS_MIN = 20;
 /**
  * For each preset, the share of the avoidable waits that must reveal its software, and the traits of sites that it could
- * break. `npm` and `static` give a lifetime to every path, so the site must have little else.
+ * break. A preset that gives a lifetime to every path, or to every archive, needs a site that has little else.
  */
 const PRESETS: Record<Software, { readonly share: number; readonly unless: readonly Trait[] }> = {
   wordpress: { share: 0.5, unless: [] },
   apt: { share: 0.5, unless: ['sessions'] },
   npm: { share: 0.9, unless: ['sessions', 'repository'] },
+  pypi: { share: 0.9, unless: ['sessions'] },
+  maven: { share: 0.9, unless: ['sessions'] },
+  rpm: { share: 0.5, unless: ['sessions'] },
+  conda: { share: 0.5, unless: ['sessions'] },
+  cargo: { share: 0.9, unless: ['sessions'] },
+  go: { share: 0.5, unless: ['sessions'] },
+  nextjs: { share: 0.5, unless: [] },
   hls: { share: 0.5, unless: ['sessions'] },
   static: { share: 0.9, unless: TRAIT_NAMES },
 };
@@ -79,8 +86,9 @@ export function propose(
   site: { readonly hasPreset: boolean; readonly listsHeaders?: boolean },
 ): Proposal[] {
   const groups = avoidableOf(record);
-  const preset = site.hasPreset ? undefined : recognise(groups, record.traits);
-  const covered = groups.filter((group) => preset && isHelpedByPreset(group) && group.signs.has(preset));
+  const { preset, covered } = site.hasPreset
+    ? { preset: undefined, covered: [] as Group[] }
+    : presetFor(record);
   const proposals = groups.flatMap((group) =>
     covered.includes(group) ? [] : rulesFor(group, record.traits),
   );
@@ -95,12 +103,23 @@ export function propose(
   }
   const harmless = new Map([...record.headers].filter(([name]) => HARMLESS_HEADER.test(name)));
   // Lists are not merged, so a second one would hide the first, or have no effect.
-  if (harmless.size > 0 && !site.listsHeaders)
+  if (harmless.size > 0 && !site.listsHeaders && preset !== 'cargo' && preset !== 'nextjs')
     proposals.push({ kind: 'headers', names: [...harmless.keys()].sort(), cost: costOf(harmless.values()) });
   return proposals.sort((a, b) => b.cost.waitMs - a.cost.waitMs);
 }
 
 const isHelpedByPreset = ({ reason }: Group): boolean => ['no-lifetime', 'reload', 'cookie'].includes(reason);
+
+/** Returns the preset for a site, and the groups that it concerns. */
+function presetFor(record: SiteRecord): { preset: Software | undefined; covered: Group[] } {
+  const groups = avoidableOf(record);
+  const preset = recognise(groups, record.traits);
+  if (preset && preset !== 'nextjs')
+    return { preset, covered: groups.filter((group) => isHelpedByPreset(group) && group.signs.has(preset)) };
+  // Next.js needs its preset even if no wait is avoidable, because its pages stay old for a year.
+  const covered = [...record.groups.values()].filter(({ signs }) => signs.has('nextjs'));
+  return { preset: covered.length > 0 ? 'nextjs' : undefined, covered };
+}
 
 function recognise(groups: readonly Group[], traits: ReadonlySet<Trait>): Software | undefined {
   const signs = new Map<Software, number>();

@@ -98,7 +98,7 @@ export class WaitLedger {
     const record = this.#recordOf(wait.site, now);
     learn(record, seen);
     const group = this.#groupOf(record, reason, path);
-    const software = status < 300 && group.pattern ? softwareOf(seen) : undefined;
+    const software = status < 300 ? signOf(group, seen) : undefined;
     const hasCookie = cookies !== NO_COOKIES;
     const costs = [group, ...unkeyedCosts(record, seen)];
     return {
@@ -162,6 +162,12 @@ export class WaitLedger {
     this.#groups += 1;
     return group;
   }
+}
+
+/** A repository has more folders than there are groups. Only `static` needs the evidence of a group with a pattern. */
+function signOf({ pattern, reason }: Group, seen: Seen): Software | undefined {
+  const software = reason === 'bypass' || reason === 'method' ? undefined : softwareOf(seen);
+  return software !== 'static' || pattern ? software : undefined;
 }
 
 function learn({ traits, cookies }: SiteRecord, seen: Seen): void {

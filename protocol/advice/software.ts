@@ -29,6 +29,23 @@ const SIGNS = {
   npm: ({ path, field, userAgent }) =>
     (path.includes('/-/') && path.endsWith('.tgz')) ||
     (/^(p?npm|yarn)\//.test(userAgent) && isType(field, /json/)),
+  pypi: ({ path, userAgent }) =>
+    /^(pip|uv|poetry|pdm)\//i.test(userAgent) || /\.whl(\.metadata)?$/.test(path),
+  maven: ({ path, userAgent }) =>
+    /^(apache-maven|gradle|coursier)\//i.test(userAgent) ||
+    /(\/maven-metadata\.xml|\.pom)(\.\w+)?$|\.jar\.sha1$/.test(path),
+  rpm: ({ path, field }) => !isPage(field) && /\.d?rpm$|\/repodata\//.test(path),
+  conda: ({ path, field }) =>
+    !isPage(field) &&
+    /\.conda$|repodata(\.json|_shards)|\/(noarch|(linux|osx|win)-\w+)\/[^/]+\.tar\.bz2$/.test(path),
+  cargo: ({ path, userAgent }) => /^cargo[ /]/.test(userAgent) || path.endsWith('.crate'),
+  go: ({ path, field }) => !isPage(field) && /\/@v\/|\/@latest$/.test(path),
+  // An exported site has the same paths, but not the headers of the server.
+  nextjs: ({ path, field }) =>
+    (path.includes('/_next/static/') && /immutable/.test(field('cache-control') ?? '')) ||
+    field('x-nextjs-cache') !== undefined ||
+    field('x-powered-by') === 'Next.js' ||
+    /next-router-/i.test(field('vary') ?? ''),
   hls: ({ path, field }) => /\.(m3u8|mpd|m4s)$/.test(path) || isType(field, /^video\/mp2t/i),
   static: ({ field }) => field('last-modified') !== undefined,
 } as const satisfies Record<string, Sign>;
@@ -83,7 +100,7 @@ const TRAITS = {
   writes: ({ method, status }) => !READS.has(method) && !UNSUPPORTED.has(status),
   generated: ({ field, status }) =>
     status === 200 && isPage(field) && (field('last-modified') ?? field('etag')) === undefined,
-  /** A repository for which there is no preset. */
+  /** A repository other than those of apt and npm. */
   repository: ({ path, status, userAgent }) =>
     status < 400 && (PACKAGE_CLIENT.test(userAgent) || INDEX.test(path) || isPackage(path)),
 } as const satisfies Record<string, Sign>;

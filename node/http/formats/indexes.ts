@@ -11,6 +11,7 @@ import {
   noIndex,
   type Probe,
 } from './listing.ts';
+import { isProjectPage, repositoryParser } from './repositories.ts';
 import { type Body, decompressed } from './text.ts';
 
 /** Maximum size of an index, both before and after decompression, bytes. A sitemap may have 50 MiB. */
@@ -24,11 +25,13 @@ const UNKNOWN_PACKERS = { '425a68': 'bzip2', '04224d18': 'lz4', '5d0000': 'lzma'
 
 /** Returns the value of Accept with which to request an index. A registry withholds the types that it does not name. */
 export const acceptOfIndex = (path: string): string =>
-  isManifest(path) ? MANIFEST_TYPES : 'application/vnd.npm.install-v1+json, */*;q=0.8';
+  isManifest(path)
+    ? MANIFEST_TYPES
+    : `${isProjectPage(path) ? 'text/html' : 'application/vnd.npm.install-v1+json'}, */*;q=0.8`;
 
 /**
  * Yields the files that an index names: a feed, a sitemap or sitemap index, apt's `InRelease`, `Release` or `Packages`, the
- * document of an npm package, or a manifest of a container registry. It may be compressed with gzip, xz or zstd.
+ * index of another package repository, or a manifest of a container registry. It may be compressed with gzip, xz or zstd.
  *
  * Each list is the result of one short step, so the caller can pause between them. Throws `INPUT_MALFORMED` if the body
  * is no such index, is incomplete, or exceeds a limit; the files before that may have been yielded.
@@ -38,11 +41,12 @@ export async function* readIndex(
   headers: Fields,
   body: Body,
   probe?: Probe,
+  ownParser?: Listed['parser'],
 ): AsyncGenerator<Listed[]> {
   try {
     const decoded = decompressed(bounded(body), codingOf(headers));
     const { start, whole } = await peek(bounded(await unpacked(bounded(decoded))));
-    let parser: IndexParser | undefined;
+    let parser = ownParser?.();
     let count = 0;
     const encoding = encodingOf(start, headers);
     const decoder = new TextDecoder(encoding);
@@ -65,6 +69,8 @@ export async function* readIndex(
 /** Goes by the content, because origins send all kinds of media types. Parsers are loaded on first use. */
 async function parserFor(url: string, text: string, probe: Probe | undefined): Promise<IndexParser> {
   const { pathname } = new URL(url);
+  const ofRepository = await repositoryParser(url, text);
+  if (ofRepository) return ofRepository;
   if (text.startsWith('<')) return (await import('./feeds.ts')).feedParser(url);
   if (text.startsWith('{') && isManifest(pathname)) return (await import('./oci.ts')).manifestParser(url);
   if (text.startsWith('{') && isJsonFeed(text)) return (await import('./feeds.ts')).jsonFeedParser(url);

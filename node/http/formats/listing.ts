@@ -19,6 +19,10 @@ export interface Listed {
   readonly fields?: Fields | undefined;
   /** Time of the last change, as a sitemap spells it. */
   readonly modified?: string | undefined;
+  /** A text that changes whenever an index must be read again, if it has no hash. */
+  readonly revision?: string;
+  /** The parser for an index that has a meaning only together with the one that names it. */
+  readonly parser?: () => IndexParser;
   /** Other forms of an index, which clients try in this order if the origin lacks this one. */
   readonly fallbacks?: readonly Listed[];
   /** Whether a mirror may leave this index out, like the packages of an architecture. */
@@ -45,6 +49,10 @@ export interface IndexParser {
 
 /** Characters of an index that are parsed in one step. */
 export const INDEX_STEP = 8_192;
+
+/** The usual values of `Listed.fields` for package managers. */
+export const UNCODED: Fields = [['accept-encoding', 'identity']];
+export const GZIPPED: Fields = [['accept-encoding', 'gzip']];
 
 /** The value of Accept for a manifest. */
 export const MANIFEST_TYPES = [
@@ -79,12 +87,12 @@ export function hashOf(algorithm: string, hex = ''): NamedHash | undefined {
 export const sizeOf = (text = ''): number | undefined => (/^\d{1,15}$/.test(text) ? Number(text) : undefined);
 
 /** Returns a parser that calls `read` for each line, and at the end for an empty one. */
-export function byLines(read: (line: string) => Listed[]): IndexParser {
+export function byLines(read: (line: string) => Listed[], lineMax = LINE_MAX): IndexParser {
   let rest = '';
   const write = (piece: string) => {
     const lines = (rest + piece).split('\n');
-    rest = (lines.pop() ?? '').slice(0, LINE_MAX);
-    return lines.flatMap((line) => read(line.slice(0, LINE_MAX).trimEnd()));
+    rest = (lines.pop() ?? '').slice(0, lineMax);
+    return lines.flatMap((line) => read(line.slice(0, lineMax).trimEnd()));
   };
   return { write, end: () => write('\n\n') };
 }

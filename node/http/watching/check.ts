@@ -275,7 +275,13 @@ export class Check {
     const earlier = last && (await this.#inSteps(Names.unpack(last.names)));
     const url = `${this.#scheme}://${key}`;
     const comparison = new Comparison(this.#site, url, { names: earlier, isNew, moved: this.#moved });
-    for await (const files of readIndex(url, response.headers, verified(response, listed), this.#probe)) {
+    for await (const files of readIndex(
+      url,
+      response.headers,
+      verified(response, listed),
+      this.#probe,
+      listed?.parser,
+    )) {
       for (const file of this.#withoutUnusedLists(files)) comparison.add(file);
       await this.#pause();
     }
@@ -382,8 +388,8 @@ export class Check {
 const UNREAD = Uint8Array.of(0, 0, 0, 0);
 
 /** A date without a time would hide the second change of a day. */
-const revisionOf = ({ hash: stated, modified }: Listed): string | undefined =>
-  stated?.hex ?? (modified?.includes('T') ? modified : undefined);
+const revisionOf = ({ hash: stated, revision, modified }: Listed): string | undefined =>
+  stated?.hex ?? revision ?? (modified?.includes('T') ? modified : undefined);
 
 const wasRead = (version: IndexVersion | undefined): boolean =>
   !!version && Buffer.compare(version.names, UNREAD) !== 0;

@@ -85,7 +85,7 @@ export class Comparison {
   #addIndex(file: File): boolean {
     const path = stablePathOf(file, this.#url.href);
     // Manifests are excepted by their digests only so that they are not watched on their own.
-    if (!isManifest(path) && isExcepted(this.#site, path)) return false;
+    if (!isManifest(path) && !file.parser && isExcepted(this.#site, path)) return false;
     if (this.indexes.length < INNER_MAX) this.indexes.push(file);
     else this.#remark ??= TOO_MANY_INDEXES;
     // A copy of any other index would soon be outdated.

@@ -10,6 +10,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { rulesOf } from '../../../protocol/sites/ruling.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import { candidateOf } from '../../../protocol/sites/tried-rules.ts';
+import { presetText } from '../../cluster/presets.ts';
 import { counted, percent, printable, span, table } from '../../platform/terminal.ts';
 import { type CheckSource, checkResults, printChecks } from '../results/checks.ts';
 import { choice, count, limit, list, nullable, number, text } from '../results/fields.ts';
@@ -206,8 +207,10 @@ function describePreset({ preset, cookies }: Proposal & { kind: 'preset' }, site
   const notes = [
     `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset} --trial on.`,
   ];
+  if (preset === 'nextjs')
+    notes.push('It saves few waits. It keeps pages current, and those behind middleware private.');
   if (
-    preset === 'apt' &&
+    /^originHost =/m.test(presetText(preset)) &&
     site.originHost === undefined &&
     !rulesOf(site).some((rule) => 'originHost' in rule)
   )

@@ -9,7 +9,9 @@ import { readIndex } from '../../../node/http/formats/indexes.ts';
 import { MemberFinder } from '../../../node/http/formats/json-members.ts';
 import { scanLinks } from '../../../node/http/formats/links.ts';
 import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/formats/outline.ts';
+import { importsOf } from '../../../node/http/formats/scripts.ts';
 import * as indexes from '../../index-samples.ts';
+import { REPOSITORIES, readRepository } from '../../repository-samples.ts';
 import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
@@ -74,6 +76,18 @@ export const scannerTargets: readonly Target[] = [
   },
   indexTarget('apt', '/dists/a/InRelease', [indexes.RELEASE]),
   indexTarget('packages', '/dists/a/Packages', [indexes.PACKAGES]),
+  ...Object.entries(REPOSITORIES).map(
+    ([name, { path, text }]): Target => ({
+      ...indexTarget(name, path, [text]),
+      run: async (input) => (await readRepository(path, textOf(input))).length,
+    }),
+  ),
+  {
+    name: 'scan-script',
+    shape: 'text',
+    seeds: [bytesOf('import("./a-12345678.js"); ["assets/b.css", `/c.wasm`]')],
+    run: async (input) => (await importsOf('http://site.test/assets/a.js', [input])).length,
+  },
   indexTarget('npm', '/a', [indexes.PACKUMENT]),
   {
     ...indexTarget('members', '', [indexes.PACKUMENT]),

@@ -40,7 +40,7 @@ export class Relay {
     await once(relay.#server.listen(0, address), 'listening');
     stage.defer(() => {
       relay.#server.close();
-      for (const socket of relay.#sockets) socket.destroy();
+      relay.cut();
     });
     return relay;
   }
@@ -52,6 +52,11 @@ export class Relay {
 
   get url(): string {
     return `http://${this.host}`;
+  }
+
+  /** Closes all connections. */
+  cut(): void {
+    for (const socket of this.#sockets) socket.destroy();
   }
 
   #join(client: Socket): void {

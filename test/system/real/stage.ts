@@ -17,6 +17,8 @@ process.on('exit', () => {
 });
 
 interface Options {
+  /** Ends a server. Default: SIGTERM. */
+  readonly signal?: NodeJS.Signals;
   readonly cwd?: string;
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -55,7 +57,7 @@ export class Stage {
     await once(child, 'spawn');
     running.add(child);
     const exited = once(child, 'exit').finally(() => running.delete(child));
-    this.defer(() => child.kill() && exited);
+    this.defer(() => child.kill(options.signal) && exited);
     await until(`${program} listens`, () => !running.has(child) || accepts(port));
     if (!running.has(child)) throw new Error(`${program} has ended\n${output}`);
   }

@@ -172,7 +172,7 @@ describe('A repository', () => {
       '/packages/a-1.0-py3-none-any.whl /packages/b-2-py3-none-any.whl',
       '/packages/*.whl',
     ],
-    ['/noarch/repodata.json.zst', '/noarch/a-1-0.conda /noarch/b-1-0.conda', '/noarch/*.conda'],
+    ['/noarch/repodata.json.zst', '/noarch/a-1-0.conda /noarch/b-1-0.conda', 'conda'],
     [
       '/org/a/maven-metadata.xml /org/a/1/a-1.jar.sha1',
       '/org/a/1/a-1.jar /org/b/2/b-2.jar',
@@ -180,18 +180,14 @@ describe('A repository', () => {
     ],
     ['/org/a/1-SNAPSHOT/a-1-SNAPSHOT.jar', '/org/a/maven-metadata.xml', ''],
     ['/config.json /se/rd/serde', '/crates/a/a-1.0.0.crate /crates/b/b-1.0.0.crate', '/crates/*.crate'],
-    [
-      '/m.test/a/@latest /m.test/a/@v/list /m.test/a/@v/main.info',
-      '/m.test/a/@v/v1.0.0.zip',
-      '/m.test/a/@v/v1.0.0.zip',
-    ],
+    ['/m.test/a/@latest /m.test/a/@v/list /m.test/a/@v/main.info', '/m.test/a/@v/v1.0.0.zip', 'go'],
     [
       '/repodata/repomd.xml /repodata/repomd.xml.asc /p/latest.rpm',
       '/p/a-1-1.noarch.rpm /p/b-1-1.noarch.rpm',
-      '/p/a-1-1.noarch.rpm /p/b-1-1.noarch.rpm',
+      'rpm',
     ],
     ['/unknown/index /unknown/index.sig', '/unknown/a.pkg', ''],
-  ])('with %s gets rules only for its packages', (indexes, packages, proposed) => {
+  ])('with %s gets its preset, or rules only for its packages', (indexes, packages, proposed) => {
     for (const reason of ['no-lifetime', 'reload'] as const) {
       const fields = indexes.includes('.html') ? { ...FILE, ...PAGE } : FILE;
       const visits = new Visits()
@@ -245,12 +241,25 @@ describe('propose', () => {
     ['/debian/pool/main/a/app_1_amd64.deb', FILE, 'apt'],
     ['/dists/stable/InRelease', FILE, 'apt'],
     ['/app/-/app-1.0.0.tgz', {}, 'npm'],
+    ['/packages/a-1-py3-none-any.whl', FILE, 'pypi'],
+    ['/org/a/1/a-1.pom.sha1', FILE, 'maven'],
+    ['/crates/a-1.0.0.crate', FILE, 'cargo'],
+    ['/about', { ...PAGE, 'x-nextjs-cache': 'HIT' }, 'nextjs'],
+    ['/_next/static/chunks/a.js', FILE, 'static'],
     ['/film/7.ts', { ...FILE, 'content-type': 'video/mp2t' }, 'hls'],
     ['/index.html', { ...FILE, ...PAGE }, 'static'],
   ])('recognises the software behind %s', (path, fields, preset) => {
     expect(new Visits().fetch(path, { fields }, 2).proposals).toMatchObject([
       preset ? { kind: 'preset', preset } : { kind: 'lifetime' },
     ]);
+  });
+
+  it('recognises a repository with more folders than groups, and Next.js without an avoidable wait', () => {
+    const visits = new Visits();
+    for (let count = 0; count < 500; count += 1) visits.fetch(`/org${count}/a/1/a-1.pom`);
+    expect(visits.proposed).toEqual(['maven']);
+    const fields = { 'x-nextjs-cache': 'HIT' };
+    expect(new Visits().fetch('/', { reason: 'first', fields }).proposed).toEqual(['nextjs']);
   });
 
   it('proposes no preset for a few signs, for changing files, or if the site has one', () => {

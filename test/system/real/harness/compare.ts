@@ -104,6 +104,8 @@ class Sites {
           direct: direct.sights,
           oracle: new Oracle(door, site.origin, site.toml !== ''),
           origin: site.origin,
+          hasPreset: site.toml.startsWith('preset'),
+          check: async () => pops[0]?.rpc('purge', { url: `${door.url}/nothing` }),
           purge: async () => pops[0]?.rpc('purge', { all: true, site: site.id, soft: true, wait: true }),
         });
       } else run = new Run(stage, door, () => origin.port);
@@ -151,7 +153,7 @@ export function compare(all: readonly Program[]): void {
         const cells: string[] = [];
         const runIn = async (mode: string) => {
           const site = sites.of(program, mode);
-          const { faults, repeated } = await sites.run(program, built, { site, direct });
+          const { faults, repeated, novel } = await sites.run(program, built, { site, direct });
           expect
             .soft(faults.length, [`${mode} ${site.toml}`, ...faults.slice(0, 20), 'faults'].join('\n'))
             .toBe(0);
@@ -161,6 +163,7 @@ export function compare(all: readonly Program[]): void {
           cells.push(
             `${mode} ${repeated.origin}/${repeated.clients}, ${Math.round(repeated.bytes / 1000)} kB`,
           );
+          if (novel.files > 0) cells.push(`hits for new files ${novel.hits}/${novel.files}`);
         };
 
         await runIn('default');

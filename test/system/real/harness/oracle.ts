@@ -98,7 +98,17 @@ export class Oracle {
       const earlier = [...this.#carriers.values()].filter(
         ({ at, target }) => at < request.at && target === request.target,
       );
-      return areUnshareable(earlier) ? 'made up, although no response was shareable' : undefined;
+      // A lazy script is prefetched, and its first client may come only after a deploy has removed it.
+      const wasPrefetched = this.#origin.requests.some(
+        (got) =>
+          got.at < (earlier[0]?.at ?? 0) &&
+          got.target === request.target &&
+          got.response?.status === 200 &&
+          !isUnshareable(got),
+      );
+      return areUnshareable(earlier) && !wasPrefetched
+        ? 'made up, although no response was shareable'
+        : undefined;
     }
     // The slices of a file have the headers of their client.
     if (!this.#clients.some((sent) => sent.at < request.at && pathOf(sent) === pathOf(request)))

@@ -7,6 +7,8 @@ import type { Oracle } from './oracle.ts';
 
 /** How long other PoPs may take to follow a write, on a busy machine. It is less than the lifetimes of the presets. */
 const SOON_MS = 30_000;
+/** Time after which the presets for repositories and Next.js must show a change. */
+const LATER_MS = 40_000;
 /** How long the origin must get no request, before the work that a step has caused counts as done. */
 const QUIET_MS = 300;
 
@@ -22,7 +24,10 @@ export interface Comparison {
   readonly oracle: Oracle;
   /** The relay in front of the origin. */
   readonly origin: Relay;
+  readonly hasPreset?: boolean;
   purge(): Promise<unknown>;
+  /** Lets the PoPs check their watched indexes now, and purges nothing that exists. */
+  check?(): Promise<unknown>;
 }
 
 /** A person at one PoP. */
@@ -50,6 +55,8 @@ export class Run {
   readonly faults: string[] = [];
   /** Requests in the second steps of `twice`, and the bytes that the origin sent in them. */
   readonly repeated = { origin: 0, clients: 0, bytes: 0 };
+  /** In the steps of `later`, the files that no client had requested before, and the hits among them. */
+  readonly novel = { files: 0, hits: 0 };
   readonly #door: Relay;
   readonly #portOf: (pop: number) => number;
   readonly #comparison: Comparison | undefined;
@@ -111,6 +118,32 @@ export class Run {
         return this.#judge(name, value);
       this.#comparison.oracle.excuse();
     }
+  }
+
+  /** Takes a step less than a minute after `publish`. Under a preset, it and all further steps must see the change. */
+  async later(name: string, user: User, work: Work): Promise<void> {
+    if (this.#comparison?.hasPreset) {
+      await this.#comparison.check?.();
+      await sleep(LATER_MS);
+      this.#isAhead = false;
+    }
+    const known = new Set(this.#door.requests.map(({ target }) => target));
+    await this.step(name, user, work);
+    for (const { target, response } of this.#door.requests) {
+      if (known.has(target) || response?.status !== 200) continue;
+      this.novel.files += 1;
+      if (response.headers['cache-status']?.includes('; hit')) this.novel.hits += 1;
+    }
+  }
+
+  /** Under a preset, takes a step that would fail directly, and so states its own expectation. Open tabs move to the user's PoP. */
+  async better(name: string, user: User, work: Work, expected: unknown): Promise<void> {
+    if (!this.#comparison?.hasPreset) return;
+    this.#door.cut();
+    const value = await this.#see(name, user, work);
+    this.#comparison.oracle.excuse();
+    if (!isDeepStrictEqual(value, expected))
+      this.faults.push(`${name}: the user saw ${print(value)}, instead of ${print(expected)}`);
   }
 
   /** Changes the origin, and does not tell the cluster. */

@@ -26,6 +26,25 @@ export async function newPage(browser: Browser, baseURL: string): Promise<Page> 
   return page;
 }
 
+/** Opens a page, and returns a function that presses its button, closes it, and returns the title that this has set. */
+export async function openTab(
+  browser: Browser,
+  baseURL: string,
+  path: string,
+): Promise<() => Promise<string>> {
+  const page = await newPage(browser, baseURL);
+  await page.goto(path, { waitUntil: 'networkidle' });
+  return async () => {
+    await page.getByRole('button').click();
+    await page.waitForFunction('document.title.startsWith("Lazy")');
+    return page.title().finally(() => page.context().close());
+  };
+}
+
+/** The handler for that button. It loads a script that nothing else requests. */
+export const LOAD_LAZILY = `() => import('./lazy.js').then(({ edition }) => edition, String)
+  .then((text) => { document.title = 'Lazy ' + text; })`;
+
 /** A visitor who keeps cookies, and requests only what a test names. */
 export class Reader {
   readonly cookies = new Map<string, string>();

@@ -12,10 +12,7 @@ export const cargo = repository({
   name: 'cargo',
   needs: ['cargo', 'tar'],
   long: true,
-  rules: `rules = [
-    { path = ["*.crate"], lifetime = "30d" },
-    { lifetime = { 200 = "1m", 404 = "10s" } },
-  ]`,
+  preset: 'cargo',
   async add(stage, root, version) {
     for (const name of packagesOf(version)) {
       const [cwd, vers] = [stage.folder('crate'), `1.${version}.0`];

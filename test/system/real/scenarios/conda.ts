@@ -9,10 +9,7 @@ export const conda = repository({
   name: 'micromamba',
   needs: ['micromamba', 'tar', 'bzip2'],
   long: true,
-  rules: `rules = [
-    { path = ["*.conda", "*.tar.bz2"], lifetime = "30d" },
-    { lifetime = { 200 = "1m", 404 = "1m" } },
-  ]`,
+  preset: 'conda',
   async add(stage, root, version) {
     const old = version > 1 && readFileSync(join(root, 'channel/noarch/repodata.json'), 'utf8');
     const packages: Record<string, object> = old ? JSON.parse(old).packages : {};

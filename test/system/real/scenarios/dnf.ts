@@ -18,7 +18,7 @@ function specOf(version: number): string {
     ...dependenciesOf(name).map((other) => `Requires: ${other}`),
     `%description -n ${name}\n%files -n ${name}\n/${name}`,
   ]);
-  const head = `Name: all\nVersion: ${version}\nRelease: 1\nSummary: test\nLicense: MIT\nBuildArch: noarch`;
+  const head = `Name: all\nVersion: ${version}+git\nRelease: 1\nSummary: test\nLicense: MIT\nBuildArch: noarch`;
   return [head, '%description', '%install', 'cp %{_topdir}/files/* %{buildroot}', ...sections, ''].join('\n');
 }
 
@@ -26,10 +26,7 @@ function specOf(version: number): string {
 export const dnf = repository({
   name: 'dnf',
   needs: ['dnf', 'rpmbuild', 'createrepo_c', 'gpg'],
-  rules: `rules = [
-    { path = ["*/repomd.xml*"], lifetime = "0s" },
-    { path = ["*.rpm", "*/repodata/*"], lifetime = "30d" },
-  ]`,
+  preset: 'rpm',
   async add(stage, root, version) {
     const SOURCES = stage.folder('sources');
     const env = await signingEnvironment(stage);

@@ -7,10 +7,7 @@ export const go = repository({
   name: 'Go proxy',
   needs: ['go', 'zip'],
   long: true,
-  rules: `rules = [
-    { path = ["*/@v/v*.zip", "*/@v/v*.mod"], lifetime = "30d" },
-    { lifetime = { 200 = "1m", 404 = "1m" } },
-  ]`,
+  preset: 'go',
   async add(stage, root, version) {
     const tags = Array.from({ length: version }, (_, index) => `v1.${index + 1}.0`);
     const tag = `v1.${version}.0`;

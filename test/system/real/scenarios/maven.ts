@@ -18,10 +18,7 @@ export const maven = repository({
   name: 'Maven',
   long: true,
   needs: ['mvn', 'zip'],
-  rules: `rules = [
-    { path = ["*/maven-metadata.xml*", "*-SNAPSHOT/*"], lifetime = "0s" },
-    { lifetime = { 200 = "30d", 404 = "1m" }, ignore = ["reload"] },
-  ]`,
+  preset: 'maven',
   async add(stage, root, version) {
     const add = (path: string, content: Buffer | string) =>
       writeFiles(root, { [path]: content, [`${path}.sha1`]: hashOf(content, 'sha1') });

@@ -2,10 +2,10 @@ import { cpSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { freePort } from '../../../ports.ts';
-import { NPM_PACKAGES } from '../../../programs.ts';
+import { IS_LONG, NPM_PACKAGES } from '../../../programs.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
-import { launchChromium, newPage } from '../programs/browsers.ts';
+import { LOAD_LAZILY, launchChromium, newPage, openTab } from '../programs/browsers.ts';
 import { Stage, writeFiles } from '../stage.ts';
 
 const env = { NEXT_TELEMETRY_DISABLED: '1' };
@@ -29,6 +29,8 @@ const SOURCES = {
   'app/layout.js': `import Link from 'next/link';
     export default ({ children }) => <html><body><Link href="/members">Members</Link>{children}</body></html>;`,
   'app/members/page.js': 'export default () => <h1>For members</h1>;',
+  'app/tab/page.js': `'use client';
+    export default () => <button onClick={${LOAD_LAZILY}}>More</button>;`,
   'app/me/page.js': `import { cookies } from 'next/headers';
     export default async () => <h1>Hello {(await cookies()).get('session')?.value ?? 'guest'}</h1>;`,
   'app/page.js': `import { readFileSync, writeFileSync } from 'node:fs';
@@ -49,7 +51,11 @@ const SOURCES = {
 /** Returns a folder with the built application. Each build gives the server action another id. */
 async function build(stage: Stage, title: string): Promise<string> {
   const cwd = stage.folder('next');
-  writeFiles(cwd, { ...SOURCES, 'title.txt': title });
+  writeFiles(cwd, {
+    ...SOURCES,
+    'title.txt': title,
+    'app/tab/lazy.js': `export const edition = '${title}';`,
+  });
   symlinkSync(NPM_PACKAGES, join(cwd, 'node_modules'));
   await stage.run('next', ['build'], { cwd, env });
   return cwd;
@@ -58,6 +64,7 @@ async function build(stage: Stage, title: string): Promise<string> {
 export const next = program({
   name: 'Next.js',
   needs: ['next', 'chromium'],
+  preset: 'nextjs',
   async build(stage) {
     const [browser, first] = await Promise.all([launchChromium(stage), build(stage, 'First edition')]);
     return { browser, first, second: await build(stage, 'Second edition') };
@@ -70,12 +77,17 @@ export const next = program({
       await server.close();
       const cwd = server.folder('next');
       cpSync(edition, cwd, { recursive: true });
-      await server.serve(port, 'next', ['start', '-H', '127.0.0.1', '-p', String(port)], { cwd, env });
+      // After SIGTERM, Next.js waits for the unused connections of open tabs.
+      await server.serve(port, 'next', ['start', '-H', '127.0.0.1', '-p', String(port)], {
+        cwd,
+        env,
+        signal: 'SIGKILL',
+      });
     };
     await install(built.first);
     return { ...built, port, install };
   },
-  async scenario(run, { browser, second, install }) {
+  async scenario(run, { browser, first, second, install }) {
     const [ann, bob, eve] = run.users;
     /** Opens a page in a new profile, acts, and returns the heading at the end. */
     const visit = (path: string, act?: (page: Page) => Promise<unknown>) => async (user: User) => {
@@ -117,10 +129,22 @@ export const next = program({
     await run.step('read', bob, read('/'));
     for (const user of [ann, eve]) await run.soon('read', user, read('/'));
 
+    const movers = IS_LONG ? [bob, eve, ann] : [bob];
+    const tabs: (() => Promise<string>)[] = [];
+    for (const _ of movers)
+      await run.step('open a tab', ann, async () => tabs.push(await openTab(browser, run.url, '/tab')));
     await run.publish(() => install(second));
     await run.step('read', eve, read('/'));
+    if (IS_LONG) await run.later('read', eve, read('/'));
     await run.deploy();
+    for (const user of movers) await run.better('use an old tab', user, tabs.pop()!, 'Lazy First edition');
     await run.step('read', ann, read('/'));
     await run.step('Eve renames', eve, visit('/', rename('Best title')));
+    if (!IS_LONG) return;
+    await run.step('open a tab', eve, async () => tabs.push(await openTab(browser, run.url, '/tab')));
+    // A rollback
+    await run.deploy(() => install(first));
+    await run.better('use an old tab', bob, tabs.pop()!, 'Lazy Second edition');
+    await run.step('use a new tab', eve, async () => (await openTab(browser, run.url, '/tab'))());
   },
 });

@@ -18,10 +18,7 @@ const PIP = '/usr/bin/pip3';
 export const pip = repository({
   name: 'pip',
   needs: [PIP, 'zip'],
-  rules: `rules = [
-    { path = ["/packages/*"], lifetime = "30d", ignore = ["reload"] },
-    { lifetime = { 200 = "1m", 404 = "10s" }, ignore = ["reload"] },
-  ]`,
+  preset: 'pypi',
   async add(stage, root, version) {
     const wheels = join(root, 'packages');
     mkdirSync(wheels, { recursive: true });

@@ -34,9 +34,7 @@ export const hashesOf = (directory: string, pattern?: RegExp): string[] =>
     (name) => `${name} ${hashOf(readFileSync(join(directory, name))).slice(0, 12)}`,
   );
 
-interface Repository extends Pick<Program, 'name' | 'needs' | 'long'> {
-  /** Rules that an operator would write. */
-  readonly rules: string;
+interface Repository extends Pick<Program, 'name' | 'needs' | 'long' | 'preset' | 'rules'> {
   /** Adds a version to a folder that has the earlier ones. */
   add(stage: Stage, root: string, version: number): unknown;
   /** Returns further directives for nginx. */
@@ -47,43 +45,60 @@ interface Repository extends Pick<Program, 'name' | 'needs' | 'long'> {
 
 /**
  * Returns the program for a folder behind nginx, from which users download before and after a new version appears. The
- * clients are slow, so only `npm run test:long` tries the rules and a purge.
+ * clients are slow, so only `npm run test:long` waits for a third version.
  */
-export const repository = ({ add, directives, download, needs, rules, ...rest }: Repository) =>
+export const repository = ({ add, directives, download, needs, ...rest }: Repository) =>
   program({
     ...rest,
-    ...(IS_LONG && { rules }),
     needs: ['nginx', ...needs],
     async build(stage) {
-      const [first, second] = [stage.folder('first'), stage.folder('second')];
-      // The ETag of nginx is a file's size and second, so two versions must not share their second.
-      const backdate = (root: string, time: string) =>
-        stage.run('find', [root, '-type', 'f', '-mtime', '-1', '-exec', 'touch', '-d', time, '{}', '+']);
-      await add(stage, first, 1);
-      await backdate(first, '3 days ago');
-      await stage.run('cp', ['-a', `${first}/.`, second]);
-      await add(stage, second, 2);
-      await backdate(second, '2 days ago');
-      return { first, second };
+      const folders: string[] = [];
+      for (const version of IS_LONG ? [1, 2, 3] : [1, 2]) {
+        const root = stage.folder(`version${version}`);
+        if (version > 1) await stage.run('cp', ['-a', `${folders.at(-1)}/.`, root]);
+        await add(stage, root, version);
+        // The ETag of nginx is a file's size and second, so two versions must not share their second.
+        const time = `${5 - version} days ago`;
+        await stage.run('find', [
+          root,
+          '-type',
+          'f',
+          '-mtime',
+          '-1',
+          '-exec',
+          'touch',
+          '-d',
+          time,
+          '{}',
+          '+',
+        ]);
+        folders.push(root);
+      }
+      return folders;
     },
-    async start({ stage, url, built: { first, second } }) {
+    async start({ stage, url, built }) {
       const links = stage.folder('links');
-      const [root, next] = [join(links, 'root'), join(links, 'next')];
-      symlinkSync(first, root);
-      symlinkSync(second, next);
+      const root = join(links, '1');
+      for (const [index, folder] of built.entries()) symlinkSync(folder, join(links, `${index + 1}`));
       const port = await startNginx(stage, `root ${root}; ${directives?.(stage, url) ?? ''}`);
-      return { port, first, publish: () => renameSync(next, root) };
+      return {
+        port,
+        first: built[0]!,
+        publish: (version: number) => renameSync(join(links, `${version}`), root),
+      };
     },
     async scenario(run, origin) {
       const [ann, bob, eve] = run.users;
       const client = () => download(run.stage, run.url, origin.first);
+      // Each package has an index of its own, so some may be old and others new. The client checks that all files match.
+      const mixed = async () => (await client()).length > 0;
       await run.twice('download', ann, client);
-      await run.publish(origin.publish);
+      await run.publish(() => origin.publish(2));
       // This PoP has nothing, so it could mix old files of a peer with new ones of the origin.
-      await run.step('download', bob, client);
-      await run.step('download', ann, client);
+      for (const user of [bob, ann]) await run.step('download', user, rest.preset ? mixed : client);
       if (!IS_LONG) return;
-      await run.deploy();
-      await run.step('download', eve, client);
+      await run.publish(() => origin.publish(3));
+      await run.later('download', eve, client);
+      await run.step('download', ann, client);
     },
   });

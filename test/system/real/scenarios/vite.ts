@@ -1,8 +1,8 @@
-import { cpSync, readdirSync, rmSync, utimesSync } from 'node:fs';
+import { cpSync, rmSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
-import { launchChromium, newPage } from '../programs/browsers.ts';
+import { LOAD_LAZILY, launchChromium, newPage, openTab } from '../programs/browsers.ts';
 import { startNginx } from '../programs/nginx.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
@@ -11,9 +11,11 @@ async function bundle(stage: Stage, edition: number): Promise<string> {
   const cwd = stage.folder('vite');
   writeFiles(cwd, {
     'index.html': '<!doctype html><title>App</title><script type="module" src="/main.js"></script>',
-    'main.js': `import './style.css'; import('./view.js').then(({ render }) => render());`,
+    'main.js': `import './style.css'; import('./view.js').then(({ render }) => render());
+      onclick = ${LOAD_LAZILY};`,
+    'lazy.js': `export const edition = ${edition};`,
     'style.css': `h1 { order: ${edition} }`,
-    'view.js': `export const render = () => { document.body.innerHTML = '<h1>Edition ${edition} of ' + location.pathname; };`,
+    'view.js': `export const render = () => { document.body.innerHTML = '<h1>Edition ${edition} of ' + location.pathname + '</h1><button>More'; };`,
   });
   await stage.run('vite', ['build'], { cwd });
   return join(cwd, 'dist');
@@ -52,22 +54,23 @@ export const vite = program({
       await page.context().close();
       return heading;
     };
-    // A tab that was open during a deploy asks for it.
-    const view = readdirSync(join(first, 'assets')).find((name) => name.startsWith('view'));
-    const loadView = async (user: User) => (await user.get(`/assets/${view}`)).headers['content-type'];
     const deepLink = async (user: User) => (await user.get('/docs/1.2/install')).text;
 
     await run.twice('visit', ann, visit('/'));
     await run.step('follow a link', bob, deepLink);
+    const tabs: (() => Promise<string>)[] = [];
+    for (const _ of run.users)
+      await run.step('open a tab', ann, async () => tabs.push(await openTab(browser, run.url, '/')));
     await run.publish(() => install(second));
     await run.step('follow a link', bob, deepLink);
     await run.deploy();
     await run.step('visit', eve, visit('/'));
-    await run.step('load the old view', bob, loadView);
+    for (const user of [bob, eve, ann]) await run.better('use an old tab', user, tabs.pop()!, 'Lazy 1');
+    await run.step('open a tab', eve, async () => tabs.push(await openTab(browser, run.url, '/')));
     // A rollback
-    await run.publish(() => install(first));
-    await run.step('load the old view', bob, loadView);
-    await run.deploy();
+    await run.deploy(() => install(first));
+    await run.better('use an old tab', bob, tabs.pop()!, 'Lazy 2');
+    await run.step('use a new tab', bob, async () => (await openTab(browser, run.url, '/'))());
     await run.step('visit', bob, visit('/docs/1.2/install'));
   },
 });
