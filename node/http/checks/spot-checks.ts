@@ -27,6 +27,7 @@ import { Cancellation } from '../messages/cancellation.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { namesFile } from '../semantics/media-types.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
+import { outlives } from '../semantics/removals.ts';
 import { type ResponseHead, withRuledVary } from '../semantics/variants.ts';
 import { ANY_REQUEST, type Chooser, kindOf, kindsOf, ruleBehind } from './picker.ts';
 import { collect, sampleOf, traitsOfRequest } from './samples.ts';
@@ -151,7 +152,9 @@ export class SpotChecks implements Chooser {
     if (!check || check.stored !== hit.source.stored) return hit;
     this.#active += 1;
     check.record.counts.requests += 1;
-    const actual = await this.#fetch(unchangedRequest(this.#context, exchange));
+    const fetched = await this.#fetch(unchangedRequest(this.#context, exchange));
+    // An open page needs the script that a deploy has removed.
+    const actual = fetched && outlives(check.resolved, check.stored, fetched) ? undefined : fetched;
     // The stored body may be gone, or the origin may fail. The check then shows nothing.
     void Promise.resolve(actual && this.#judge(check, actual))
       .catch(() => undefined)

@@ -6,7 +6,7 @@ import type { Reply } from '../cache/reply.ts';
 import type { Source } from '../cache/source.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import { firstOf } from '../semantics/fields.ts';
-import { isRemoval, keepMsOf } from '../semantics/removals.ts';
+import { outlives } from '../semantics/removals.ts';
 import { variantFor } from '../semantics/variants.ts';
 import { originRequest } from './origin-request.ts';
 import { askOrigin, passedReply, type Tap } from './pass.ts';
@@ -54,8 +54,7 @@ async function freshenByHead(
   const { response } = fetched;
   const { headers } = response;
   if (response.status !== 200 || stored.status !== 200 || request.conditional) return;
-  const { key, ruling } = resolved;
-  if (isRemoval(ruling.settings, key, response) && keepMsOf(ruling.settings, key, stored.headers) > 0) return;
+  if (outlives(resolved, stored, response)) return;
   if (variantFor(request.lines, response) !== stored.replica.variant) return;
   const received = (['etag', 'last-modified'] as const)
     .map((name) => [firstOf(headers, name), firstOf(stored.headers, name)] as const)

@@ -41,3 +41,10 @@ export const isRemoval = (
   ((status === 200 || status === 206) && isFallback(key, headers));
 
 export const isRemoved = (headers: Fields): boolean => firstOf(headers, REMOVED_FIELD) !== undefined;
+
+/** Whether a `stored` file is served although the origin has sent this `response`. */
+export const outlives = (
+  { key, ruling: { settings } }: { readonly key: string; readonly ruling: { readonly settings: Settings } },
+  stored: ResponseHead,
+  response: ResponseHead,
+): boolean => isRemoval(settings, key, response) && keepMsOf(settings, key, stored.headers) > 0;

@@ -71,6 +71,12 @@ describe('A script that a deploy has removed', () => {
     expect(await read(1)).toBe('other');
   });
 
+  it('reaches clients with cookies', async () => {
+    await start();
+    await deploy();
+    for (const pop of [1, 0]) expect(await read(pop, VIEW, { headers: ['cookie', 'a=1'] })).toBe('view');
+  });
+
   it('survives a HEAD that the origin answers with its page', async () => {
     await start();
     world.fallback = { body: 'page', type: 'text/html' };
