@@ -99,14 +99,14 @@ export class CompanionCounts {
   }
 
   /**
-   * Calls `visit` with each companion of `resource` and the chance that it follows. Skips pairs that neither `pop` nor
-   * more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent companions.
+   * Calls `visit` with each companion of `resource`, the chance that it follows, and how often it did. Skips pairs that
+   * neither `pop` nor more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent companions.
    */
   forEach(
     resource: number,
     pop: number,
     maxFaulty: number,
-    visit: (companion: number, chance: number) => void,
+    visit: (companion: number, chance: number, visits: number) => void,
   ): void {
     const row = this.#rowOf[resource] ?? NONE;
     if (row === NONE) return;
@@ -115,7 +115,7 @@ export class CompanionCounts {
       const companion = this.#companions[place] ?? NONE;
       const pops = this.#pops[place] ?? 0;
       if (companion !== NONE && ((pops & bitOf(pop)) !== 0 || bitCount(pops) > maxFaulty))
-        visit(companion, (this.#counts[place] ?? 0) / visits);
+        visit(companion, (this.#counts[place] ?? 0) / visits, this.#counts[place] ?? 0);
     }
   }
 

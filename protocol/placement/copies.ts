@@ -160,6 +160,12 @@ export class CopyAccounts {
     return (this.#accounts.get(`${kind} 0`)?.copies ?? 0) - this.countsOf(kind).uses;
   }
 
+  /** Whether clients have used less than half of the bytes of a kind without a reporter. */
+  isMostlyUnused(kind: CopyKind): boolean {
+    const { bytes = 0, usedBytes = 0 } = this.#accounts.get(`${kind} 0`) ?? {};
+    return usedBytes < bytes / 2;
+  }
+
   trustIn(kind: CopyKind, reporter = 0): number {
     return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST[kind];
   }

@@ -227,7 +227,10 @@ export class Worth {
     for (const leader of before) cluster.companions.add(pop, leader, resource);
     const orders: CopyOrder[] = [];
     const trust = this.copies.trustIn('companions');
-    cluster.companions.forEach(resource, pop, cluster.maxFaulty, (companion, follows) => {
+    const isWasteful = this.copies.isMostlyUnused('companions');
+    cluster.companions.forEach(resource, pop, cluster.maxFaulty, (companion, follows, visits) => {
+      // Crawlers leave countless pairs that never recur.
+      if (visits < 2 && isWasteful) return;
       const order = {
         resource: companion,
         kind: 'companions',

@@ -105,6 +105,14 @@ describe('Worth', () => {
     expect(orders).toEqual([[], [1], [1], [1], [1]]);
   });
 
+  it('needs a second visit for a companion while most such copies are unused', () => {
+    const { worth } = createWorth();
+    worth.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 0);
+    const ordersOf = (client: number) =>
+      [0, 1].flatMap((resource) => worth.visit(resource, client, 1)).length;
+    expect([1, 2, 3].map(ordersOf)).toEqual([0, 0, 1]);
+  });
+
   it('orders no copy of a resource that is stored, too large or hardly requested', () => {
     const rate = 1 / 60;
     const request = ({ cluster, worth }: ReturnType<typeof createWorth>) => {
