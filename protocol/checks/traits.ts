@@ -52,10 +52,15 @@ export function traitsOf({ cookies, parameters, header }: Unkeyed): Traits {
 export const traitsBetween = (a: Traits, b: Traits): string[] =>
   [...new Set([...a.keys(), ...b.keys()])].filter((name) => a.get(name) !== b.get(name));
 
-/** Returns the keys of a rule, in TOML, with which requests with a trait no longer get the responses of others. */
-export function remedyFor(trait: string): string {
-  const [kind, name = ''] = trait.split(' ');
-  if (trait === 'header user-agent') return 'header = ["user-agent=*Mobi*"], bypass = true';
-  if (kind === 'header') return `key.headers = ${JSON.stringify([name])}`;
-  return `${kind === 'cookie' ? 'cookie' : 'query'} = ${JSON.stringify([name])}, bypass = true`;
+/** Returns the keys of a rule, in TOML, that keep apart the requests with the first trait, or another of its sort. */
+export function remedyFor(traits: readonly string[]): string {
+  if (traits[0] === 'header user-agent') return 'header = ["user-agent=*Mobi*"], bypass = true';
+  const pairs = traits.filter((trait) => trait !== 'header user-agent').map((trait) => trait.split(' '));
+  const sort = pairs[0]?.[0];
+  const names = pairs
+    .filter(([one]) => one === sort)
+    .map(([, name]) => JSON.stringify(name))
+    .join(', ');
+  if (sort === 'header') return `key.headers = [${names}]`;
+  return `${sort === 'cookie' ? 'cookie' : 'query'} = [${names}], bypass = true`;
 }

@@ -71,12 +71,9 @@ export function verdictOf({ counts, findings }: Results, untested: readonly stri
 }
 
 /** Returns a rule that ends a difference, as an inline table of TOML. Without `path`, it covers the whole site. */
-export function ruleAgainst(
-  { cause, traits: [trait] }: Finding,
-  path: readonly string[],
-): string | undefined {
+export function ruleAgainst({ cause, traits }: Finding, path: readonly string[]): string | undefined {
   const where = path.length > 0 ? `path = ${JSON.stringify(path).replaceAll('","', '", "')}, ` : '';
-  if (cause === 'request' && trait) return `{ ${where}${remedyFor(trait)} }`;
+  if (cause === 'request' && traits.length > 0) return `{ ${where}${remedyFor(traits)} }`;
   return where && (cause === 'token' || cause === 'random') ? `{ ${where}bypass = true }` : undefined;
 }
 

@@ -45,7 +45,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
       origin: origin.url,
       epoch: '3s',
       // Otherwise pop1 might store files as their home PoP, and never copy them.
-      site: 'shield = "off"',
+      site: 'shield = "off"\nrules = [{ name = "close", path = ["/old/*"], respond = 410, trial = true }]',
       flags: (index) => (index === 0 ? ['--rpc', `127.0.0.1:${port}`] : ['--mirror-bandwidth', '128KiB/s']),
     });
     await cluster.meshed();
@@ -75,6 +75,17 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.goto(link.href);
     await shows('h1', 'All 2 PoPs are well.');
     expect(page.url()).toBe(`${link.origin}/#/`);
+    await expectAccessible(page);
+  });
+
+  it('shows what a rule in trial would have broken at another PoP', async () => {
+    // With a cookie, the request is no demand that later views would show.
+    const request = {
+      url: `${cluster.pops[1]?.ready.http}/old/page`,
+      headers: { host: HOST, cookie: 'a=1' },
+    };
+    expect((await http(request)).status).toBe(200);
+    await shows('.checks', /main: close.*wrong.*\/old\/page/s);
     await expectAccessible(page);
   });
 

@@ -1,5 +1,5 @@
 import { parse, stringify } from 'smol-toml';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { presetText } from '../../../node/cluster/presets.ts';
 import type { Result } from '../../../node/rpc/methods/methods.ts';
 import { type CheckResults, printChecks } from '../../../node/rpc/results/checks.ts';
@@ -101,8 +101,11 @@ describe.runIf(IS_LONG)('A wrong rule before real software, on two PoPs', () => 
   /** Starts a fresh origin under rules. Returns a function with which each visitor requests one path. */
   async function begin({ program, paths, join }: Mistake, rules: readonly object[], isJudged = false) {
     if (!builds.has(program)) builds.set(program, await program.build?.(stage));
+    // The PoPs would keep their connections to an origin that is still running.
+    const own = new Stage();
+    onTestFinished(() => own.close());
     const origin: { port: number; publish?: unknown } = await program.start({
-      stage,
+      stage: own,
       url: `http://${HOST}`,
       built: builds.get(program),
     });
