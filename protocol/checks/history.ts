@@ -7,10 +7,12 @@ const OPEN_MAX = 8;
 /** Number of values of a trait with equal responses, after which it is not taken for the cause of a lasting change. */
 const IDLE_VALUES = 3;
 const TRAITS_MAX = 32;
+const VALUES_MAX = 8;
 
 interface Open {
   readonly print: Print;
   readonly traits: readonly string[];
+  readonly values: Traits;
   readonly explain: (cause: Cause) => void;
 }
 
@@ -29,7 +31,7 @@ export class History {
   #open: Open[] = [];
   #hasRepeated = false;
   #isRandom = false;
-  readonly #equalValues = new Map<string, Set<number>>();
+  readonly #equalValues = new Map<string, Set<number | undefined>>();
 
   constructor(first: Print, traits: Traits) {
     this.first = first;
@@ -46,9 +48,12 @@ export class History {
   add(print: Print, all: Traits, explain: Open['explain']): Cause | undefined {
     const traits = this.suspects(all);
     if (areEqual(print, this.#current)) {
-      this.#isRandom ||= this.#open.some((one) => one.traits.length === 0);
-      this.#close(this.#isRandom ? 'random' : 'request');
       this.#noteEqual(all);
+      // A value that has come with both responses explains neither.
+      this.#isRandom ||= this.#open.some((one) =>
+        one.traits.every((name) => this.#equalValues.get(name)?.has(one.values.get(name))),
+      );
+      this.#close(this.#isRandom ? 'random' : 'request');
       if (this.#current === this.first) return undefined;
       return this.#isRandom ? 'random' : 'time';
     }
@@ -63,7 +68,7 @@ export class History {
       this.#current = print;
       return this.#close('time');
     }
-    if (this.#open.length < OPEN_MAX) this.#open.push({ print, traits, explain });
+    if (this.#open.length < OPEN_MAX) this.#open.push({ print, traits, values: all, explain });
     return 'unknown';
   }
 
@@ -87,7 +92,7 @@ export class History {
     this.#base = new Map([...this.#base].filter(([name, value]) => traits.get(name) === value));
     for (const [name, value] of traits) {
       const values = this.#equalValues.get(name) ?? new Set();
-      if (values.size < IDLE_VALUES && this.#equalValues.size < TRAITS_MAX)
+      if (values.size < VALUES_MAX && this.#equalValues.size < TRAITS_MAX)
         this.#equalValues.set(name, values.add(value));
     }
   }

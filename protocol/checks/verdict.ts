@@ -57,9 +57,20 @@ export function merged(all: readonly Results[]): Results {
   });
   return {
     counts: countsOf((name) => all.reduce((sum, { counts }) => sum + counts[name], 0)),
-    findings: findings.sort(byGravity).slice(0, FINDINGS_MAX),
+    findings: withoutChance(findings).slice(0, FINDINGS_MAX),
   };
 }
+
+/** Where equal requests get different bodies anyway, as in an A/B test, a trait may have been blamed by chance. */
+const withoutChance = (findings: readonly Finding[]): Finding[] =>
+  findings
+    .map((one): Finding => {
+      const isNoisy = findings.some(({ cause, pattern }) => cause === 'random' && pattern === one.pattern);
+      return one.cause === 'request' && !one.isProblem && isNoisy && String(one.parts) === 'body'
+        ? { ...one, cause: 'unknown' }
+        : one;
+    })
+    .sort(byGravity);
 
 export function verdictOf({ counts, findings }: Results, untested: readonly string[]): Verdict {
   const has = (...causes: Cause[]) => findings.some(({ cause }) => causes.includes(cause));

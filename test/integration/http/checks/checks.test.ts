@@ -53,6 +53,13 @@ describe('A rule in trial', () => {
     ]);
   });
 
+  it.each(['A/B test on one page', 'A/B test on all pages', 'A/B test with 10 % B'] as const)(
+    'is not proven for an %s',
+    async (name) => {
+      expect((await play(HEALTHY[name], 500, { isTrial: true })).trials[0]?.verdict).toBe('not-proven');
+    },
+  );
+
   it('earns its place, and then shows an edit', async () => {
     let body = 'old';
     const { visit, results } = await crowdAt(TRIED, () => ({ body }));
