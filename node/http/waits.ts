@@ -6,7 +6,7 @@ import { hash32 } from '../../protocol/math/rendezvous.ts';
 import { bytesOf } from '../../protocol/ports/extents.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
-import type { BodySource, Reply } from './cache/reply.ts';
+import { type BodySource, type Reply, readThrough } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import type { OpenExchange } from './exchanges.ts';
 import { type Fields, linesOf } from './semantics/fields.ts';
@@ -116,19 +116,15 @@ function fingerprinted(body: BodySource, report: (content: Fingerprint) => void)
     report(createHash('sha256').update(body.whole).digest('hex'));
     return body;
   }
-  return {
-    ...body,
-    extent: () => undefined,
-    async *read(start = 0, end) {
-      const hash = createHash('sha256');
-      let bytes = 0;
-      for await (const piece of bytesOf(body.read(start, end))) {
-        bytes += piece.length;
-        if (bytes <= HASHED_MAX) hash.update(piece);
-        yield piece;
-      }
-      const isWhole = body.size === undefined ? start === 0 && end === undefined : bytes === body.size;
-      if (isWhole && bytes <= HASHED_MAX) report(hash.digest('hex'));
-    },
-  };
+  return readThrough(body, async function* (start = 0, end) {
+    const hash = createHash('sha256');
+    let bytes = 0;
+    for await (const piece of bytesOf(body.read(start, end))) {
+      bytes += piece.length;
+      if (bytes <= HASHED_MAX) hash.update(piece);
+      yield piece;
+    }
+    const isWhole = body.size === undefined ? start === 0 && end === undefined : bytes === body.size;
+    if (isWhole && bytes <= HASHED_MAX) report(hash.digest('hex'));
+  });
 }

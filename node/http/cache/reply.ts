@@ -77,6 +77,12 @@ export const bodyInMemory = (whole: Uint8Array): BodySource => ({
   },
 });
 
+/** Returns a body that is sent through `read`, and not past it as an extent. */
+export const readThrough = ({ extent: _, ...body }: BodySource, read: BodySource['read']): BodySource => ({
+  ...body,
+  read,
+});
+
 export const NO_BODY = bodyInMemory(new Uint8Array());
 
 export const ownReply = (

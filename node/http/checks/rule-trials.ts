@@ -19,7 +19,7 @@ import type { ResolvedRequest } from '../admission/request.ts';
 import { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { reuseOf } from '../cache/lookup.ts';
-import type { BodySource, Reply } from '../cache/reply.ts';
+import { type BodySource, type Reply, readThrough } from '../cache/reply.ts';
 import { type Aged, ruleOf } from '../cache/stored-response.ts';
 import { Twins } from '../cache/twins.ts';
 import { changesOf } from '../proxy/changes.ts';
@@ -282,7 +282,7 @@ export class RuleTrials {
         reserve(-length);
       }
     }
-    return { body: { ...body, read }, result: () => whole };
+    return { body: readThrough(body, read), result: () => whole };
   }
 }
 

@@ -25,6 +25,8 @@ const REMEMBERED_MAX = 16_384;
 const PAUSE_MS = { refused: 3_600_000, different: 60_000 };
 /** Files of a kind that must have been equal for guests and others: at first, and after one that was not. */
 const PROOFS = { first: 2, again: 32 };
+/** Among the first withheld files of a kind, every eighth that is small is requested as a guest without a second client. */
+const PROBES = { every: 8, among: 64, bytesMax: 1024 * 1024 };
 
 /**
  * How a miss reaches the origin.
@@ -63,6 +65,8 @@ export class Guests {
   readonly #lessons = new BoundedMap<Key16, Lesson>(REMEMBERED_MAX);
   /** The proofs that each kind of file still needs. */
   readonly #kinds = new BoundedMap<string, number>(REMEMBERED_MAX);
+  /** The number of withheld files of each kind. */
+  readonly #withheld = new BoundedMap<string, number>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext, cacheability: Cacheability) {
     this.#context = context;
@@ -141,6 +145,18 @@ export class Guests {
     return isForMember === true;
   }
 
+  /** Whether to ask as a guest for a file that was just withheld. A kind whose files rarely recur would stay unproven. */
+  wantsProbe({ request, resolved }: Exchange): boolean {
+    const { withheld, guardedUntil } = this.#lessons.get(resolved.key16) ?? {};
+    if (!withheld || guardedUntil || !this.#canStandIn(request, withheld.names)) return false;
+    const { status, size } = withheld;
+    const kind = status === 200 && size !== undefined && size <= PROBES.bytesMax && kindOf(resolved);
+    if (!kind || this.#kinds.get(kind) === 0) return false;
+    const count = (this.#withheld.get(kind) ?? 0) + 1;
+    this.#withheld.set(kind, count);
+    return count <= PROBES.among && count % PROBES.every === 0;
+  }
+
   /** Whether the response that was withheld cannot have been an endless stream. */
   hasSeenEnd(key16: Key16): boolean {
     const { size, etag } = this.#lessons.get(key16)?.withheld ?? {};
@@ -149,7 +165,8 @@ export class Guests {
 
   forget(site: SiteId): void {
     for (const [key16, lesson] of this.#lessons) if (lesson.site === site) this.#lessons.delete(key16);
-    for (const kind of this.#kinds.keys()) if (kind.startsWith(`${site} `)) this.#kinds.delete(kind);
+    for (const counts of [this.#kinds, this.#withheld])
+      for (const kind of counts.keys()) if (kind.startsWith(`${site} `)) counts.delete(kind);
   }
 
   #prove(resolved: Resolved): void {
@@ -179,6 +196,8 @@ const isFile = ({ key, signed }: Resolved): boolean =>
 const SECRET = /[a-z\d]{12}|\?/i;
 /** Files whose names have a hash for another reason. */
 const BUNDLE = /\.(?:css|m?js|woff2?)$/;
+/** Files that often do. They are a kind of their own, whose proof shows that such links work more than once. */
+const MEDIA = /^[^?]*\.(?:avif|gif|jpe?g|png|svg|webp|m4s|ts)$/i;
 
 /** Returns what similar files have in common. An action or a secret link has no kind, because a guest could use it up. */
 function kindOf(resolved: Resolved): string | undefined {
@@ -186,7 +205,8 @@ function kindOf(resolved: Resolved): string | undefined {
   const pattern = patternOf(path);
   const isSecret = SECRET.test(resolved.verbatim.slice(pattern.folder.length)) && !BUNDLE.test(path);
   const isStatic = isFile(resolved) || pattern.ending === '.html';
-  return isStatic && !isSecret ? `${resolved.site.id} ${printPattern(pattern)}` : undefined;
+  if (!isStatic || (isSecret && !MEDIA.test(resolved.verbatim))) return undefined;
+  return `${resolved.site.id} ${printPattern(pattern)}${isSecret ? ' hashed' : ''}`;
 }
 
 function outlineOf(

@@ -17,6 +17,7 @@ import { endToEnd, firstOf } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
+import { needsGuest } from '../semantics/terms.ts';
 import { ifRangeMatches } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import { Fill, type FillRequest } from './fill.ts';
@@ -138,6 +139,7 @@ export class Misses {
   #try(miss: Miss): Soon<Reply> {
     const until = (reply: Reply | undefined): Soon<Reply> => {
       if (!reply) return after(this.#attempt(miss), until);
+      if (needsGuest(reply.source.detail)) this.#probe(miss.exchange);
       if (!reply.fallback) return reply;
       const { stored } = reply.source;
       return orElse(reply, () => {
@@ -147,6 +149,13 @@ export class Misses {
       });
     };
     return after(miss.attempts === 0 ? this.#awaitEnding(miss) : undefined, until);
+  }
+
+  #probe(exchange: Exchange): void {
+    if (!this.#fills.guests.wantsProbe(exchange)) return;
+    const asked = detached(guestRequest(this.#context, exchange));
+    // The origin client counts failures.
+    this.#fills.complete(fillFor('revalidation', asked)).catch(() => undefined);
   }
 
   /** Waits for a complete response that is being stored, if no fill could be shared. It may also provide a validator. */

@@ -33,7 +33,7 @@ export const PURPOSES = {
   growth: row('never', 200, 'head', 'leads'),
   /** A manifest is wanted only if a PoP has it, as for a client that resolves a tag with HEAD. */
   resolution: row('if-faster', 200, 'by-size', 'joins'),
-  /** A client has got a stale response. */
+  /** A client has got a stale response, or one that could not be stored because of its cookies. */
   revalidation: row('never', 'any', 'by-size', 'joins'),
   /** The response to a POST is already arriving, and says that it also answers GET. */
   posted: row('never', 'any', 'whole', 'alone'),
