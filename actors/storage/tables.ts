@@ -116,7 +116,7 @@ export const REPLICA_RECORD = {
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => replicaFrom(decode(data, REPLICA_SPEC)),
-  /** Like `decode`, for a record whose checksum was right. The schema would take a fifth of a hit from disk. */
+  /** Like `decode`, for a record whose checksum was right. It saves a hit from disk the schema. */
   decodeIntact: (data: Uint8Array): Replica => {
     const fields = decodeOwn(data) as unknown[];
     // A later release may have written the record.

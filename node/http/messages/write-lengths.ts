@@ -1,4 +1,4 @@
-// Long writes cost a third less processor time for each byte. But Node keeps the buffer of the longest write for as long as
+// Long writes cost a fifth less processor time for each byte. But Node keeps the buffer of the longest write for as long as
 // a TLS connection is open, and a slow client occupies a buffer on any connection. So only some fast connections get them.
 import type { Writable } from 'node:stream';
 
