@@ -196,8 +196,6 @@ const isFile = ({ key, signed }: Resolved): boolean =>
 const SECRET = /[a-z\d]{12}|\?/i;
 /** Files whose names have a hash for another reason. */
 const BUNDLE = /\.(?:css|m?js|woff2?)$/;
-/** Files that often do. They are a kind of their own, whose proof shows that such links work more than once. */
-const MEDIA = /^[^?]*\.(?:avif|gif|jpe?g|png|svg|webp|m4s|ts)$/i;
 
 /** Returns what similar files have in common. An action or a secret link has no kind, because a guest could use it up. */
 function kindOf(resolved: Resolved): string | undefined {
@@ -205,8 +203,7 @@ function kindOf(resolved: Resolved): string | undefined {
   const pattern = patternOf(path);
   const isSecret = SECRET.test(resolved.verbatim.slice(pattern.folder.length)) && !BUNDLE.test(path);
   const isStatic = isFile(resolved) || pattern.ending === '.html';
-  if (!isStatic || (isSecret && !MEDIA.test(resolved.verbatim))) return undefined;
-  return `${resolved.site.id} ${printPattern(pattern)}${isSecret ? ' hashed' : ''}`;
+  return isStatic && !isSecret ? `${resolved.site.id} ${printPattern(pattern)}` : undefined;
 }
 
 function outlineOf(

@@ -86,7 +86,7 @@ let serial = 0;
 export function requestFor(folder: Case['folder'], id: number): Request {
   serial += 1;
   return {
-    path: `/${folder}/${id}/9f86d081884c7d65.webp`,
+    path: `/${folder}/${id}/picture-9f86d081.webp`,
     size: FOLDERS[folder].sizeOf(id),
     referer: `https://${HOST}/articles/${serial % 9973}`,
     cookie: `seen=${1_700_000_000_000 + serial}`,

@@ -105,19 +105,16 @@ describe('A public response for clients with cookies', () => {
     expect(senders().slice(6), 'a link that may work only once').toEqual([MEMBER.cookie]);
   });
 
-  it.each(['', 'key.cookies = []'])(
-    'proves a kind whose files have a hash and never recur (%s)',
-    async (toml) => {
-      const sized: Handler = (_, response) =>
-        void response.writeHead(200, { ...STATIC, 'content-length': 4 }).end('open');
-      const { get, senders, under } = await begin(sized, toml);
-      for (let id = 0; id < 16; id++) await get(MEMBER, `/media/9f86d081884c7d${id}.png`);
-      await expect.poll(() => under.index.replicas.size).toBe(2);
-      await get(MEMBER, '/media/2c26b46b68ffc68f.png');
-      await get(MEMBER, '/media/2c26b46b68ffc68f.png?token=1');
-      expect(senders().slice(16 + 2)).toEqual(['Presage', MEMBER.cookie]);
-    },
-  );
+  it.each(['', 'key.cookies = []'])('proves a kind whose files never recur (%s)', async (toml) => {
+    const sized: Handler = (_, response) =>
+      void response.writeHead(200, { ...STATIC, 'content-length': 4 }).end('open');
+    const { get, senders, under } = await begin(sized, toml);
+    for (let id = 0; id < 16; id++) await get(MEMBER, `/media/${id}.png`);
+    await expect.poll(() => under.index.replicas.size).toBe(2);
+    await get(MEMBER, '/media/new.png');
+    await get(MEMBER, '/media/new.png?token=1');
+    expect(senders().slice(16 + 2)).toEqual(['Presage', MEMBER.cookie]);
+  });
 
   it('is revalidated under a rule that removes cookies, if it is a file without a lifetime', async () => {
     const { get, origin } = await begin(
