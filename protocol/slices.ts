@@ -10,6 +10,9 @@ export const STORED_HEAD_BYTES = HEAD_BYTES + 32;
 
 /** Whether a size in the demand or the catalogue stands for a sliced file. Other files rarely have that of a head. */
 export const isSizeOfHead = (bytes: number | undefined): boolean => bytes === STORED_HEAD_BYTES;
+/** Whether the size is that of a head, or of a slice other than the last. */
+export const isSizeOfPiece = (bytes: number): boolean =>
+  isSizeOfHead(bytes) || bytes === SLICE_BYTES || bytes === SLICE_BYTES - HEAD_BYTES;
 /** Status of a head, which is an incomplete response (RFC 9111 §3.3). */
 export const HEAD_STATUS = 206;
 

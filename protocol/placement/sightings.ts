@@ -1,5 +1,6 @@
 import { type ClientBits, KINDS } from '../demand/summary.ts';
 import { countBits } from '../math/integers.ts';
+import { isSizeOfPiece } from '../slices.ts';
 
 /** Files in one summary that only one client wanted, above which that client sweeps: it crawls, mirrors or builds. */
 const SWEEP_FILES = 32;
@@ -69,8 +70,10 @@ export class Sightings {
   }
 
   /** Whether the requests so far may well be all: those of a sweep, or for what may be a segment of a live stream. */
-  isFleeting(resource: number): boolean {
+  isFleeting(resource: number, size: number): boolean {
     if (this.#audiences[resource] === SWEPT) return true;
+    // A video that is stored in slices is a whole film.
+    if (isSizeOfPiece(size)) return false;
     return this.#ages[resource] === 0 && STREAMED.includes(this.#kinds[resource] ?? 0);
   }
 

@@ -493,11 +493,12 @@ export class Worth {
     if (requests === 0) return byRate;
     if (!this.#wouldLast(resource, now)) return 0;
     const size = this.#options.surroundings.sizeOf(resource);
-    const guess = requests < REPEATED_REQUESTS || sightings.isFleeting(resource) ? 0 : byRate;
+    const isFleeting = sightings.isFleeting(resource, size);
+    const guess = requests < REPEATED_REQUESTS || isFleeting ? 0 : byRate;
     const chance = this.uses.chance(
       this.#classesOf(resource),
       guess,
-      sightings.isFleeting(resource) ? 1 : this.retention.reach(size),
+      isFleeting ? 1 : this.retention.reach(size),
     );
     counts.read(resource, now, this.#clusterCounts);
     const isFirst =

@@ -8,6 +8,7 @@ import { DemandWindow, type Observation } from '../../../protocol/demand/window.
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
 import { WasteLimit } from '../../../protocol/placement/waste-limit.ts';
+import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
 import { FLEETING_LOADS, spread } from '../../bench/fleeting-loads.ts';
 
 const CAPACITIES = { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' } as const;
@@ -47,6 +48,11 @@ describe('Demand at another PoP', () => {
     expect(createPop()(10, CROWD).copies).toBe(10);
     expect(createPop()(500, CROWD).copies).toBeLessThan(50);
     expect(createPop()(10, CROWD, { kind: VIDEO }).copies).toBe(0);
+  });
+
+  it('causes copies of a popular film in its first minute', () => {
+    for (const size of [STORED_HEAD_BYTES, SLICE_BYTES])
+      expect(createPop()(1, CROWD, { kind: VIDEO, size }).copies).toBe(1);
   });
 
   it('is learned without copies, and apart for sweeps, kinds and sites', () => {
