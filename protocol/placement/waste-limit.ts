@@ -1,11 +1,11 @@
-/** Chance that a copy of the mean size needs when half of the bytes are unused. */
-const PRESSURE_AT_HALF = 0.7;
-/** Rise of the unused share that doubles this chance. */
-const DOUBLING = 0.04;
-/** Limit of that demand, so that copies far below the mean size go on: they save much time for few bytes. */
-const PRESSURE_MAX = 3;
 /** Chance that is always enough, because such copies lower the share even if it is somewhat overstated. */
-const CHANCE_ENOUGH = 0.8;
+const CHANCE_ENOUGH = 0.6;
+/** Price of the chance that a copy of the mean size lacks, in hits, when half of the bytes are unused. */
+const PRICE_AT_HALF = 2;
+/** Rise of the unused share that doubles this price. */
+const DOUBLING = 0.06;
+/** Limit of the price, so that copies far below the mean size go on: they save much time for few bytes. */
+const PRICE_MAX = 32;
 /** How much faster copies are requested than all the files among which they were chosen. */
 const CHOSEN = 2;
 /** Time after which a copy counts half, s. */
@@ -46,12 +46,9 @@ export class WasteLimit {
     if (size === 0 || chance >= CHANCE_ENOUGH) return true;
     const bytes = this.#bytes + size;
     const unused = (this.#bytes - this.#usedBytes) * (1 - pending) ** CHOSEN;
-    // A copy that is more likely used than not goes on unless its failure would leave the share far above a half.
-    const excess = Math.max(0, (unused + size) / bytes - 1 / 2);
-    if (chance >= 1 / 2 + 2 * excess) return true;
     const share = (unused + size * (1 - chance)) / bytes;
-    const pressure = Math.min(PRESSURE_MAX, PRESSURE_AT_HALF * 2 ** ((share - 1 / 2) / DOUBLING));
+    const price = Math.min(PRICE_MAX, PRICE_AT_HALF * 2 ** ((share - 1 / 2) / DOUBLING));
     const meanSize = bytes / (this.#copies + 1);
-    return chance >= (pressure * size) / meanSize;
+    return chance >= price * (CHANCE_ENOUGH - chance) * (size / meanSize);
   }
 }

@@ -41,6 +41,10 @@ const BURST_REQUESTS_MAX = 100;
 export const ANNOUNCED_S = 600;
 /** Requests from which the rate of a file is a first guess for its class. */
 const REPEATED_REQUESTS = 3;
+/** Requests from which the rate of a file says more than its class does, unless clients here shun that class. */
+const TELLING_REQUESTS = 8;
+/** Weight of a class that promises more than the rate of its file. One that promises less decides alone. */
+const HOPEFUL_CLASS_WEIGHT = 0.25;
 /** Number of unused copies that a new PoP risks for files with so many requests within minutes, whatever their class. */
 const FIRST_COPIES = { unused: 32, requests: 3 };
 /** Maximum number of parts that are remembered after they were refused for lack of trust. */
@@ -481,7 +485,8 @@ export class Worth {
     this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
     const stay = this.retention.stayOfCopy((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
     const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
-    const chance = Math.min(byRate, this.#chanceByClass(resource, byRate, now));
+    const byClass = this.#chanceByClass(resource, byRate, now);
+    const chance = Math.min(byClass, byClass ** HOPEFUL_CLASS_WEIGHT * byRate ** (1 - HOPEFUL_CLASS_WEIGHT));
     return { resource, kind: 'demand', reporter: 0, chance };
   }
 
@@ -491,7 +496,6 @@ export class Worth {
     const requests = sightings.requestsOf(resource);
     // A forecast from signals or from an earlier run needs no summary.
     if (requests === 0) return byRate;
-    if (!this.#wouldLast(resource, now)) return 0;
     const size = this.#options.surroundings.sizeOf(resource);
     const isFleeting = sightings.isFleeting(resource, size);
     const guess = requests < REPEATED_REQUESTS || isFleeting ? 0 : byRate;
@@ -500,6 +504,8 @@ export class Worth {
       guess,
       isFleeting ? 1 : this.retention.reach(size),
     );
+    if (requests >= TELLING_REQUESTS && !isFleeting && chance >= PEER_CHANCE_MIN) return byRate;
+    if (!this.#wouldLast(resource, now)) return 0;
     counts.read(resource, now, this.#clusterCounts);
     const isFirst =
       (this.#clusterCounts[0] ?? 0) >= FIRST_COPIES.requests &&
