@@ -92,26 +92,36 @@ export async function* asUtf8(pieces: AsyncIterable<Uint8Array>): AsyncGenerator
 
 /** Converts a stream whose first line ends in CR alone, as some spreadsheets save it. Yields any other unchanged. */
 async function* withNewlines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const firstEnd = (head: Buffer) => /\n|\r[^\r\n]/.exec(head.toString('latin1', 0, LINE_LENGTH_MAX))?.[0];
-  const { head, whole } = await peek(pieces, (head) => head.length >= LINE_LENGTH_MAX || !!firstEnd(head));
+  const firstEnd = (head: Buffer, from = 0) =>
+    /\n|\r[^\r\n]/.exec(head.toString('latin1', from, LINE_LENGTH_MAX))?.[0];
+  const { head, whole } = await peek(
+    pieces,
+    (head, newFrom) => head.length >= LINE_LENGTH_MAX || !!firstEnd(head, Math.max(0, newFrom - 1)),
+  );
   if (!firstEnd(head)?.startsWith('\r')) return yield* whole;
   for await (const piece of whole) yield piece.map((byte) => (byte === RETURN ? NEWLINE : byte));
 }
 
 /** Reads the start of a stream until `isEnough` or its end. Returns these bytes, and the whole stream. */
-export async function peek(pieces: AsyncIterable<Uint8Array>, isEnough: (head: Buffer) => boolean) {
+export async function peek(
+  pieces: AsyncIterable<Uint8Array>,
+  isEnough: (head: Buffer, newFrom: number) => boolean,
+) {
   const iterator = pieces[Symbol.asyncIterator]();
-  let head = Buffer.alloc(0);
-  let ended = false;
-  while (!isEnough(head) && !ended) {
-    const next = await iterator.next();
-    if (next.done) ended = true;
-    else head = Buffer.concat([head, next.value]);
+  let room = Buffer.alloc(0);
+  let head = room;
+  for (let next = await iterator.next(); !next.done; next = await iterator.next()) {
+    const from = head.length;
+    const length = from + next.value.length;
+    // Doubling keeps the work linear if the pieces are tiny.
+    if (length > room.length) room = Buffer.concat([head], Math.max(length, 2 * from));
+    room.set(next.value, from);
+    head = room.subarray(0, length);
+    if (isEnough(head, from)) break;
   }
   const whole = (async function* () {
     try {
       if (head.length > 0) yield head;
-      if (ended) return;
       for (let next = await iterator.next(); !next.done; next = await iterator.next()) yield next.value;
     } finally {
       await iterator.return?.();
