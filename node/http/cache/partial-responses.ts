@@ -8,7 +8,7 @@ import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/wire/http-metadata.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { type ContentRange, OF_MESSAGE, rangeIn } from '../semantics/ranges.ts';
+import { type ContentRange, OF_MESSAGE, statedRangeIn } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { bornAtOf, type Terms, whyNotStored } from '../semantics/terms.ts';
 import { type ResponseHead, variantFor } from '../semantics/variants.ts';
@@ -77,7 +77,7 @@ export class PartialResponses {
 
   /** Starts to keep a response. Returns `undefined` unless it is a storable 206 that is no larger than a slice. */
   record(requested: ResolvedRequest, fetched: Fetched): Recording | undefined {
-    const range = fetched.response.status === 206 ? rangeIn(fetched.response) : undefined;
+    const range = fetched.response.status === 206 ? statedRangeIn(fetched.response) : undefined;
     if (!range || range.end - range.start > SLICE_BYTES) return undefined;
     const metadata = this.#metadataOf(requested, fetched);
     if (!metadata) return undefined;

@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { isFailure } from '../../../protocol/origin-statuses.ts';
 import type { DemandClock } from '../../../protocol/ports/clock.ts';
 import type { Replica, ReplicaIndex } from '../../../protocol/replica.ts';
 import type { RequestLines } from '../semantics/vary.ts';
@@ -29,6 +30,8 @@ export class StandIns {
   allows(stored: StoredResponse | undefined): boolean {
     if (!stored || stored.doubt === 'page' || this.#deps.index.validity(stored.replica) !== 'valid')
       return false;
+    // An old error is no better than the present one.
+    if (isFailure(stored.status)) return false;
     const { key16, content } = stored.replica;
     if (stored.mayBePersonal && this.#forGuests.get(key16) !== content) return false;
     const seconds = this.limitOf(stored);

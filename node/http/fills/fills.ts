@@ -38,6 +38,7 @@ import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
 import { type Obtained, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
+import { dropIfWithdrawn } from './withdrawals.ts';
 
 /** Maximum number of resources whose Vary names are remembered. */
 const REMEMBERED_MAX = 16_384;
@@ -281,6 +282,7 @@ export class Fills {
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
+    if (outcome.kind === 'uncacheable') dropIfWithdrawn(this.#context, request, outcome);
     if (outcome.kind === 'streaming' && outcome.lifetimeMs === 0)
       void outcome.stored.then((replica) => standIns.confirmed(replica, request));
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))

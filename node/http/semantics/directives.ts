@@ -8,7 +8,7 @@ export const INVALID = Symbol('invalid');
 
 /**
  * The directives of a Cache-Control field (RFC 9111 §5.2). Names are case-insensitive, and malformed members are
- * ignored unless they say `private`. The first of repeated directives wins, except for `private` and `no-cache`, which are
+ * ignored unless they forbid reuse. The first of repeated directives wins, except for `private` and `no-cache`, which are
  * merged.
  */
 export class Directives {
@@ -16,8 +16,8 @@ export class Directives {
   static readonly NONE: Directives = new Directives([]);
 
   constructor(lines: readonly string[]) {
-    for (const member of membersOf(lines)) {
-      const [, rawName, token, quoted] = DIRECTIVE.exec(member) ?? MISSPELLED_PRIVATE.exec(member) ?? [];
+    for (const member of membersOf(lines).flatMap(repaired)) {
+      const [, rawName, token, quoted] = DIRECTIVE.exec(member) ?? [];
       if (rawName === undefined) continue;
       const name = rawName.toLowerCase();
       const argument = token ?? quoted?.replace(/\\(.)/gs, '$1');
@@ -64,9 +64,14 @@ export class Directives {
   }
 }
 
+/** Reduces a malformed member, such as `no-store; max-age=60`, to the prohibitions in it. */
+function repaired(member: string): readonly string[] {
+  return DIRECTIVE.test(member) ? [member] : (member.match(PROHIBITIONS) ?? []);
+}
+
 const DIRECTIVE =
   /^([!#$%&'*+.^_`|~0-9A-Za-z-]+)(?:=(?:([!#$%&'*+.^_`|~0-9A-Za-z-]+)|"((?:[^"\\]|\\.)*)"))?$/s;
-/** Finds `private` in a member such as `private; max-age=0`. */
-const MISSPELLED_PRIVATE = /(?<![\w-])(private)(?![\w-])/i;
+const PROHIBITIONS =
+  /(?<![\w-])(?:private|no-store|no-cache|must-revalidate|(?:s-maxage|max-age)=0)(?![\w-])/gi;
 const DIGITS = /^\d+$/;
 const QUALIFIED = new Set(['private', 'no-cache']);

@@ -1,7 +1,7 @@
 import { parseDictionary } from 'structured-headers';
 import { memoized } from '../../../protocol/memoized.ts';
 import { Directives } from './directives.ts';
-import { type Fields, linesOf, membersOf } from './fields.ts';
+import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
 
 /** Directives whose value is a number of seconds. */
 const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
@@ -22,7 +22,7 @@ export interface Policy {
 }
 
 export function policyOf(headers: Fields): Policy {
-  const lines = linesOf(headers, 'cache-control');
+  const lines = generalLines(headers);
   const general = lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? '');
   const targeted =
     targetedMembers(linesOf(headers, 'cdn-cache-control')) ??
@@ -31,6 +31,14 @@ export function policyOf(headers: Fields): Policy {
   if (general.has('private'))
     targeted.push(`private="${general.fieldsOf('private').join().replace(/["\\]/g, '')}"`);
   return { directives: new Directives(targeted), targeted: true };
+}
+
+/** Returns the lines of Cache-Control, with the prohibitions that applications write for nginx or for HTTP/1.0. */
+function generalLines(headers: Fields): string[] {
+  const lines = linesOf(headers, 'cache-control');
+  if (firstOf(headers, 'x-accel-expires') === '0') return [...lines, 'no-store, no-cache'];
+  if (lines.length > 0 || firstOf(headers, 'expires') !== undefined) return lines;
+  return /no-cache/i.test(firstOf(headers, 'pragma') ?? '') ? ['no-cache'] : lines;
 }
 
 const directivesIn = memoized((line) => new Directives([line]));

@@ -1,4 +1,4 @@
-import { type Fields, firstOf } from './fields.ts';
+import { codingOf, type Fields, firstOf } from './fields.ts';
 
 /** Maximum number of ranges per request. With more, Range is ignored to prevent denial of service (RFC 9110 §17.15). */
 export const RANGES_MAX = 16;
@@ -80,12 +80,23 @@ export function parseContentRange(text: string | undefined): ContentRange | unde
   return start <= last && last < size ? { start, end: last + 1, size } : undefined;
 }
 
-/** Returns the range that a response contains, if its fields agree on it. */
-export function rangeIn(response: {
+interface SizedHead {
   readonly status: number;
   readonly headers: Fields;
   readonly length: number | undefined;
-}): ContentRange | undefined {
+}
+
+/**
+ * Returns the range that a response contains. Middleware may compress a range after it was cut, and leave Content-Range
+ * as it is. Only a length rules that out.
+ */
+export function rangeIn(response: SizedHead): ContentRange | undefined {
+  const isDoubtful = response.length === undefined && codingOf(response.headers) !== 'identity';
+  return isDoubtful ? undefined : statedRangeIn(response);
+}
+
+/** Returns the range on which the fields of a response agree. The caller must count the body before it uses any of it. */
+export function statedRangeIn(response: SizedHead): ContentRange | undefined {
   const { status, headers, length } = response;
   if (status === 200) return length === undefined ? undefined : { start: 0, end: length, size: length };
   const range = status === 206 ? parseContentRange(firstOf(headers, 'content-range')) : undefined;

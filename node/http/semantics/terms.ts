@@ -1,4 +1,5 @@
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import { isFailure } from '../../../protocol/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
@@ -23,7 +24,9 @@ const UNDERSTOOD = new Set([
 ]);
 /** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
-/** Longest lifetime of what stands in for a missing file: a page, or the removed file itself, ms. It may exist at any moment. */
+/** Statuses that judge one request or client. Many origins give them the lifetime of all their responses. */
+const OF_REQUEST = new Set([406, 407, 408, 411, 412, 413, 415, 416, 417, 425, 428, 429, 431, 511]);
+/** Longest lifetime of what stands in for a file: a page, a server error, or the removed file itself, ms. It may exist at any moment. */
 const FALLBACK_MS = 60_000;
 
 export type NotStored =
@@ -104,7 +107,7 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
   if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
     lifetimeMs = FALLBACK_MS;
-  const longestMs = longestLifetime(rule, headers, ruledMs !== undefined);
+  const longestMs = longestLifetime(rule, response, ruledMs !== undefined);
   lifetimeMs = Math.min(lifetimeMs, longestMs);
   const spareSeconds = (longestMs - lifetimeMs) / 1000;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
@@ -116,6 +119,7 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
     (has(headers, 'etag') || has(headers, 'last-modified')) &&
     ((explicit ?? ruledMs) !== undefined || status === 200);
   let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
+  if (OF_REQUEST.has(status) && rule.lifetime?.[status] === undefined) refusal ??= 'status';
   if (names === '*') refusal ??= 'vary';
   if (isSession) refusal ??= 'set-cookie';
   if (lifetimeMs === 0 && !canRevalidate) refusal ??= 'freshness';
@@ -138,8 +142,9 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
 }
 
 /** Returns the age from which a response needs the origin, whatever it states, ms. */
-function longestLifetime({ maxLifetime }: Rule, headers: Fields, isRuled: boolean): number {
-  if (isRemoved(headers)) return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
+function longestLifetime({ maxLifetime }: Rule, { status, headers }: ResponseHead, isRuled: boolean): number {
+  if (isRemoved(headers) || (isFailure(status) && !isRuled))
+    return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
   if (maxLifetime === undefined) return Number.POSITIVE_INFINITY;
   // It counts from the fetch. Otherwise nothing from another cache would ever be fresh.
   return isRuled || maxLifetime === 0 ? maxLifetime : maxLifetime + 1000 * ageValue(headers);

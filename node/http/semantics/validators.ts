@@ -73,8 +73,15 @@ export function ifRangeMatches(ifRange: string | undefined, headers: Fields, now
   return since !== undefined && since === modified && date !== undefined && date - modified >= 1000;
 }
 
+/** Returns the policies that name a nonce. They fit only the body with which they came, whatever its validator says. */
+const noncePolicies = (headers: Fields): string =>
+  headers
+    .filter(([name, value]) => name.startsWith('content-security-policy') && /'nonce-/i.test(value))
+    .join();
+
 /** Fields that carry validators of a stored response to the origin (RFC 9111 §4.3.1). */
 export function revalidationFields(headers: Fields): [name: string, value: string][] {
+  if (noncePolicies(headers) !== '') return [];
   const fields: [string, string][] = [];
   const tag = firstOf(headers, 'etag');
   if (tag !== undefined) fields.push(['if-none-match', tag]);
@@ -85,6 +92,8 @@ export function revalidationFields(headers: Fields): [name: string, value: strin
 
 /** Whether the validator of a 304, if it has one, selects the stored response (RFC 9111 §4.3.4). */
 export function confirms(update: Fields, stored: Fields, now: number): boolean {
+  const policies = noncePolicies(update);
+  if (policies !== '' && policies !== noncePolicies(stored)) return false;
   const tag = firstOf(update, 'etag');
   if (tag !== undefined) return weakMatch(tag, firstOf(stored, 'etag') ?? '');
   const [modified, known] = [update, stored].map((fields) =>

@@ -2,6 +2,7 @@ import { hash } from 'node:crypto';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { particularPart } from '../../../protocol/replica.ts';
 import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
+import { isOtherForm, isSelectedForm } from './page-forms.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
 
 /**
@@ -42,6 +43,9 @@ export function variantFor(
 export function suits(lines: RequestLines, response: ResponseHead, names: readonly string[]): boolean {
   if (TURNING_AWAY.has(response.status) && !names.includes('cookie') && lines('cookie').length > 0)
     return false;
+  // Origins also hide from guests that a resource exists.
+  const isRefusal = TURNING_AWAY.has(response.status) || response.status === 404;
+  if (isRefusal && !names.includes('authorization') && lines('authorization').length > 0) return false;
   if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
 }
@@ -64,8 +68,9 @@ export function crossOriginOf(lines: RequestLines, host: string): readonly strin
 }
 
 /**
- * Adds the names to Vary that origins often forget: Accept-Encoding if the response is compressed, and Origin if it
- * repeats that for CORS. A value that the `stored` response has for all clients is a constant.
+ * Adds the names to Vary that origins often forget: Accept-Encoding if the response is compressed, Accept if it is a
+ * page as data, and Origin if it repeats that for CORS.
+ * A value that the `stored` response has for all clients is a constant.
  */
 export function withImpliedVary(response: Fields, request: Fields, stored: Fields = []): Fields {
   const names = keyedNames({ headers: response });
@@ -77,6 +82,7 @@ export function withImpliedVary(response: Fields, request: Fields, stored: Field
   const isCoded = codingOf(response) !== 'identity';
   const implied = [
     ...(isCoded && !names.includes('accept-encoding') ? ['Accept-Encoding'] : []),
+    ...(isSelectedForm(response, firstOf(request, 'accept')) && !names.includes('accept') ? ['Accept'] : []),
     ...(repeatsOrigin ? ['Origin'] : []),
   ];
   return implied.length === 0 ? response : [...response, ['vary', implied.join(', ')]];
@@ -121,6 +127,8 @@ function mismatchesOf(
     if (allowed !== '*' && allowed !== origin) mismatches.push(`origin: ${origin}`);
   }
   if (hasUnkeyedCoding(headers, lines)) mismatches.push(`accept-encoding: ${lines('accept-encoding')}`);
+  if (status === 200 && !keyed.includes('accept') && isOtherForm(headers, lines('accept')[0]))
+    mismatches.push(`accept: ${lines('accept')}`);
   return mismatches;
 }
 

@@ -109,7 +109,7 @@ export function hasUnkeyedCoding(headers: Fields, lines: RequestLines): boolean 
 
 /**
  * Combines lines and removes white space around commas (RFC 9111 §4.1). For languages and charsets, also normalizes
- * case, order and default weights.
+ * case, order and default weights. Members of equal weight keep their order, because origins take the first.
  */
 function canonicalValue(name: string, lines: readonly string[]): string {
   if (name === 'accept-encoding') return canonicalEncodings(lines);
@@ -120,7 +120,7 @@ function canonicalValue(name: string, lines: readonly string[]): string {
   if (name !== 'accept-language' && name !== 'accept-charset') return members.join(',');
   return members
     .map(weighted)
-    .sort((a, b) => b.weight - a.weight || (a.value < b.value ? -1 : a.value > b.value ? 1 : 0))
+    .sort((a, b) => b.weight - a.weight)
     .map(({ value, weight }) => (weight === 1 ? value : `${value};q=${weight}`))
     .join(',');
 }

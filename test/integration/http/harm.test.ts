@@ -68,8 +68,13 @@ describe('Once', () => {
     await get('/a');
     await stored(1);
     under.demand.push(61_000);
-    origin.handler = (_request, response) =>
-      void response.writeHead(304, { 'cache-control': 'max-age=60, no-store' }).end();
+    origin.handler = ({ headers }, response) =>
+      void response
+        .writeHead(headers['if-none-match'] ? 304 : 200, {
+          'cache-control': 'max-age=60, no-store',
+          'content-length': 4,
+        })
+        .end('body');
     for (let round = 0; round < 2; round += 1) expect(await get('/a')).toMatch(/no-store.*body$/s);
     expect(origin.seen).toHaveLength(3);
   });

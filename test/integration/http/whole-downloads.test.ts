@@ -3,6 +3,7 @@ import { buffer } from 'node:stream/consumers';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
+import { arrived } from '../../../protocol/replica.ts';
 import { HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
 import { FileOrigin, MIB } from '../../file-origin.ts';
@@ -193,4 +194,24 @@ describe('A download of a partly stored file', () => {
     spendLink();
     await expectBody(open('5-', {}, '/film?token=a'), FILM.subarray(5));
   });
+});
+
+it('A download gets the new file if a peer has only the start of the old one', async () => {
+  const ofPeer: EdgeUnderTest['index']['replicas'] = new Map();
+  await begin({
+    fill: () => ({
+      isHeld: (key16) => ofPeer.has(key16),
+      async fill({ key16 }) {
+        const [replica] = ofPeer.get(key16) ?? [];
+        if (replica) under.index.replicas.set(key16, [replica]);
+        return replica && arrived(replica);
+      },
+    }),
+  });
+  await storeStart();
+  for (const [key16, replicas] of under.index.replicas) ofPeer.set(key16, replicas);
+  under.index.replicas.clear();
+  under.demand.push(60_000);
+  const next = origin.put('/film', randomBytes(FILM.length));
+  await expectBody(open(), next);
 });

@@ -94,10 +94,21 @@ export class SliceReader {
     for (const { first, last } of ranges.map(indexesOf))
       for (let index = first; index <= last; index++) {
         const slice = this.#resolve(index);
-        if (!(await this.#load(slice)) && !this.#context.deps.cluster?.peers.isHeld?.(slice.key16))
-          lacking.add(slice.key16);
+        if (await this.#isLacking(slice)) lacking.add(slice.key16);
       }
     return [...lacking];
+  }
+
+  /** Returns the first slice of a range that no PoP is known to store, if any. */
+  async firstLacking(range: ByteRange): Promise<number | undefined> {
+    const { first, last } = indexesOf(range);
+    for (let index = first; index <= last; index++)
+      if (await this.#isLacking(this.#resolve(index))) return index;
+    return undefined;
+  }
+
+  async #isLacking(slice: Resolved): Promise<boolean> {
+    return !(await this.#load(slice)) && !this.#context.deps.cluster?.peers.isHeld?.(slice.key16);
   }
 
   /** Whether the response to the client's own request has a range. */

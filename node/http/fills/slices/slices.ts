@@ -31,6 +31,8 @@ const CHECKED_BYTES = 64 * SLICE_BYTES;
 const HUGE_BYTES = 16 * SLICE_BYTES;
 /** Size up to which a read of such a file is not worth a slice by itself, bytes. */
 const SMALL_BYTES = SLICE_BYTES / 4;
+/** Time for which a head is taken to be current, demand ms. Its slices may still be on their way to another PoP. */
+const RECENT_MS = 10_000;
 const WANTED_MAX = 16_384;
 
 /** Serves large files from their head and their slices. Versions never mix. */
@@ -98,6 +100,9 @@ export class Slices {
     const isLong = wanted.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
     if (isPartial && ((mayExpire && isLong) || request.signsNarrowing)) return passOn();
 
+    const now = context.deps.demand.now();
+    const isRecent = now - (source.stored?.replica.receivedAt ?? now) < RECENT_MS;
+    const mayMeetChange = !request.range && !isRecent && (isPartial || source.kind === 'peer');
     let hasBegun = false;
     /** If a slice fails after the first byte, the rest comes in one piece. */
     async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
@@ -107,7 +112,12 @@ export class Slices {
       try {
         // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.
         const isLater = !isLong && (missing ?? 0) * SLICE_BYTES > start;
-        if (missing && (!request.range || isLater)) await reader.open(missing);
+        // A slice from another PoP reveals nothing.
+        const lacking = mayMeetChange
+          ? await reader.firstLacking({ start, end: Math.min(end, CHECKED_BYTES) })
+          : undefined;
+        if (lacking !== undefined) await reader.open(lacking);
+        else if (missing && (!request.range || isLater)) await reader.open(missing);
         const mayBeOutdated = isPartial || (needsSlices && !isLong);
         for await (const piece of joined(head.body, reader, { start, end }, mayBeOutdated)) {
           if (piece instanceof Extent) await sent?.addExtent(piece);
@@ -174,7 +184,8 @@ export class Slices {
       detail,
       isReusable,
     });
-    const response = { status: reply.status, headers: reply.fields, length: undefined };
+    const length = Number(firstOf(reply.fields, 'content-length')) || undefined;
+    const response = { status: reply.status, headers: reply.fields, length };
     const coding = firstOf(reply.fields, 'content-encoding') ?? file.coding;
     if (rangeIn(response) && coding === file.coding && !isVersion(response, file))
       this.#fills.slicer.retire(file);

@@ -170,6 +170,7 @@ describe.each(ROADS)('Through $name', (road) => {
     it.each<[string, string, string, boolean]>([
       ['accept-language', 'de, en;q=0.5', 'en;q=0.5, DE', true],
       ['accept-language', 'de, en;q=0.5', 'de;q=1.0,en; q=0.5', true],
+      ['accept-language', 'de, en', 'en, de', false],
       ['accept-language', 'de, en;q=0.5', 'en, de;q=0.5', false],
       ['accept-encoding', 'gzip, br', 'br,gzip;q=0.8, deflate', true],
       ['accept-encoding', 'gzip, br', 'gzip', false],

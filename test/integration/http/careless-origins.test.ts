@@ -1,0 +1,131 @@
+import { gunzipSync, gzipSync } from 'node:zlib';
+import { afterEach, describe, expect, it } from 'vitest';
+import { begin, end, get, held, origin, under } from './fill-fixture.ts';
+import type { Handler } from './origin.ts';
+
+type Headers = Record<string, string>;
+
+const DAY = { 'cache-control': 'public, max-age=86400' };
+const sends =
+  (status: number, fields: Headers = {}, body = 'first'): Handler =>
+  (_request, response) =>
+    void response.writeHead(status, fields).end(body);
+const text = async (headers: Headers = {}): Promise<string> => String((await get('/a', headers)).bytes);
+const stored = (count: number) =>
+  expect.poll(() => held('/a'), { interval: 2, timeout: 20_000 }).toHaveLength(count);
+
+async function store(handler: Handler, headers: Headers = {}): Promise<void> {
+  await begin(handler);
+  await get('/a', headers);
+  await stored(1);
+}
+afterEach(end);
+
+describe.each([
+  ['deleted', sends(404, {}, 'second')],
+  ['behind a login', sends(302, { location: '/login' }, 'second')],
+  ['private', sends(200, { 'cache-control': 'private' }, 'second')],
+])('An expired page that is now %s', (_how, withdrawn) => {
+  it.each(['max-age=10', 'max-age=10, stale-while-revalidate=600'])(
+    'does not return (%s)',
+    async (control) => {
+      await store(sends(200, { 'cache-control': control }));
+      origin.handler = withdrawn;
+      under.demand.push(20_000);
+      await get('/a');
+      await stored(0);
+      origin.handler = sends(503, {}, 'down');
+      expect(await text()).toBe('down');
+    },
+  );
+
+  it.each(['authorization', 'x-key'])('only for a client with %s stays for outages', async (name) => {
+    await store(sends(200, { 'cache-control': 'max-age=10' }));
+    origin.handler = withdrawn;
+    under.demand.push(20_000);
+    expect(await text({ [name]: 'Bearer a' })).toBe('second');
+    origin.handler = sends(503, {}, 'down');
+    expect(await text()).toBe('first');
+  });
+});
+
+describe('An error with the lifetime of all responses', () => {
+  it.each([406, 413, 429, 431])('stays with its client if it is %i', async (status) => {
+    await begin(sends(status, DAY));
+    await get('/a');
+    origin.handler = sends(200, DAY, 'second');
+    expect(await text()).toBe('second');
+  });
+
+  it.each([200, 503])('of the server gives way to a %i after a minute', async (status) => {
+    await store(sends(500, DAY));
+    origin.handler = sends(status, DAY, 'second');
+    under.demand.push(61_000);
+    expect(await text()).toBe('second');
+  });
+
+  it.each([302, 401, 403, 404])('does not turn credentials away with a guest’s %i', async (status) => {
+    await store(sends(status, DAY));
+    origin.handler = sends(200, {}, 'second');
+    expect([await text({ authorization: 'Bearer a' }), await text()]).toEqual(['second', 'first']);
+  });
+});
+
+it.each<Headers>([
+  { 'cache-control': 'no-store; no-transform' },
+  { 'cache-control': 'max-age=60, no-cache must-revalidate' },
+  { 'cache-control': 'public; max-age=0' },
+  { pragma: 'no-cache' },
+  { 'x-accel-expires': '0', ...DAY },
+])('A rule’s lifetime does not overrule %o', async (fields) => {
+  await begin(sends(200, fields), { site: { rules: [{ name: 'all', lifetime: '1h' }] } });
+  await get('/a');
+  origin.handler = sends(200, fields, 'second');
+  expect(await text()).toBe('second');
+});
+
+it('A page keeps the nonce of its policy, although its ETag ignores that', async () => {
+  let count = 0;
+  await store(({ headers }, response) => {
+    const nonce = `'nonce-${++count}'`;
+    const fields = { etag: 'W/"1"', 'content-security-policy': `script-src ${nonce}` };
+    response.writeHead(headers['if-none-match'] ? 304 : 200, fields).end(nonce);
+  });
+  const { headers, bytes } = await get('/a');
+  expect([headers['content-security-policy'], count]).toEqual([`script-src ${bytes}`, 2]);
+});
+
+describe.each(['application/activity+json', 'application/json', 'text/markdown'])(
+  'A page that is also %s',
+  (data) => {
+    it.each([
+      [data, 'text/html'],
+      ['text/html', data],
+    ])('is not served as %s to a client that prefers %s, even without Vary', async (first, second) => {
+      const negotiate: Handler = ({ headers }, response) => {
+        const [type = ''] = String(headers.accept).split(',');
+        response.writeHead(200, { ...DAY, 'content-type': type }).end(type);
+      };
+      await store(negotiate, { accept: first });
+      for (const type of [second, first, second])
+        expect(await text({ accept: `${type}, */*;q=0.1` })).toBe(type);
+    });
+  },
+);
+
+it.each([50_000, 2_000_000])(
+  'A range of %i bytes that was compressed after its cut is only passed on',
+  async (size) => {
+    const file = Buffer.alloc(size, 'words ');
+    await begin(({ headers }, response) => {
+      const [range, first = 0, last = size - 1] = /(\d+)-(\d+)?/.exec(headers.range ?? '') ?? [];
+      const place = range && { 'content-range': `bytes ${first}-${last}/${size}` };
+      response.writeHead(range ? 206 : 200, { ...DAY, ...place, etag: '"1"', 'content-encoding': 'gzip' });
+      response.end(gzipSync(file.subarray(Number(first), Number(last) + 1)));
+    });
+    const read = async (more: Headers) =>
+      gunzipSync((await get('/a', { 'accept-encoding': 'gzip', ...more })).bytes);
+    expect(await read({ range: 'bytes=0-39999' })).toHaveLength(40_000);
+    for (const more of [{ range: 'bytes=0-' }, {}]) expect((await read(more)).equals(file)).toBe(true);
+  },
+);
