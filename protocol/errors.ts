@@ -3,7 +3,7 @@ const REJECTED =
 
 /**
  * All expected errors: what happened and what to do about it. Metrics, logs and RPC errors (`data.code`) carry the
- * code. `docs/errors.md` is generated from this table.
+ * code. `docs/reference/errors.md` is generated from this table.
  */
 export const ERRORS = {
   // Messages between PoPs
@@ -93,7 +93,7 @@ export const ERRORS = {
     'Correct the TOML file of the charter and sign it again with `presage keys charter`.',
   ],
   CHARTER_TOO_NEW: [
-    'A charter uses a feature that the release of a PoP cannot read.',
+    'A charter uses a feature that the version of a PoP cannot read.',
     'Upgrade every such PoP, or remove the key from the TOML file and sign the charter again with a higher version.',
   ],
   MEMBERS_INVALID: [
@@ -125,12 +125,12 @@ export const ERRORS = {
     'No action needed; Presage tries another PoP.',
   ],
   PEER_INCOMPATIBLE: [
-    'The release of a peer has no version of a protocol in common with this one.',
-    '`presage peers` shows the release of each PoP. Upgrade the older one.',
+    'A peer has no version of a protocol in common with this one.',
+    '`presage peers` shows the version of each PoP. Upgrade the older one.',
   ],
   PEER_REFUSED: [
     'A peer refused a request.',
-    'The message contains the error code that the peer returned. Look it up in `docs/errors.md`.',
+    'The message contains the error code that the peer returned. Look it up in `docs/reference/errors.md`.',
   ],
   // Transfers between PoPs
   TRANSFER_UNREACHABLE: [
@@ -191,8 +191,8 @@ export const ERRORS = {
     'Stop the other daemon, or choose another directory with `--data-dir`.',
   ],
   STORE_FORMAT: [
-    'This release cannot read the format of the data directory, and has left its data unchanged.',
-    'Start the release that wrote the directory, or a later one. To go back to this release, give it a backup or another directory with `--data-dir`.',
+    'This version cannot read the format of the data directory, and has left its data unchanged.',
+    'Start the version that wrote the directory, or a later one. To go back to this version, give it a backup or another directory with `--data-dir`.',
   ],
   STORE_IO: [
     'The disk refused an operation.',
@@ -355,7 +355,7 @@ export const ERRORS = {
   ],
   INPUT_MALFORMED: [
     'A line of input could not be read.',
-    'Correct the line in the message. docs/inputs.md lists the formats and the names of their fields.',
+    'Correct the line in the message. docs/reference/inputs.md lists the formats and the names of their fields.',
   ],
   INPUT_UNREADABLE: [
     'A file that a command needs is missing or cannot be read.',

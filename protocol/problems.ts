@@ -74,7 +74,7 @@ const KINDS = {
   NO_FOUNDERS: { meaning: 'The list of founders is missing.' },
   FOUNDERS_DISPUTED: { meaning: 'A peer has another list of founders.' },
   RESTART_NEEDED: { meaning: 'The charter or the certificate has a change that needs a restart.' },
-  CHARTER_UNREADABLE: { meaning: 'The charter of the cluster needs a newer release.' },
+  CHARTER_UNREADABLE: { meaning: 'The charter of the cluster needs a newer version.' },
   CHARTER_MISSING: { meaning: 'No peer has sent the decided charter yet.' },
   NO_SITE: { meaning: 'No site is configured.', unready: 'no site' },
   NO_PEER: { meaning: 'No peer is connected.', followsLoss: true },
@@ -85,7 +85,7 @@ const KINDS = {
   },
   PURGES_UNRECONCILED: { meaning: 'This PoP no longer compares its purges with a peer.', followsLoss: true },
   MEMORY_SHORT: { meaning: 'Memory is short.' },
-  PEER_LEFT_BEHIND: { meaning: 'The release of a peer cannot follow the cluster.', subject: 'PoP' },
+  PEER_LEFT_BEHIND: { meaning: 'The version of a peer cannot follow the cluster.', subject: 'PoP' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
   MEMBERS_WITHHELD: { meaning: 'A new list of members waits for PoPs that cannot read it.' },
   PEER_CHARTER_DIFFERS: {
@@ -140,17 +140,17 @@ const KINDS = {
   NO_HTTPS_LISTENER: { meaning: 'No listener uses the automatic certificates.' },
   NO_HTTPS_CERTIFICATE: { meaning: 'An HTTPS listener has no certificate.' },
   STATE_DIVERGED: { meaning: 'This PoP has computed another state than the cluster.' },
-  RULES_UNSUPPORTED: { meaning: 'The rules of the agreement need a newer release.' },
+  RULES_UNSUPPORTED: { meaning: 'The rules of the agreement need a newer version.' },
   NO_QUORUM: { meaning: 'The cluster has decided nothing for three epochs.', followsLoss: true },
   CHARTER_DIFFERS: { meaning: 'This PoP plans with another charter than the decided one.' },
   BODY_FORGED: { meaning: 'A peer has signed a body that the origin did not send.', subject: 'PoP' },
   ZONE_FILE: { meaning: 'A zone file is refused, or has a warning.', subject: 'file' },
-  OTHER: { meaning: 'A problem that another release reports.' },
+  OTHER: { meaning: 'A problem that another version reports.' },
 } satisfies Record<string, ProblemKind>;
 
 export type ProblemCode = keyof typeof KINDS;
 
-/** All kinds of problems of a PoP, in the order in which it lists them. `docs/problems.md` is generated from this table. */
+/** All kinds of problems of a PoP, in the order in which it lists them. `docs/reference/problems.md` is generated from this table. */
 export const PROBLEMS: Readonly<Record<ProblemCode, ProblemKind>> = KINDS;
 export const PROBLEM_CODES = Object.keys(KINDS) as ProblemCode[];
 

@@ -24,6 +24,28 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
   const exit = (code: number) => {
     exitCode = code;
   };
+  const program = await defineCommands(args, io, exit);
+  let running: Command | undefined;
+  program.hook('preAction', (_program, command) => {
+    running = command;
+    for (const warning of optionWarnings(command, args)) io.stderr.write(`warning: ${warning}\n`);
+  });
+  try {
+    await program.parseAsync([...args], { from: 'user' });
+    return exitCode;
+  } catch (error) {
+    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
+    printError(error, io, args.includes('--json'), running);
+    return EXIT.failed;
+  }
+}
+
+/** Defines all commands. Those with large definitions get their options only if `args` names them. */
+export async function defineCommands(
+  args: readonly string[],
+  io: CommandIo,
+  exit: (code: number) => void,
+): Promise<Command> {
   const program = createProgram(io, args);
   startCommand(program, io);
   demoCommand(program, io, exit);
@@ -42,19 +64,7 @@ export async function runCli(args: readonly string[], io: CommandIo): Promise<nu
     const { addRpcCommands } = await import('./rpc-commands.ts');
     addRpcCommands(program, io, exit);
   }
-  let running: Command | undefined;
-  program.hook('preAction', (_program, command) => {
-    running = command;
-    for (const warning of optionWarnings(command, args)) io.stderr.write(`warning: ${warning}\n`);
-  });
-  try {
-    await program.parseAsync([...args], { from: 'user' });
-    return exitCode;
-  } catch (error) {
-    if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.done : EXIT.usage;
-    printError(error, io, args.includes('--json'), running);
-    return EXIT.failed;
-  }
+  return program;
 }
 
 /** Prints the code, message and remedy of an error, as text or as one JSON object. */

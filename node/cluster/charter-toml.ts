@@ -46,7 +46,7 @@ const regionHours = v.strictObject({
   offPeakBudget: budget,
 });
 /** The charter as an operator writes it in TOML. */
-const schema = v.strictObject({
+export const charterTable = v.strictObject({
   version: v.optional(whole(1), 1),
   epoch: v.optional(
     v.pipe(
@@ -111,7 +111,7 @@ export function charterFromTable(
   directory?: string,
 ): Charter {
   const { epoch, horizon, regions, defaultRegion, countries, networks, hours, sites, ...unchanged } =
-    readTable(schema, raw);
+    readTable(charterTable, raw);
   return {
     ...unchanged,
     cluster,

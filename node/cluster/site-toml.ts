@@ -115,7 +115,13 @@ const FIELDS = {
 
 const RULES = { ...SETTING_ENTRIES, rules: v.optional(listOf(rule, RULES_MAX), []) };
 const presetTable = v.strictObject({ ...RULES, ...DEFAULTS });
-const siteTable = v.strictObject({ ...RULES, ...FIELDS, ...TRIAL, preset: v.exactOptional(v.string()) });
+/** A site as an operator writes it in TOML. */
+export const siteTable = v.strictObject({
+  ...RULES,
+  ...FIELDS,
+  ...TRIAL,
+  preset: v.exactOptional(v.string()),
+});
 const presetChoice = () => v.object({ preset: v.exactOptional(v.picklist(presetNames())) });
 const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
 

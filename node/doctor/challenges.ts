@@ -24,7 +24,7 @@ export async function checkChallenges(
     const zone = site.zone ?? zones[0];
     const record = zone && `add this record at your DNS provider: ${challengeAlias(challenge, zone)}`;
     if (name.startsWith('*.')) {
-      const remedy = record ?? 'set `zone` of the site and delegate it; see docs/dns.md.';
+      const remedy = record ?? 'set `zone` of the site and delegate it; see docs/guides/dns.md.';
       return failure(`the wildcard ${name} cannot be validated`, `To allow DNS-01, ${remedy}`);
     }
     return ok(`${name} is validated by HTTP-01 on port 80${record ? `; for DNS-01, ${record}` : ''}`);

@@ -39,7 +39,7 @@ export async function checkDelegation(zone: string, lookup: Lookup): Promise<Fin
         : [],
     );
   const servers = [...new Set(valuesOf(zone, 'NS'))];
-  const remedy = `At your DNS provider, point NS records of ${zone} to two or more PoPs; see docs/dns.md.`;
+  const remedy = `At your DNS provider, point NS records of ${zone} to two or more PoPs; see docs/guides/dns.md.`;
   if (servers.length === 0) return [failure(`${zone} is not delegated`, remedy)];
   const results = servers.map(async (server) => {
     const glue = valuesOf(server, 'A', 'AAAA');

@@ -28,7 +28,7 @@ export async function checkPrivileges({ dataDir, cluster, http }: Config): Promi
     findings.push(
       warning(
         'Presage runs as root',
-        'Give it a user of its own, as the systemd unit in docs/install.md does.',
+        'Give it a user of its own, as the systemd unit in docs/start/install.md does.',
       ),
     );
   for (const path of [cluster.key, cluster.charter, http.tls.key]) {

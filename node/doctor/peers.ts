@@ -36,7 +36,7 @@ export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefin
     findings.push(
       failure(
         'the cluster makes no decisions',
-        'Bring lost PoPs back; docs/cluster.md shows how many are needed.',
+        'Bring lost PoPs back; docs/guides/cluster.md shows how many are needed.',
       ),
     );
   if (homeWaitMs && homeWaitMs >= NOTICED_MS)

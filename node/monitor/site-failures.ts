@@ -129,7 +129,7 @@ function remedyOf({ rule, code, host, change }: SiteFailure): string {
     return 'take the change back, or point the name elsewhere; this message ends an hour after the change';
   if (rule !== undefined) return 'correct the rule; to close a site on purpose, respond with 410';
   const check = code?.startsWith('HTTP_')
-    ? `look up ${code} in docs/errors.md`
+    ? `look up ${code} in docs/reference/errors.md`
     : 'check the origin with `presage doctor`';
   return change === undefined ? check : `take the change back, or ${check}`;
 }

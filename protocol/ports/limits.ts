@@ -8,7 +8,7 @@ interface LimitSpec {
 
 const limit = (unit: LimitSpec['unit'], value: string, help: string): LimitSpec => ({ unit, value, help });
 
-/** All limits. `status`, the metrics `limit_*` and `docs/limits.md` show them under these names. */
+/** All limits. `status`, the metrics `limit_*` and `docs/reference/limits.md` show them under these names. */
 export const LIMITS = {
   'request.head': limit(
     'bytes',
@@ -171,7 +171,7 @@ export const LIMITS = {
   'memory.total': limit(
     'bytes',
     '`memory.total`',
-    'Resident memory. Near it, the PoP [sheds load](overload.md#memory).',
+    'Resident memory. Near it, the PoP [sheds load](../guides/overload.md#memory).',
   ),
   'dns.responses': limit(
     'per second',
@@ -188,7 +188,7 @@ export const LIMITS = {
   'purge.budget': limit(
     'count',
     '50,000',
-    'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](operating.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
+    'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](../guides/purging.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
   ),
   'peer.handshakes': limit(
     'count',

@@ -95,7 +95,7 @@ class Load {
   }
 }
 
-/** Restarts a PoP as `docs/maintenance.md` describes, then requests every path from it. Returns the seconds taken. */
+/** Restarts a PoP as `docs/guides/maintenance.md` describes, then requests every path from it. Returns the seconds taken. */
 async function restart(cluster: TestCluster, index: number, load: Load): Promise<number> {
   const startedAt = performance.now();
   load.current = { index, drained: false };

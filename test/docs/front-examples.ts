@@ -17,7 +17,7 @@ function example(kind: FrontKind): string {
     daemon: { host: '127.0.0.1', port: 8080 },
     backups: [{ host: '10.0.0.2', port: 8080 }],
   });
-  return `# An example. docs/fronts.md shows how to generate this file for your PoP.\n${frontConfig.print?.({ files })}\n`;
+  return `# An example. docs/guides/fronts.md shows how to generate this file for your PoP.\n${frontConfig.print?.({ files })}\n`;
 }
 
 /** Returns the output of `presage front config` for a PoP with one backup, by path in the repository. */

@@ -6,7 +6,7 @@ import { pathOf, RELEASES, readFixture } from './fixtures.ts';
 import type { Formats } from './formats.ts';
 
 const ADVICE =
-  'has changed under the same version; see "Change a format or a protocol" in docs/contributing.md';
+  'has changed under the same version; see "Change a format or a protocol" in docs/project/contributing.md';
 
 let today: Formats;
 beforeAll(async () => {

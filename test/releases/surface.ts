@@ -209,9 +209,8 @@ const METRIC_TYPES: Readonly<Record<string, string>> = {
 /** Adds the metrics and events that the sources name. A PoP shows many of them only when something happens. */
 export function addDeclared(surface: Surface, { root }: Program): void {
   const read = (path: string) => (existsSync(join(root, path)) ? readFileSync(join(root, path), 'utf8') : '');
-  for (const [, name, type = '', labels = ''] of read('docs/metrics.md').matchAll(
-    /^\| `(\w+)` \| (\w+) \|(.*?)\|/gm,
-  ))
+  const metricsPage = read('docs/reference/metrics.md') || read('docs/metrics.md');
+  for (const [, name, type = '', labels = ''] of metricsPage.matchAll(/^\| `(\w+)` \| (\w+) \|(.*?)\|/gm))
     surface.add(`metric ${name}`, type, ...[...labels.matchAll(/\w+/g)].map(([label]) => `{${label}}`));
   const events =
     /^export interface EventData \{$(.*?)^\}/ms.exec(read('protocol/ports/events.ts'))?.[1] ?? '';
@@ -219,7 +218,7 @@ export function addDeclared(surface: Surface, { root }: Program): void {
     const type = /[\w-]+/.exec(declaration)?.[0];
     for (const [, field] of declaration.matchAll(/readonly (\w+):/g)) surface.add(`event ${type}.${field}`);
   }
-  if (read('docs/metrics.md') !== '') return;
+  if (metricsPage !== '') return;
   // The first release has no list of its metrics.
   for (const folder of ['actors', 'forecasting', 'node'])
     for (const file of readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })) {

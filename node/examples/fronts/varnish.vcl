@@ -1,4 +1,4 @@
-# An example. docs/fronts.md shows how to generate this file for your PoP.
+# An example. docs/guides/fronts.md shows how to generate this file for your PoP.
 # /etc/varnish/default.vcl, from `presage front config`
 vcl 4.1;
 import std;

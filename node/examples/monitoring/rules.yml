@@ -1,4 +1,4 @@
-# Rules for Prometheus. They expect that the scrape job is named "presage". See docs/monitoring.md.
+# Rules for Prometheus. They expect that the scrape job is named "presage". See docs/guides/monitoring.md.
 groups:
   - name: presage-ratios
     rules:
@@ -221,7 +221,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps reaching the limit {{ $labels.limit }}."
-          description: "docs/limits.md explains the limit and its setting."
+          description: "docs/reference/limits.md explains the limit and its setting."
 
       - alert: PresageOverloaded
         expr: |
@@ -239,4 +239,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The actor {{ $labels.actor }} keeps failing at {{ $labels.instance }}."
-          description: "Look up {{ $labels.code }} in docs/errors.md."
+          description: "Look up {{ $labels.code }} in docs/reference/errors.md."

@@ -59,7 +59,7 @@ const result = v.object({
   unknownHosts: count('Requests for hosts that are in no site; 0 with `site`'),
   unreachable: list(
     v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older release',
+    'Names of the PoPs that are not included: unreachable, or of an older version',
   ),
   history: v.object({
     start: instant('Start of the first step'),

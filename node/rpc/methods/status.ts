@@ -100,7 +100,7 @@ const addresses = v.object({
 const problem = v.object({
   code: v.pipe(
     v.string(),
-    v.description('Kind of the problem; see docs/problems.md'),
+    v.description('Kind of the problem; see docs/reference/problems.md'),
     v.transform(problemCodeOf),
   ),
   subject: text('The site, PoP, origin, secret or file that it concerns; may be empty'),

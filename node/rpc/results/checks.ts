@@ -53,7 +53,7 @@ export const checkResults = v.object({
   spotChecks: list(spotChecks, 'Spot checks of live rules, at all PoPs'),
   unreachable: list(
     v.string(),
-    'Names of the PoPs that are not included: unreachable, or of an older release',
+    'Names of the PoPs that are not included: unreachable, or of an older version',
   ),
 });
 

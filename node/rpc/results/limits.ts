@@ -3,7 +3,7 @@ import { bytes, span, table } from '../../platform/terminal.ts';
 import { choice, count, number, text } from './fields.ts';
 
 export const limitRow = v.object({
-  name: text('Name in [limits.md](limits.md)'),
+  name: text('Name in [Limits](limits.md)'),
   unit: choice(['count', 'bytes', 'ms', 'per second'], 'Unit of `max` and `used`'),
   max: number('Maximum'),
   used: number(

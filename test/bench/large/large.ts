@@ -15,7 +15,7 @@ const BYTES = { stored: 384 * MB, hits: 1024 * MB, misses: 192 * MB };
 const IN_FLIGHT = 16;
 /** Large files are too few for V8 to compile the way of a request, as it would have on a real PoP. */
 const WARM_UP = { requests: 9_000, files: 64, size: 66 * KB };
-/** Where the command in docs/contributing.md installs a newer nginx. */
+/** Where the command in docs/project/contributing.md installs a newer nginx. */
 const NEWER_NGINX = resolve(import.meta.dirname, '../../../.ci/programs/nginx/bin/nginx');
 
 interface LargeCase {

@@ -8,7 +8,7 @@ import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../../e2e/daemon.ts';
 
 const PROGRAM = join(import.meta.dirname, '../../../node/presage.ts');
-const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/runbooks.md'), 'utf8');
+const RUNBOOKS = readFileSync(join(import.meta.dirname, '../../../docs/guides/runbooks.md'), 'utf8');
 const statusOf = (pop: Daemon) => pop.rpc<Result<'status'>>('status');
 const has = (pop: Daemon, problem: string) =>
   until(problem, async () => (await statusOf(pop)).problems.some(({ code }) => code === problem));

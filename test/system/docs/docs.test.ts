@@ -80,7 +80,12 @@ async function run(script: string): Promise<{ code: number | null; output: strin
   return { code, output };
 }
 
-const PAGES = ['README.md', 'docs/cluster.md', 'docs/install.md'];
+const PAGES = [
+  'docs/start/first-pop.md',
+  'docs/start/first-cluster.md',
+  'docs/guides/cluster.md',
+  'docs/start/install.md',
+];
 
 it(`runs all commands in ${PAGES.join(', ')} as written`, async () => {
   const scripts = [DEFAULT_PORTS, ...PAGES.map((page) => scriptOf(readFileSync(join(root, page), 'utf8')))];

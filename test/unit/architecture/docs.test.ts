@@ -1,26 +1,39 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { anchorOf } from '../../docs/markdown.ts';
 import { referencePages } from '../../docs/reference.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
 const read = (path: string) => readFileSync(join(root, path), 'utf8');
-const pages = [
-  'README.md',
-  'SECURITY.md',
-  ...readdirSync(join(root, 'docs'))
-    .filter((name) => name.endsWith('.md'))
-    .map((name) => `docs/${name}`),
-];
+const filesIn = (folder: string): string[] =>
+  readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => relative(root, join(parentPath, name)));
+const manual = filesIn('docs').filter((path) => path.endsWith('.md'));
+const pages = ['README.md', 'SECURITY.md', 'CHANGELOG.md', ...manual];
+/** Pages that only lead from an old path to the new one. */
+const signposts = manual.filter((page) => read(page).startsWith('Moved to '));
+const generated = await referencePages();
 
-/** Anchors of a page, as GitHub derives them from its headings. */
-const anchorsOf = (page: string): string[] =>
-  [...read(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
-    heading
-      .toLowerCase()
-      .replace(/[^\w\- ]/g, '')
-      .replaceAll(' ', '-'),
+function anchorsOf(page: string): string[] {
+  const prose = read(page).replace(/^```.*?^```/gms, '');
+  return [...prose.matchAll(/^#+ (.*)$|<a id="(.*?)">/gm)].map(
+    ([, heading = '', id]) => id ?? anchorOf(heading),
   );
+}
+
+/** Returns the links of a page within the repository, relative to its root. */
+const linksOf = (page: string): string[] =>
+  [...read(page).matchAll(/\]\(((?!https?:)[^)]+)\)/g)].map(([, link = '']) =>
+    link.startsWith('#') ? page + link : join(dirname(page), link),
+  );
+
+function isOutdated(link: string): boolean {
+  const [path = '', anchor] = link.split('#');
+  if (!existsSync(join(root, path)) || signposts.includes(path)) return true;
+  return anchor !== undefined && !anchorsOf(path).includes(anchor);
+}
 
 describe.each(pages)('%s', (page) => {
   it('names only files that exist', () => {
@@ -29,27 +42,51 @@ describe.each(pages)('%s', (page) => {
   });
 
   it('links only to pages and headings that exist', () => {
-    const links = [...read(page).matchAll(/\]\(((?!https?:)[^)]+)\)/g)].map(([, link = '']) => link);
-    const broken = links.filter((link) => {
-      const [path = '', anchor] = link.split('#');
-      const target = path === '' ? page : join(dirname(page), path);
-      return !existsSync(join(root, target)) || (anchor !== undefined && !anchorsOf(target).includes(anchor));
-    });
-    expect(broken).toEqual([]);
+    expect(linksOf(page).filter(isOutdated)).toEqual([]);
+  });
+});
+
+describe('The manual', () => {
+  it('lists every page in its index', () => {
+    const known = ['docs/README.md', ...linksOf('docs/README.md'), ...signposts];
+    expect(manual.filter((page) => !known.includes(page))).toEqual([]);
+  });
+
+  it('keeps every page and anchor that an earlier version had', () => {
+    const [, ...lines] = read('test/docs/published-links.txt').trim().split('\n');
+    for (const [page = '', ...anchors] of lines.map((line) => line.split(' ')))
+      expect(anchorsOf(page), page).toEqual(expect.arrayContaining(anchors));
+  });
+
+  it('has every page that a message or an example names', () => {
+    const files = ['actors', 'node', 'protocol'].flatMap(filesIn);
+    const named = files.flatMap((file) => read(file).match(/\bdocs\/[\w/-]+\.md(#[\w-]+)?/g) ?? []);
+    expect(named).toContain('docs/reference/errors.md');
+    expect(named.filter(isOutdated)).toEqual([]);
+  });
+
+  it('keeps numbers out of the concepts', () => {
+    for (const page of filesIn('docs/concepts'))
+      expect(
+        read(page)
+          .replace(/^\d\. |\]\(.*?\)/gm, '')
+          .match(/\b\d.*/g),
+        page,
+      ).toBeNull();
   });
 });
 
 describe('Reference pages', () => {
-  it.each(Object.entries(referencePages()))('%s is up to date; `npm run docs` writes it', (path, text) => {
+  it.each(Object.entries(generated))('%s is up to date; `npm run docs` writes it', (path, text) => {
     expect(read(path)).toBe(text);
   });
 });
 
-describe('docs/contributing.md', () => {
+describe('docs/project/contributing.md', () => {
   it('gives a reason for every dependency', () => {
     const { dependencies, devDependencies } = JSON.parse(read('package.json'));
     const names = Object.keys({ ...dependencies, ...devDependencies });
-    const text = read('docs/contributing.md');
+    const text = read('docs/project/contributing.md');
     expect(names.filter((name) => !name.startsWith('@types/') && !text.includes(name))).toEqual([]);
   });
 });

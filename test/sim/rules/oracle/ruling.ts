@@ -1,4 +1,4 @@
-/** The part of docs/rules.md that the drawn rules need. It shares no code with the product. */
+/** The part of docs/guides/rules.md that the drawn rules need. It shares no code with the product. */
 import type { Edition } from '../editions.ts';
 import { pathOf, type Request, type Response } from '../history.ts';
 import { directiveOf, isSafe } from './http.ts';

@@ -1,0 +1,72 @@
+import { Command, Help, type Option } from 'commander';
+import { defineCommands } from '../../node/cli/cli.ts';
+import { withDaemon } from '../../node/cli/daemon-options.ts';
+import { flagOf, PATHS } from '../../node/config/keys.ts';
+import { processIo } from '../../node/platform/terminal.ts';
+import { anchorOf, code, page, table } from './markdown.ts';
+
+const INTRO = `# Commands
+
+\`presage COMMAND --help\` prints the same descriptions, some with examples. Defaults are in brackets.
+[Scripts](scripting.md#exit-codes) lists the exit codes. The usage lines abbreviate two groups of options:
+
+- \`DAEMON\`: the command calls a running PoP, by default the one whose data directory is \`.presage\`. Name another with
+  \`--data-dir DIR\` or \`--config FILE\`. \`--json\` prints the [result](rpc.md) as JSON.
+- \`SETTINGS\`: \`--config FILE\`, and the flag of each [configuration key](configuration.md).
+`;
+
+/** Flags that the introduction explains once. */
+const GROUPS = {
+  SETTINGS: ['--config', ...PATHS.map((path) => `--${flagOf(path)}`)],
+  DAEMON: ['--config', '--data-dir', '--json'],
+};
+
+function groupOf({ options }: Command): keyof typeof GROUPS | undefined {
+  if (GROUPS.SETTINGS.every((flag) => options.some(({ long }) => long === flag))) return 'SETTINGS';
+  // `apply` has the same flags with other meanings.
+  const has = (shared: Option) => options.some(({ description }) => description === shared.description);
+  return withDaemon(new Command()).options.every(has) ? 'DAEMON' : undefined;
+}
+
+const help = new Help();
+const nameOf = (command: Command): string =>
+  command.parent?.parent ? `${nameOf(command.parent)} ${command.name()}` : command.name();
+
+function sectionsOf(command: Command): string[] {
+  const heading = `${command.parent?.parent ? '###' : '##'} ${nameOf(command)}`;
+  const description = (command.description() || command.summary()).replace(/\.?$/, '.');
+  if (command.commands.length > 0) return [heading, description, ...command.commands.flatMap(sectionsOf)];
+  const group = groupOf(command);
+  const shared = group ? GROUPS[group] : [];
+  const options = command.options.filter(({ hidden, long = '' }) => !hidden && !shared.includes(long));
+  const usage = [
+    `presage ${nameOf(command)}`,
+    command.usage().replace('[options]', '').trim(),
+    ...options.filter(({ mandatory }) => mandatory).map(({ flags }) => flags),
+    group && `[${group}]`,
+  ];
+  const rows = [
+    ...help.visibleArguments(command).map((value) => [code(value.name()), help.argumentDescription(value)]),
+    ...options.map((option) => [code(option.flags), help.optionDescription(option)]),
+  ];
+  return [
+    heading,
+    code(usage.filter(Boolean).join(' ')),
+    description,
+    rows.length > 0 ? table(['option', 'meaning'], rows) : '',
+  ];
+}
+
+/** Creates the reference of commands from the definitions that the command line parses with. */
+export async function commandsPage(): Promise<string> {
+  // Some defaults depend on the environment, and on a cluster in the current directory.
+  const io = { ...processIo(), env: {}, cwd: import.meta.dirname };
+  const defined = async (args: string[]) => (await defineCommands(args, io, () => undefined)).commands;
+  const names = (await defined([])).map(nameOf).toSorted();
+  const sections: string[] = [];
+  for (const name of names) {
+    const commands = await defined([name]);
+    sections.push(...commands.filter((command) => command.name() === name).flatMap(sectionsOf));
+  }
+  return page(INTRO, names.map((name) => `[${name}](#${anchorOf(name)})`).join(', '), ...sections);
+}

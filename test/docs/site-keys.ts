@@ -1,0 +1,183 @@
+import * as v from 'valibot';
+import { acmeTable } from '../../node/cluster/acme-toml.ts';
+import { charterTable } from '../../node/cluster/charter-toml.ts';
+import { siteTable } from '../../node/cluster/site-toml.ts';
+import {
+  SETTING_NAMES,
+  SETTINGS,
+  type SettingName,
+  type Settings,
+} from '../../protocol/charter/rule-settings.ts';
+import { code, page, table } from './markdown.ts';
+
+/** The reference of sites and charters. Keys and defaults come from the schemas. A key without a meaning does not compile. */
+
+type Meanings<Entries> = Readonly<Record<keyof Entries, string>>;
+
+const hoursTable = charterTable.entries.hours.wrapped.value;
+
+const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
+  id: 'Name of the site. It must not change.',
+  hosts: 'Host names; `"*"` stands for all names that no other site has',
+  originPrice:
+    '[Price](../guides/copies.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
+  zone: 'DNS zone in which Presage sends clients to PoPs; see [DNS](../guides/dns.md)',
+  allow: 'Names of the PoPs that may fetch, store and copy the content',
+  verify:
+    '[Evidence](../guides/verifying.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
+  httpsRedirect: '`true` [redirects](../guides/listeners.md#redirect-to-https) requests without TLS to HTTPS',
+  warm: '`false` keeps PoPs from [fetching purged files again](copies.md#after-a-purge-or-a-deploy) before clients request them',
+  shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
+  private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/private-sites.md)',
+  accessKeys:
+    'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
+  prefetch:
+    'Whether PoPs [copy](../concepts/copies.md) what a client will request next: parts, segments, dependencies, companions and trails',
+  shield:
+    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [shields](misses.md#shields).',
+  cutOff:
+    'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
+  secret:
+    "64 hex digits with which PoPs hash the site's URLs in their messages. After a change, they cannot find its stored responses. By default derived from `operator.key`.",
+  normalise:
+    'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change purges the site softly.',
+  rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
+  preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
+  trial: '`true` only [tries](../guides/checks.md) the preset, without effect on clients',
+  certificate: '`"auto"` orders one [TLS certificate](../guides/certificates.md) for all `hosts` except `*`',
+  certificateNames: 'Further names of that certificate, also wildcards',
+  watch: 'The [indexes](../guides/indexes.md) whose new files are copied before their first request',
+  watchInterval: 'Time between two checks of an index; by default `"1m"`',
+  spotChecks: '`false` switches [spot checks](../guides/checks.md#spot-checks) off',
+};
+
+const SETTING: Meanings<typeof SETTINGS> = {
+  lifetime:
+    'How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` revalidates each time.',
+  maxLifetime:
+    'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
+  keepRemoved:
+    'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with a version in their name.',
+  staleIfError:
+    'How long an expired response is served [while the origin fails](http.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
+  ignore:
+    'Instructions [not to obey](../guides/rules.md#settings): `"lifetime"`, `"no-store"`, `"set-cookie"` or `"reload"`',
+  bypass:
+    '`true` passes the request on as it came, without lookup, collapsing, peers or storing. `key` and `ignore` do not apply. `false` exempts a request from later rules.',
+  requestHeaders:
+    'Fixed headers for the origin, such as `{ X-Tenant = "7", Referer = false }`. `false` removes one.',
+  responseHeaders: 'The same for the client. They never affect what Presage stores or purges.',
+  respond:
+    'Responds with this status without the origin. It goes before `bypass`. `false` exempts a request from later rules.',
+  location: "Target of a `respond` with 301, 302, 303, 307 or 308. The client's query is appended.",
+  rate: '[Limits the rate](../guides/rules.md#limit-a-rate) of requests, such as `"60/m"`. `false` exempts a request from later rules.',
+  rewrite: 'Path for the origin, such as `"/v2/$1"`. Keys, purges and other rules use the client\'s URL.',
+  clientAddress:
+    'Which requests carry [the client\'s address](origin-requests.md#requests-of-clients): `true` (the default), `"passed"` or `false`',
+  harmlessHeaders:
+    '[Unknown request headers](origin-requests.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
+  compress: '`true` [compresses](http.md#compression) text for clients',
+  key: 'What tells responses apart; see [below](#the-cache-key)',
+  origin:
+    'Required on a site. A base URL, or [up to 16](../guides/origins.md#several-origins) in order of preference.',
+  originHost:
+    '`Host` for the origin; by default that of the client. `"$origin"` is the host of the URL in use.',
+  originTls:
+    "`name` is the name for SNI, which the certificate must have; by default the host of the URL. `ca` is a PEM file, relative to the TOML file, whose authorities replace the system's. Signing puts them into the charter.",
+  originTimeout:
+    'Maximum time until an origin starts its response; by default `http.originTimeout` or `http.passTimeout`. Connecting has [its own limit](http.md#connections-to-the-origin).',
+  originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
+  follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
+  authorize:
+    '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#the-origins-own-users), also for hits',
+};
+
+const KEY: Meanings<NonNullable<Settings['key']>> = {
+  query:
+    'The only parameters that reach the origin and tell responses apart. `[]` removes all. `*` and `!` work as in conditions.',
+  cookies: 'The same for cookies. Their values are stored with the response, and reach other PoPs.',
+  headers: 'Request headers to treat as if `Vary` named them',
+};
+
+const CHARTER: Meanings<typeof charterTable.entries> = {
+  version: 'Raise it with every change. `presage apply` does that by itself.',
+  regions: 'Names of the regions in which your clients and PoPs are',
+  defaultRegion: 'Region of clients that cannot be located; by default the first region',
+  networks: 'Client networks by region: `[{ cidr = "203.0.113.0/24", region = "us" }]`',
+  countries: 'Regions by country: `{ DE = "eu", US = "us" }`. The PoPs then need `geo.database`.',
+  distances:
+    'Round-trip times in ms, from clients of a region to a PoP or its region: `distances.eu = { eu = 10, us = 90 }`. Omitted ones are 5 within a region, and otherwise 300.',
+  epoch: 'Time between two plans',
+  horizon: 'How far the PoPs forecast',
+  committee: 'Number of PoPs that forecast each resource, in clusters of 60 or more; 0 for all',
+  hours: '[Off-peak windows and budgets](../guides/copies.md#limit-the-cost-of-traffic) by region',
+  acme: 'The authority for [automatic certificates](../guides/certificates.md)',
+  sites: 'Your [sites](#sites), each as a table `[[sites]]`',
+};
+
+const HOURS: Meanings<typeof hoursTable.entries> = {
+  timeZone: 'Time zone of the windows, such as `"Europe/Berlin"`. Daylight saving time applies.',
+  offPeak:
+    'Daily windows: `["23:00-06:00"]`. In them, PoPs also copy large files that are less likely to be requested.',
+  peakBudget: 'Bandwidth of each PoP for copies outside the windows: `"5MiB/s"`. By default unlimited.',
+  offPeakBudget: 'The same within the windows',
+};
+
+const ACME: Meanings<typeof acmeTable.entries> = {
+  acceptTerms: 'Must be `true`. You accept the terms of service of the authority.',
+  contact: 'E-mail address for the accounts; optional. Each PoP has its own account.',
+  directory: 'URL of the ACME directory',
+  externalAccount:
+    'Name of a [secret](../guides/origins.md#origins-with-credentials) with `KEY_ID:HMAC_KEY`, for authorities that demand external account binding, such as ZeroSSL and Google. A PoP needs it only for its first order. Google accepts a key once, so give each PoP its own.',
+};
+
+function defaultOf(schema: v.GenericSchema): string {
+  if (!schema.type.endsWith('optional')) return 'required';
+  const value: unknown = v.getDefault(schema);
+  return value === undefined ? '' : code(JSON.stringify(value));
+}
+
+function keysTable<Key extends string>(
+  meanings: Readonly<Record<Key, string>>,
+  entries: Readonly<Record<NoInfer<Key>, v.GenericSchema>>,
+): string {
+  const rows = (Object.keys(meanings) as Key[]).map((key) => [
+    code(key),
+    defaultOf(entries[key]),
+    meanings[key],
+  ]);
+  return table(['key', 'default', 'meaning'], rows);
+}
+
+export const siteKeysPage = (): string =>
+  page(
+    '# Site and charter keys',
+    'Sites are tables `[[sites]]` in the charter of a cluster, or in the [configuration file](../guides/sites.md) of a standalone PoP. If your PoPs run different versions, [some keys wait for the oldest](../guides/upgrading.md#charters).',
+    '## Sites',
+    'A site also needs an `origin`, and may have any other [setting](#settings).',
+    keysTable(SITE, siteTable.entries),
+    '## Settings',
+    'A setting stands on a site, or in a rule with [conditions](../guides/rules.md#conditions).',
+    table(
+      ['setting', 'meaning'],
+      SETTING_NAMES.toSorted().map((name) => [code(name), SETTING[name]]),
+    ),
+    `A rule that tests more than host and path may set only these: ${SETTING_NAMES.filter(
+      (name) => SETTINGS[name].isPerRequest,
+    )
+      .map(code)
+      .join(', ')}.`,
+    '### The cache key',
+    table(
+      ['setting', 'meaning'],
+      Object.entries(KEY).map(([name, meaning]) => [code(`key.${name}`), meaning]),
+    ),
+    '## The charter',
+    'You write the charter in TOML. `presage keys charter` signs the first one, and [`presage apply`](../guides/changing.md) each change.',
+    keysTable(CHARTER, charterTable.entries),
+    '### hours',
+    'Each region has its own table, such as `[hours.eu]`.',
+    keysTable(HOURS, hoursTable.entries),
+    '### acme',
+    keysTable(ACME, acmeTable.entries),
+  );
