@@ -16,6 +16,7 @@ it('does not copy the start of a stream again for each piece', async () => {
 });
 
 it.each(['\n', '\r\n', '\r'])('finds the line end %j across pieces', async (end) => {
-  const batches = await Array.fromAsync(linesOf(byteByByte(`first${end}second${end}`)));
-  expect(batches.flat()).toEqual(['first', 'second']);
+  const lines = [];
+  for await (const batch of linesOf(byteByByte(`first${end}second${end}`))) lines.push(...batch);
+  expect(lines).toEqual(['first', 'second']);
 });
