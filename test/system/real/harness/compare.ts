@@ -1,13 +1,18 @@
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../../../node/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { IS_LONG, installed } from '../../../programs.ts';
 import { Relay } from '../relay.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
-import { Stage } from '../stage.ts';
+import { Stage, writeFiles } from '../stage.ts';
 import { Oracle } from './oracle.ts';
 import type { Program } from './program.ts';
 import { Run } from './run.ts';
+
+/** Whether the advice also goes through a trial and `presage apply`, and a last run loses a PoP. */
+const IS_OPERATED = process.env.TEST_OPERATED === '1';
+const PRESAGE = join(import.meta.dirname, '../../../../node/presage.ts');
 
 /** Returns the keys of the site in each mode that a program has. The advice is known only after the default run. */
 const modesOf = ({ preset, rules }: Program): Record<string, string> => ({
@@ -15,6 +20,7 @@ const modesOf = ({ preset, rules }: Program): Record<string, string> => ({
   ...(preset && { preset: `preset = "${preset}"` }),
   ...(rules && { rules }),
   advised: '',
+  ...(IS_OPERATED && { trial: '', killed: '' }),
 });
 
 /** A site for one run. Its host is a loopback address, so clients need no name server. */
@@ -26,13 +32,22 @@ interface Site {
   toml: string;
 }
 
+interface Operator {
+  readonly stage: Stage;
+  readonly directory: string;
+  /** The first version. */
+  charter: string;
+}
+
 /** One cluster, with a site for each program and mode. */
 class Sites {
   readonly #cluster: TestCluster;
   readonly #sites: ReadonlyMap<string, Site>;
+  readonly #operator: Operator;
   #version = 1;
 
-  private constructor(cluster: TestCluster, sites: ReadonlyMap<string, Site>) {
+  private constructor(cluster: TestCluster, sites: ReadonlyMap<string, Site>, operator: Operator) {
+    this.#operator = operator;
     this.#cluster = cluster;
     this.#sites = sites;
   }
@@ -49,14 +64,17 @@ class Sites {
           toml,
         });
       }
-    const cluster = await startCluster(stage.folder('cluster'), 3, {
+    const operator = { stage, directory: stage.folder('cluster'), charter: '' };
+    const cluster = await startCluster(operator.directory, 3, {
       origin: '',
       epoch: '2s',
-      charter: (text) => withSites(text, sites.values()),
+      charter: (text) => {
+ operator.charter = withSites(text, sites.values());
+ return operator.charter; },
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();
-    return new Sites(cluster, sites);
+    return new Sites(cluster, sites, operator);
   }
 
   of({ name }: Program, mode: string): Site {
@@ -66,12 +84,12 @@ class Sites {
   }
 
   /** Returns what any PoP proposes for a site, as an operator would paste it. */
-  async advice({ id }: Site): Promise<string> {
+  async advice({ id }: Site, form: 'toml' | 'trialToml' = 'toml'): Promise<string> {
     const results = await Promise.all(
       this.#cluster.pops.map((pop) => pop.rpc<Result<'advise'>>('advise', { site: id })),
     );
     const proposals = results.flatMap(({ sites }) => sites.flatMap((site) => site.proposals));
-    const parts = [...new Set(proposals.map(({ toml }) => toml))];
+    const parts = [...new Set(proposals.map((proposal) => proposal[form] ?? ''))];
     // A key of the site must precede its rules, and may occur only once.
     const keys = Map.groupBy(
       parts.filter((part) => !part.startsWith('[')),
@@ -89,9 +107,34 @@ class Sites {
     await untilActivated(this.#cluster.pops, ++this.#version);
   }
 
+  /** Puts the present lines of all sites into effect with the operator's command. */
+  async apply(): Promise<void> {
+    const { stage, directory, charter } = this.#operator;
+    writeFiles(directory, { 'next.toml': withSites(charter, this.#sites.values()) });
+    const flags = ['--dir', directory, '--via', this.#cluster.pops[1]!.ready.p2p!, '--trial', '1s'];
+    await stage.run(process.execPath, [PRESAGE, 'apply', 'next.toml', ...flags], { cwd: directory });
+  }
+
+  /** Kills the first PoP, which has fetched most, and moves its users to the second. It returns when the stage closes. */
+  async #kill(stage: Stage, door: Relay): Promise<void> {
+    const [lost, next] = this.#cluster.pops;
+    if (!lost || lost.process.killed) return;
+    await lost.stop('SIGKILL');
+    for (const route of door.routes.values())
+      if (route.port === httpPortOf(lost)) Object.assign(route, { port: httpPortOf(next) });
+    door.cut();
+    stage.defer(() => this.#cluster.restart(0).then(() => this.#cluster.meshed()));
+  }
+
+  async verdicts({ id }: Site): Promise<string[]> {
+    const { trials } = await this.#cluster.pops[1]!.rpc<Result<'checks'>>('checks', { site: id });
+    return trials.map(({ verdict }) => verdict);
+  }
+
   /** Runs a scenario with a fresh origin: directly, or at a site and compared with the direct run. */
   async run(program: Program, built: unknown, through?: { site: Site; direct: Run }): Promise<Run> {
     const { pops } = this.#cluster;
+    const living = () => pops.find(({ process }) => !process.killed);
     const stage = new Stage();
     try {
       const door = await Relay.start(stage, { port: 0 }, through?.site.address ?? '127.2.0.1');
@@ -105,8 +148,9 @@ class Sites {
           oracle: new Oracle(door, site.origin, site.toml !== ''),
           origin: site.origin,
           hasPreset: site.toml.startsWith('preset'),
-          check: async () => pops[0]?.rpc('purge', { url: `${door.url}/nothing` }),
-          purge: async () => pops[0]?.rpc('purge', { all: true, site: site.id, soft: true, wait: true }),
+          check: async () => living()?.rpc('purge', { url: `${door.url}/nothing` }),
+          purge: async () => living()?.rpc('purge', { all: true, site: site.id, soft: true, wait: true }),
+ before: async (steps) => { if (site.id.startsWith('killed') && steps >= direct.sights.length / 2) await this.#kill(stage, door); },
         });
       } else run = new Run(stage, door, () => origin.port);
       await program.scenario(run, origin).catch((error: unknown) => {
@@ -114,7 +158,7 @@ class Sites {
         run.faults.push(String(error));
       });
       await run.finish();
-      const checks = through && (await pops[0]?.rpc<Result<'checks'>>('checks', { site: through.site.id }));
+      const checks = through && (await living()?.rpc<Result<'checks'>>('checks', { site: through.site.id }));
       for (const { isProblem, what } of checks?.spotChecks.flatMap(({ findings }) => findings) ?? [])
         if (isProblem) run.faults.push(`spot checks say that responses ${what}`);
       return run;
@@ -173,8 +217,20 @@ export function compare(all: readonly Program[]): void {
         const given = async () => {
           for (const [mode, toml] of Object.entries(modesOf(program))) if (toml) await runIn(mode);
         };
-        await Promise.all([given(), isNew && sites.change(sites.of(program, 'advised'), advice)]);
+        const adopt = async () => {
+          if (!IS_OPERATED) return isNew && sites.change(sites.of(program, 'advised'), advice);
+          sites.of(program, 'trial').toml = await sites.advice(sites.of(program, 'default'), 'trialToml');
+          sites.of(program, 'advised').toml = advice;
+          sites.of(program, 'killed').toml = program.rules ?? advice;
+          return sites.apply();
+        };
+        await Promise.all([given(), adopt()]);
+        if (IS_OPERATED && advice) {
+          await runIn('trial');
+          cells.push(`verdicts: ${await sites.verdicts(sites.of(program, 'trial'))}`);
+        }
         if (isNew) await runIn('advised');
+        if (IS_OPERATED) await runIn('killed');
         cells.push(`advice: ${advice.replaceAll('\n', ' ').slice(0, 200) || 'none'}`);
         process.stdout.write(`origin/client requests | ${program.name} | ${cells.join(' | ')}\n`);
       });

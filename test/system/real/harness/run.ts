@@ -28,6 +28,8 @@ export interface Comparison {
   purge(): Promise<unknown>;
   /** Lets the PoPs check their watched indexes now, and purges nothing that exists. */
   check?(): Promise<unknown>;
+  /** Is called before each attempt at a step, with the number of finished steps. */
+  before?(steps: number): Promise<void>;
 }
 
 /** A person at one PoP. */
@@ -172,6 +174,7 @@ export class Run {
   }
 
   async #see(name: string, user: User, work: Work): Promise<unknown> {
+    await this.#comparison?.before?.(this.sights.length);
     this.#door.route = user.route;
     const value = await work(user).catch(async (cause: unknown) => {
       const { faults = [] } = (await this.#comparison?.oracle.judgeStep()) ?? {};

@@ -94,6 +94,8 @@ export const repository = ({ add, directives, download, needs, ...rest }: Reposi
       const mixed = async () => (await client()).length > 0;
       await run.twice('download', ann, client);
       await run.publish(() => origin.publish(2));
+      // What another PoP fetches would tell this one of the new version.
+      if (!rest.preset) await run.step('download', ann, client);
       // This PoP has nothing, so it could mix old files of a peer with new ones of the origin.
       for (const user of [bob, ann]) await run.step('download', user, rest.preset ? mixed : client);
       if (!IS_LONG) return;
