@@ -98,7 +98,7 @@ export class WritePurger {
   /** Returns the writes that need a purge. */
   #note(change: Change): Write[] {
     const { purges, catalogue, clock, isStandalone } = this.#deps;
-    const { site, key, key16, queries, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
+    const { site, key, key16, views, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
     const hashes = purges.hashesOf(site);
     if (!hashes) return [];
     const at = clock.now();
@@ -111,7 +111,7 @@ export class WritePurger {
     if (isStandalone ? isSliced && isReplaced : isStored) due.push(own);
     else if (!isStandalone) purges.writes.watch(own);
     // Frameworks request the data of a page with a further parameter, such as `_rsc` of Next.js.
-    const prefixes = (isPosted && isStored) || catalogue.stems.has(queries) ? [queries] : [];
+    const prefixes = views.filter((view) => (isPosted && isStored) || catalogue.stems.has(view));
     const folder = key.replace(/\/?(?:\?.*)?$/, '/');
     if (isFolder === 'unknown' ? catalogue.stems.has(folder) : isFolder) prefixes.push(folder);
     for (const prefix of prefixes.filter(({ length }) => length <= STEM_LENGTH_MAX)) {

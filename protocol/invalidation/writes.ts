@@ -15,8 +15,8 @@ export interface Change {
   readonly site: SiteId;
   readonly key: ResourceKey;
   readonly key16: Key16;
-  /** The start of the keys that have further parameters. */
-  readonly queries: string;
+  /** The starts of the keys that show the same content: with further parameters, or as the data of a page. */
+  readonly views: readonly string[];
   /** Whether its content is replaced or deleted for certain. Within one second, its validator may stay the same. */
   readonly isReplaced: boolean;
   /** Whether the origin has answered that the resource is new. */

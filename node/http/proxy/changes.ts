@@ -16,7 +16,7 @@ const REPLACING = new Set(['PUT', 'PATCH', 'DELETE', 'MOVE', 'COPY']);
 const RECURSIVE = new Set(['DELETE', 'MOVE', 'COPY']);
 const MULTI_STATUS = 207;
 
-type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'queries' | 'namesHash'>;
+type Effect = Omit<Change, 'site' | 'key' | 'key16' | 'views' | 'namesHash'>;
 
 /** Returns the resource that a reference names, if it is on the same host as `base`. */
 export function resourceAt(
@@ -43,6 +43,8 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
   const { method } = request;
   const { status, headers } = response;
   if (SAFE_METHODS.has(method) || status >= 400) return [];
+  const isSvelteKit =
+    request.lines('x-sveltekit-action').length > 0 || firstOf(headers, 'x-sveltekit-page') !== undefined;
   const changes = new Map<string, Change>();
   const onHost = (path: string) => resourceAt(resolver, `http://${resolved.host}${path}`, resolved);
   const add = (resource: Resolved | undefined, effect: Effect) => {
@@ -51,8 +53,11 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
       if (!spelled || changes.has(spelled.key16)) continue;
       const { site, key, key16, hasQuery } = spelled;
       const queries = hasQuery && !site.normalise.sortParameters ? `${key}&` : `${withoutQuery(key)}?`;
+      const data =
+        isSvelteKit && effect.isPosted ? [`${withoutQuery(key).replace(/\/$/, '')}/__data.json?`] : [];
+      const views = [queries, ...data];
       const namesHash = namedHashOf(key) !== undefined;
-      changes.set(key16, { site: site.id, key, key16, queries, namesHash, ...effect });
+      changes.set(key16, { site: site.id, key, key16, views, namesHash, ...effect });
     }
   };
   const isDone = status < 300;
@@ -72,11 +77,21 @@ export function changesOf(resolver: Resolver, requested: ResolvedRequest, respon
       add(onHost(withoutQuery(resource.path)), effect);
   };
   if (method !== 'COPY') written(resolved);
+  const page = method === 'POST' ? pageOf(resolved.path) : resolved.path;
+  if (page !== resolved.path) written(onHost(page));
   if (method === 'COPY' || method === 'MOVE')
     written(resourceAt(resolver, escapeBytes(request.lines('destination')[0] ?? ''), resolved));
   for (const name of ['location', 'content-location'])
     add(resourceAt(resolver, firstOf(headers, name), resolved), named);
   return [...changes.values()];
+}
+
+/** Returns the page whose form posts to a target. SvelteKit adds a parameter such as `/save`, and React Router `.data`. */
+function pageOf(target: string): string {
+  const path = withoutQuery(target);
+  const parameters = target.slice(path.length + 1).split('&');
+  const query = parameters.filter((parameter) => !/^(?:\/|%2f)/i.test(parameter)).join('&');
+  return path.replace(/(?:(?<=\/)_root)?\.data$/, '') + (query && `?${query}`);
 }
 
 /** Clients of WebDAV may omit the last slash of a collection. */
