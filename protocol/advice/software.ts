@@ -66,8 +66,10 @@ const PACKAGES = [
   /\/@v\/v\d[^/]*\.(zip|mod)$/,
   /\/([^/]+)\/(\d[^/]*)(?<!SNAPSHOT)\/\1-\2[^/]*\.(jar|pom)$/,
 ];
-const INDEX = /\/(repomd\.xml|maven-metadata\.xml|APKINDEX|@v\/|@latest$)|repodata\.json/;
-const PACKAGE_CLIENT = /^(pip|uv|poetry|conda|(micro)?mamba|apache-maven|gradle|cargo|libdnf|helm)\b/i;
+const INDEX =
+  /\/(repomd\.xml|maven-metadata\.xml|APKINDEX|@v\/|@latest$)|repodata\.json|specs\.4\.8|\.(zsync|narinfo)$/;
+const PACKAGE_CLIENT =
+  /^(pip|uv|poetry|conda|(micro)?mamba|apache-maven|gradle|cargo|libdnf|helm|bundler|(lib)?ostree|flatpak|pacman|pkg)\b/i;
 /** Length of a path that is searched for a package, so that no path makes that slow. */
 const SEARCHED_MAX = 256;
 

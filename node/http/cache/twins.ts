@@ -8,8 +8,9 @@ import type { ResponseHead } from '../semantics/variants.ts';
 /** Maximum number of files that are remembered, and length of their URLs. */
 const FILES_MAX = 16_384;
 const LENGTH_MAX = 512;
-/** The ending that a signature, a checksum or a compressed copy adds to the name of its file. */
-const TWIN = /\.(?:asc|sig|sign|gpg|minisig|sigstore|(?:md5|sha\d{1,3})(?:sum)?|gz|br|zst|xz|bz2)$/;
+/** The ending that a signature, a checksum, a map of blocks or a compressed copy adds to the name of its file. */
+const TWIN =
+  /\.(?:asc|sig|sign|gpg|minisig|sigstore|prov|zsync|blockmap|torrent|meta4|metalink|bai|crai|csi|tbi|fai|(?:md5|sha\d{1,3})(?:sum)?|gz|br|zst|xz|bz2)$/;
 
 /**
  * The files of which clients have fetched a twin that a rule revalidates each time. Clients compare the two in either

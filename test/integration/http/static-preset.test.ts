@@ -48,6 +48,8 @@ describe('The preset static', () => {
   it.each([
     ['/9.4/repomd.xml', '.asc'],
     ['/latest.zip', '.sha256'],
+    ['/daily.iso', '.zsync'],
+    ['/Setup.exe', '.blockmap'],
     ['/bin/tool', '.sig'],
     ['/data.json', '.br'],
   ])('serves %s and its twin %s from one publication, in either order', async (file, ending) => {

@@ -186,6 +186,8 @@ describe('A repository', () => {
       '/p/a-1-1.noarch.rpm /p/b-1-1.noarch.rpm',
       'rpm',
     ],
+    ['/index.html', '/latest_specs.4.8.gz /gems/a-1.gem', ''],
+    ['/index.html', '/daily.iso.zsync /daily.iso', ''],
     ['/unknown/index /unknown/index.sig', '/unknown/a.pkg', ''],
   ])('with %s gets its preset, or rules only for its packages', (indexes, packages, proposed) => {
     for (const reason of ['no-lifetime', 'reload'] as const) {
