@@ -95,7 +95,8 @@ function choose(parts: Parts, exchange: OpenExchange): Soon<Reply> {
   if (limited) return limited;
   if (exchange.bypass) return proxy.forward(exchange);
   return after(exchange.request.needsConsent ? authorizer.refusalOf(exchange) : undefined, (refusal) => {
-    if (refusal) return refusal;
+    const passed = refusal ?? proxy.forwardManyRanges(exchange);
+    if (passed) return passed;
     // 4. Look up.
     const found = after(cache.lookUp(exchange), (first) =>
       first.stale?.stored.doubt ? doubted.resolve(exchange, first.stale) : first,

@@ -1,4 +1,3 @@
-import { exceeds } from '../../../protocol/ports/metrics.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
@@ -30,10 +29,8 @@ export class Cache {
   }
 
   lookUp(requested: ResolvedRequest): Soon<Found> {
-    const { deps, limits } = this.#context;
-    const { request, resolved } = requested;
-    // `parseRanges` enforces this limit.
-    if (request.range) exceeds(limits.ranges, request.range.split(',').length);
+    const { deps } = this.#context;
+    const { resolved } = requested;
     // Threads learn where a response is on disk only from a replica that stays in memory.
     const loaded = deps.index.load(resolved.key16, !this.#context.threads);
     return after(loaded, (replicas) => this.#find(requested, replicas));

@@ -2,6 +2,7 @@ import { PassThrough } from 'node:stream';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Change } from '../../../protocol/invalidation/writes.ts';
+import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
@@ -15,6 +16,7 @@ import { changesOf, resourceAt } from './changes.ts';
 import { forwardGrpc, isGrpcCall } from './grpc.ts';
 import { originRequest } from './origin-request.ts';
 import { askOrigin, passedReply, type Tap } from './pass.ts';
+import { forwardRead } from './reads.ts';
 import { openTunnel } from './tunnels.ts';
 
 /** Maximum write backlog of a POST response, bytes. Beyond it, the response is not stored. */
@@ -50,6 +52,14 @@ export class OriginProxy {
     return after(askOrigin(context, exchange, originRequest(context, exchange, true)), (fetched) =>
       after(this.#invalidate(exchange, fetched.response), () => this.#replyOf(exchange, fetched)),
     );
+  }
+
+  /** Passes on a read with more ranges than the cache cuts. Its client may fail if it gets the whole body instead. */
+  forwardManyRanges(exchange: Exchange): Soon<Reply> | undefined {
+    const { range, directives } = exchange.request;
+    const isBeyond = range !== undefined && exceeds(this.#context.limits.ranges, range.split(',').length);
+    if (!isBeyond || directives.has('only-if-cached')) return undefined;
+    return forwardRead(this.#context, exchange, { why: 'partial', detail: 'partial' });
   }
 
   #replyOf(exchange: Exchange, fetched: Fetched): Reply {

@@ -86,7 +86,7 @@ describe('parseRanges', () => {
   ])('parses %s', (text, expected) =>
     expect(parseRanges(text, 10)?.map(({ start, end }) => [start, end])).toEqual(expected),
   );
-  it.each(['items=0-1', 'bytes=2-1', 'bytes=a-b', 'bytes=-', 'bytes', `bytes=${'0-0,'.repeat(20)}`])(
+  it.each(['items=0-1', 'bytes=2-1', 'bytes=a-b', 'bytes=-', 'bytes', `bytes=${'0-0,'.repeat(300)}`])(
     'ignores %s',
     (text) => expect(parseRanges(text, 10)).toBeUndefined(),
   );

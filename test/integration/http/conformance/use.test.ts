@@ -142,7 +142,7 @@ describe.each(ROADS)('Through $name', (road) => {
       ['bytes=a-b', 200, BODY, undefined],
       ['bytes', 200, BODY, undefined],
       ['lines=1-2', 200, BODY, undefined],
-      [`bytes=${'0-0,'.repeat(20)}1-1`, 200, BODY, undefined],
+      [`bytes=${'0-0,'.repeat(20)}1-1`, 206, '01', 'bytes 0-1/10'],
     ])('evaluates %s against a stored response', async (range, status, text, contentRange) => {
       const path = edge.path();
       await edge.first(path, { fields: FIELDS, body: BODY });
@@ -155,6 +155,18 @@ describe.each(ROADS)('Through $name', (road) => {
         text,
       ]);
       expect(received.fields['content-range']).toBe(contentRange);
+    });
+
+    it('leaves very many ranges to the origin, and keeps the stored response', async () => {
+      const path = edge.path();
+      await edge.first(path, { fields: FIELDS, body: BODY });
+      edge.give(path, { status: 206, fields: { ...FIELDS, 'content-range': 'bytes 0-1/10' }, body: '01' });
+      expect(await edge.ask(path, { range: `bytes=${'0-0,'.repeat(300)}1-1` })).toMatchObject({
+        status: 206,
+        text: '01',
+      });
+      const whole = await edge.ask(path);
+      expect([whole.forwarded, whole.text]).toEqual([undefined, BODY]);
     });
 
     it.each<[string, number]>([
