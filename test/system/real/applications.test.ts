@@ -1,6 +1,8 @@
 import { compare } from './harness/compare.ts';
 import { django } from './scenarios/django.ts';
+import { dokuwiki } from './scenarios/dokuwiki.ts';
 import { flaskLogin } from './scenarios/flask-login.ts';
+import { jupyter } from './scenarios/jupyter.ts';
 import { longPolling } from './scenarios/long-polling.ts';
 import { next } from './scenarios/next.ts';
 import { ntlm } from './scenarios/ntlm.ts';
@@ -9,4 +11,17 @@ import { tus } from './scenarios/tus.ts';
 import { vite } from './scenarios/vite.ts';
 import { wordpress, wordpressEditor } from './scenarios/wordpress.ts';
 
-compare([next, wordpress, wordpressEditor, django, flaskLogin, vite, longPolling, ntlm, socketIo, tus]);
+compare([
+  next,
+  wordpress,
+  wordpressEditor,
+  django,
+  flaskLogin,
+  vite,
+  longPolling,
+  ntlm,
+  socketIo,
+  tus,
+  dokuwiki,
+  jupyter,
+]);

@@ -10,7 +10,27 @@ import { maven } from './scenarios/maven.ts';
 import { npm } from './scenarios/npm.ts';
 import { pip } from './scenarios/pip.ts';
 import { registry } from './scenarios/registry.ts';
+import { restic } from './scenarios/restic.ts';
+import { rubygems } from './scenarios/rubygems.ts';
 import { s3 } from './scenarios/s3.ts';
 import { webdav } from './scenarios/webdav.ts';
+import { zsync } from './scenarios/zsync.ts';
 
-compare([pip, conda, maven, cargo, go, dnf, git, webdav, aria2, apt, npm, s3, registry]);
+compare([
+  pip,
+  conda,
+  maven,
+  cargo,
+  go,
+  dnf,
+  git,
+  webdav,
+  aria2,
+  apt,
+  npm,
+  s3,
+  registry,
+  zsync,
+  rubygems,
+  restic,
+]);

@@ -69,8 +69,7 @@ class Stream {
 
   /** Returns the digest of a body. `unstated` is its length if the headers state none. */
   *body(headers: Message['headers'], unstated: number): Reading<string> {
-    // A range of an encoded body cannot be decoded.
-    const decode = headers['content-range'] ? undefined : DECODERS[headers['content-encoding'] ?? ''];
+    const decode = decoderOf(headers);
     const [hash, encoded] = [createHash('sha1'), [] as Buffer[]];
     const use = (bytes: Buffer) => void (decode ? encoded.push(bytes) : hash.update(bytes));
     if (headers['transfer-encoding'] === undefined)
@@ -138,4 +137,16 @@ export class Tap {
       response.digest = yield* isEmpty ? stream.body({}, 0) : stream.body(head.headers, Infinity);
     }
   }
+}
+
+/** Returns the function that removes from a body what each server may choose for itself. */
+function decoderOf(headers: Message['headers']): ((body: Buffer) => Buffer) | undefined {
+  const boundary = /^multipart\/byteranges; boundary=(.+)/.exec(headers['content-type'] ?? '')?.[1];
+  // A range of an encoded body cannot be decoded.
+  if (!boundary) return headers['content-range'] ? undefined : DECODERS[headers['content-encoding'] ?? ''];
+  return (body) => {
+    const parts = body.toString('latin1').split(`--${boundary}`);
+    const plain = parts.map((part) => part.replace(/^.*?\r\n\r\n/s, (head) => head.toLowerCase()));
+    return Buffer.from(plain.join(''), 'latin1');
+  };
 }

@@ -69,8 +69,9 @@ class Sites {
       origin: '',
       epoch: '2s',
       charter: (text) => {
- operator.charter = withSites(text, sites.values());
- return operator.charter; },
+        operator.charter = withSites(text, sites.values());
+        return operator.charter;
+      },
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();
@@ -150,7 +151,10 @@ class Sites {
           hasPreset: site.toml.startsWith('preset'),
           check: async () => living()?.rpc('purge', { url: `${door.url}/nothing` }),
           purge: async () => living()?.rpc('purge', { all: true, site: site.id, soft: true, wait: true }),
- before: async (steps) => { if (site.id.startsWith('killed') && steps >= direct.sights.length / 2) await this.#kill(stage, door); },
+          before: async (steps) => {
+            if (site.id.startsWith('killed') && steps >= direct.sights.length / 2)
+              await this.#kill(stage, door);
+          },
         });
       } else run = new Run(stage, door, () => origin.port);
       await program.scenario(run, origin).catch((error: unknown) => {

@@ -43,7 +43,12 @@ export function statedLifetime(response: Message): number {
 export function outlineOf(response: SeenResponse): string {
   const { location, 'content-type': type } = response.headers;
   const cookies = cookiesOf(response).map((line) => `cookie ${line.split('=')[0]}`);
-  return [response.status, type, location?.replace(/^\w+:\/\/[^/]*/, ''), ...cookies]
+  return [
+    response.status,
+    type?.replace(/; boundary=.*/, ''),
+    location?.replace(/^\w+:\/\/[^/]*/, ''),
+    ...cookies,
+  ]
     .filter(Boolean)
     .join(', ');
 }
