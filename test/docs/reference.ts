@@ -154,7 +154,7 @@ function defaultOf(path: ConfigPath): string {
 
 function rpcPage(): string {
   const views: Readonly<Record<string, Method>> = METHODS;
-  const firstWithResult = new Map<string, string>();
+  const listed = new Map<string, string>();
   const methods = Object.entries(views).map(([name, view]) => {
     const { properties = {}, required = [] } = jsonSchema(view.params);
     const parameters = Object.entries(properties).map(([parameter, schema]) => [
@@ -163,9 +163,8 @@ function rpcPage(): string {
       required.includes(parameter) ? 'required' : presetOf(schema),
       schema.description ?? '',
     ]);
-    const results = table(['result', 'type', 'meaning'], fieldsOf(jsonSchema(view.result)));
-    const same = firstWithResult.get(results);
-    if (!same) firstWithResult.set(results, name);
+    const result = jsonSchema(view.result);
+    const same = listedAt(result, name, '', listed);
     return [
       `## ${name}`,
       `${view.summary}.`,
@@ -173,7 +172,9 @@ function rpcPage(): string {
         ? [`Command: [${code(`presage ${name.replace('.', ' ')}`)}](commands.md#${name.replace('.', '-')})`]
         : []),
       ...(parameters.length > 0 ? [table(['parameter', 'type', 'default', 'meaning'], parameters)] : []),
-      same ? `The result has the fields of [${same}](#${anchorOf(same)}).` : results,
+      same
+        ? `The result has the fields of ${same}.`
+        : table(['result', 'type', 'meaning'], fieldsOf(result, name, listed)),
     ].join('\n\n');
   });
   return page(RPC, ...methods);
@@ -188,12 +189,33 @@ function typeOf(schema: JsonSchema): string {
   return schema.type ?? code(JSON.stringify(schema.const));
 }
 
+/** Objects with fewer fields are easier to read again than to look up. */
+const SHARED_FIELDS_MIN = 4;
+
+/** Returns where the page has listed the fields of an object before. If it has not, notes this place in `listed`. */
+function listedAt(
+  { properties = {} }: JsonSchema,
+  method: string,
+  path: string,
+  listed: Map<string, string>,
+): string | undefined {
+  if (Object.keys(properties).length < SHARED_FIELDS_MIN) return undefined;
+  const fields = JSON.stringify(properties);
+  const earlier = listed.get(fields);
+  if (!earlier) listed.set(fields, `${path && `${code(path)} in `}[${method}](#${anchorOf(method)})`);
+  return earlier;
+}
+
 /** All fields of a result, also those inside of lists and objects, such as `pops[].name`. */
-function fieldsOf(schema: JsonSchema, prefix = ''): Cells[] {
+function fieldsOf(schema: JsonSchema, method: string, listed: Map<string, string>, prefix = ''): Cells[] {
   return Object.entries(schema.properties ?? {}).flatMap(([name, field]) => {
     const path = `${prefix}${name}`;
     const inner = field.anyOf?.find(({ properties, items }) => properties ?? items) ?? field;
-    const rows = inner.items ? fieldsOf(inner.items, `${path}[].`) : fieldsOf(inner, `${path}.`);
+    const [object, below] = inner.items ? [inner.items, `${path}[]`] : [inner, path];
+    const same = listedAt(object, method, below, listed);
+    const rows = same
+      ? [[code(`${below}.*`), '', `The fields of ${same}`]]
+      : fieldsOf(object, method, listed, `${below}.`);
     return [[code(path), typeOf(field), field.description ?? ''], ...rows];
   });
 }

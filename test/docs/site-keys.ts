@@ -141,11 +141,9 @@ function keysTable<Key extends string>(
   meanings: Readonly<Record<Key, string>>,
   entries: Readonly<Record<NoInfer<Key>, v.GenericSchema>>,
 ): string {
-  const rows = (Object.keys(meanings) as Key[]).map((key) => [
-    code(key),
-    defaultOf(entries[key]),
-    meanings[key],
-  ]);
+  const rows = (Object.keys(meanings) as Key[])
+    .toSorted()
+    .map((key) => [code(key), defaultOf(entries[key]), meanings[key]]);
   return table(['key', 'default', 'meaning'], rows);
 }
 
@@ -154,7 +152,7 @@ export const siteKeysPage = (): string =>
     '# Site and charter keys',
     'Sites are tables `[[sites]]` in the charter of a cluster, or in the [configuration file](../guides/sites.md) of a standalone PoP. If your PoPs run different versions, [some keys wait for the oldest](../guides/upgrading.md#charters).',
     '## Sites',
-    'A site also needs an `origin`, and may have any other [setting](#settings).',
+    'A site needs `id`, `hosts` and `origin`. Besides these keys, it may have any [setting](#settings).',
     keysTable(SITE, siteTable.entries),
     '## Settings',
     'A setting stands on a site, or in a rule with [conditions](../guides/rules.md#conditions).',
