@@ -44,7 +44,7 @@ const checklist = (name: string): Markup =>
   properties({
     'Is the machine up, and Presage on it?': html`<code>ssh ${name} systemctl status presage</code>`,
     'If so, what is wrong there?': html`<code>ssh ${name} presage doctor</code>`,
-    'Is it gone for good?': html`<code>presage keys revoke ${name}.pem</code>`,
+    'Is it gone for good?': html`<code>presage keys retire ${name}</code>`,
   });
 
 function transferList({ report }: PopRow): Content {
