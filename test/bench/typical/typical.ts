@@ -14,7 +14,7 @@ const AFTERMATH_MS = 150;
 const PEER_REQUESTS = 1_500;
 
 type Name = keyof typeof CASES;
-const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable'];
+const THREADED: readonly Name[] = ['hits', 'catalogue', 'uncacheable', 'misses'];
 export const TYPICAL = [...Object.keys(CASES), 'peer', 'shares'];
 
 export interface TypicalOptions {
