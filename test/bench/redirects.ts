@@ -28,7 +28,8 @@ function configOf(origin: string, redirects: number): string {
   const rules = Array.from({ length: redirects }, (_, at) =>
     `{ ${FORMS[at % FORMS.length]}, respond = 301, location = "/new/N" }`.replaceAll('N', String(at)),
   );
-  return `[[sites]]\nid = "blog"\nhosts = ["*"]\norigin = "${origin}"\nnormalise.dropParameters = ["utm_*"]\nrules = [${rules.join(',\n')}]\n`;
+  // A spot check is no hit, and this origin knows no URL with a query.
+  return `[[sites]]\nid = "blog"\nhosts = ["*"]\norigin = "${origin}"\nspotChecks = false\nnormalise.dropParameters = ["utm_*"]\nrules = [${rules.join(',\n')}]\n`;
 }
 
 export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
