@@ -1,4 +1,4 @@
-import { peek } from './lines.ts';
+import { peek } from '../platform/peek.ts';
 
 /** The start of an array of objects, or of an object that spans several lines. */
 const DOCUMENT = /^(?:\xef\xbb\xbf)?\s*(?:\[\s*\{|\{\s*\n\s+")/;

@@ -4,6 +4,7 @@ import { createGunzip } from 'node:zlib';
 import { PresageError } from '../../protocol/errors.ts';
 import { escapeBytes } from '../../protocol/sites/key.ts';
 import { utf16Of } from '../config/written-text.ts';
+import { peek } from '../platform/peek.ts';
 
 /** Maximum length of a line, bytes. Longer lines are discarded and count as malformed. */
 export const LINE_LENGTH_MAX = 64 * 1024;
@@ -100,34 +101,6 @@ async function* withNewlines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<
   );
   if (!firstEnd(head)?.startsWith('\r')) return yield* whole;
   for await (const piece of whole) yield piece.map((byte) => (byte === RETURN ? NEWLINE : byte));
-}
-
-/** Reads the start of a stream until `isEnough` or its end. Returns these bytes, and the whole stream. */
-export async function peek(
-  pieces: AsyncIterable<Uint8Array>,
-  isEnough: (head: Buffer, newFrom: number) => boolean,
-) {
-  const iterator = pieces[Symbol.asyncIterator]();
-  let room = Buffer.alloc(0);
-  let head = room;
-  for (let next = await iterator.next(); !next.done; next = await iterator.next()) {
-    const from = head.length;
-    const length = from + next.value.length;
-    // Doubling keeps the work linear if the pieces are tiny.
-    if (length > room.length) room = Buffer.concat([head], Math.max(length, 2 * from));
-    room.set(next.value, from);
-    head = room.subarray(0, length);
-    if (isEnough(head, from)) break;
-  }
-  const whole = (async function* () {
-    try {
-      if (head.length > 0) yield head;
-      for (let next = await iterator.next(); !next.done; next = await iterator.next()) yield next.value;
-    } finally {
-      await iterator.return?.();
-    }
-  })();
-  return { head, whole };
 }
 
 /** Decompresses gzip (RFC 1952). Throws `INPUT_MALFORMED` for other archives, and yields any other stream unchanged. */

@@ -7,7 +7,8 @@ import { acceptOfIndex, readIndex } from '../http/formats/indexes.ts';
 import { isLacking, type Listed, type Probe } from '../http/formats/listing.ts';
 import { decompressed } from '../http/formats/text.ts';
 import { codingOf, firstOf } from '../http/semantics/fields.ts';
-import { linesOf, peek } from '../ingest/lines.ts';
+import { linesOf } from '../ingest/lines.ts';
+import { peek } from '../platform/peek.ts';
 import type { Draft, Located, Stated } from './drafts.ts';
 
 /** Maximum number of indexes that one release reads, such as the sitemaps of a sitemap index. */

@@ -1,5 +1,6 @@
 import { PresageError } from '../../../protocol/errors.ts';
 import { utf16Of } from '../../config/written-text.ts';
+import { peek } from '../../platform/peek.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
 import { isManifest } from '../semantics/named-content.ts';
 import {
@@ -45,7 +46,7 @@ export async function* readIndex(
 ): AsyncGenerator<Listed[]> {
   try {
     const decoded = decompressed(bounded(body), codingOf(headers));
-    const { start, whole } = await peek(bounded(await unpacked(bounded(decoded))));
+    const { start, whole } = await startOf(bounded(await unpacked(bounded(decoded))));
     let parser = ownParser?.();
     let count = 0;
     const encoding = encodingOf(start, headers);
@@ -107,8 +108,8 @@ function encodingOf(start: Buffer, headers: Fields): string {
 }
 
 /** Undoes the compression of a file such as `Packages.xz` or `sitemap.xml.gz`. */
-async function unpacked(body: Body): Promise<Body> {
-  const { start, whole } = await peek(body);
+async function unpacked(body: AsyncIterable<Uint8Array>): Promise<Body> {
+  const { start, whole } = await startOf(body);
   const magic = start.toString('hex', 0, 6);
   if (magic.startsWith('1f8b')) return decompressed(whole, 'gzip');
   if (magic.startsWith('28b52ffd')) return decompressed(whole, 'zstd');
@@ -122,25 +123,11 @@ async function unpacked(body: Body): Promise<Body> {
 }
 
 /** Returns the start of a body, and the body including it. */
-async function peek(body: Body): Promise<{ start: Buffer; whole: AsyncIterable<Uint8Array> }> {
-  const rest = (async function* () {
-    yield* body;
-  })();
-  let start = Buffer.alloc(0);
-  while (start.length < START_BYTES) {
-    const { done, value } = await rest.next();
-    if (done) break;
-    start = Buffer.concat([start, value]);
-  }
-  async function* whole(): AsyncGenerator<Uint8Array> {
-    try {
-      yield start;
-      yield* rest;
-    } finally {
-      await rest.return();
-    }
-  }
-  return { start: start.subarray(0, START_BYTES), whole: whole() };
+async function startOf(
+  body: AsyncIterable<Uint8Array>,
+): Promise<{ start: Buffer; whole: AsyncIterable<Uint8Array> }> {
+  const { head, whole } = await peek(body, ({ length }) => length >= START_BYTES);
+  return { start: head.subarray(0, START_BYTES), whole };
 }
 
 /** Throws as soon as a body exceeds `INDEX_BYTES_MAX`. */

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { linesOf, peek } from '../../../node/ingest/lines.ts';
+import { linesOf } from '../../../node/ingest/lines.ts';
+import { peek } from '../../../node/platform/peek.ts';
 
 async function* byteByByte(text: string) {
   for (const byte of Buffer.from(text)) yield Uint8Array.of(byte);
