@@ -20,7 +20,6 @@ import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { whyNotStored } from '../semantics/terms.ts';
-import { revalidationFields } from '../semantics/validators.ts';
 import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillRequest, Outcome } from './fill.ts';
@@ -29,6 +28,7 @@ import { hedged } from './hedged-pull.ts';
 import { type FetchedManifest, type Manifests, pullingOf } from './manifests.ts';
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
+import { Revalidations } from './revalidations.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
 
@@ -55,6 +55,7 @@ export class Upstream {
   readonly #auditor: Auditor;
   readonly #manifests: Manifests;
   readonly #pauses: Pauses;
+  readonly #revalidations = new Revalidations();
 
   constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor, manifests: Manifests, pauses: Pauses) {
     this.#manifests = manifests;
@@ -197,6 +198,7 @@ export class Upstream {
         if (request.purpose === 'resolution') return { kind: 'replaced', fetched };
         throw new PresageError('CONTENT_UNCACHEABLE');
       }
+      if (stored) this.#revalidations.observe(stored, fetched);
       if (response.status === 304 && stored) {
         response.body.destroy();
         const confirmed = fill.invalidated ? undefined : await this.#confirmed(request, stored, fetched);
@@ -246,14 +248,14 @@ export class Upstream {
 
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): PromiseLike<Fetched> {
     const slice = sliceOf(request.resolved.key);
-    const conditions = stored && !slice ? revalidationFields(stored.headers) : [];
+    const { partials, deps } = this.#context;
+    const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
     const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
-    if (slice) return this.#slicer.fetchSlice(slice, fill, send);
+    if (slice) return this.#slicer.fetchSlice(slice, request.resolved, fill, send);
     if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
     if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
     if (isRegistryManifest(request.resolved))
       return this.#manifests.fetch(fill, request, stored, (method) => this.#send(request, [], fill, method));
-    const { partials, deps } = this.#context;
     // The fields of a shared response must not make a personal one look cacheable.
     const known =
       stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);

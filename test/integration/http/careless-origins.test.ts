@@ -129,3 +129,34 @@ it.each([50_000, 2_000_000])(
     for (const more of [{ range: 'bytes=0-' }, {}]) expect((await read(more)).equals(file)).toBe(true);
   },
 );
+
+describe('An origin that only compares dates', () => {
+  const dated =
+    (year: string, repeatsDate = false): Handler =>
+    (request, response) => {
+      const date = { 'last-modified': new Date(year).toUTCString() };
+      if (Date.parse(request.headers['if-modified-since'] ?? '') >= Date.parse(year))
+        response.writeHead(304, repeatsDate ? date : {}).end();
+      else response.writeHead(200, { ...date, 'cache-control': 'max-age=10, must-revalidate' }).end(year);
+    };
+  const textAfter = (minutes: number) => {
+    under.demand.push(minutes * 60_000);
+    return text();
+  };
+  const fullFetches = () => origin.seen.filter(({ headers }) => !headers['if-modified-since']).length;
+
+  it('hides a rollback for at most an hour', async () => {
+    await store(dated('2021'));
+    origin.handler = dated('2019');
+    expect([await textAfter(1), await textAfter(40), await textAfter(20)]).toEqual(['2021', '2021', '2019']);
+  });
+
+  it.each([
+    [2, false],
+    [1, true],
+  ])('sends an unchanged file %i times in two hours (date in 304: %s)', async (times, repeatsDate) => {
+    await store(dated('2021', repeatsDate));
+    for (let turn = 0; turn < 6; turn += 1) expect(await textAfter(20)).toBe('2021');
+    expect(fullFetches()).toBe(times);
+  });
+});

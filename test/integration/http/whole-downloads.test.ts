@@ -4,7 +4,7 @@ import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
 import { arrived } from '../../../protocol/replica.ts';
-import { HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
+import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
 import { FileOrigin, MIB } from '../../file-origin.ts';
 
@@ -196,7 +196,8 @@ describe('A download of a partly stored file', () => {
   });
 });
 
-it('A download gets the new file if a peer has only the start of the old one', async () => {
+/** Starts with an empty store, and a peer that has the head of the file and perhaps its first slice. */
+async function beginWithPeer(hasSlice: boolean): Promise<void> {
   const ofPeer: EdgeUnderTest['index']['replicas'] = new Map();
   await begin({
     fill: () => ({
@@ -209,8 +210,29 @@ it('A download gets the new file if a peer has only the start of the old one', a
     }),
   });
   await storeStart();
-  for (const [key16, replicas] of under.index.replicas) ofPeer.set(key16, replicas);
+  for (const [key16, replicas] of under.index.replicas)
+    if (hasSlice || !replicas.some(({ key }) => sliceOf(key))) ofPeer.set(key16, replicas);
   under.index.replicas.clear();
+}
+
+it('A long range gets the new file if a peer has only the head of the old one', async () => {
+  await beginWithPeer(false);
+  const next = origin.put('/film', randomBytes(FILM.length));
+  await expectBody(open(`100-${5 * MIB}`), next.subarray(100, 5 * MIB + 1));
+});
+
+it('A PoP keeps no head for its peers once a slice has shown that the file is deleted', async () => {
+  await begin();
+  await storeStart();
+  origin.refuse = () => [404];
+  const { statusCode, body } = await open();
+  await body.dump();
+  expect(statusCode).toBe(404);
+  await expect.poll(() => [...under.index.replicas.values()].flat().filter(fileOfHead)).toEqual([]);
+});
+
+it('A download gets the new file if a peer has only the start of the old one', async () => {
+  await beginWithPeer(true);
   under.demand.push(60_000);
   const next = origin.put('/film', randomBytes(FILM.length));
   await expectBody(open(), next);

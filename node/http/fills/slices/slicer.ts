@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { BoundedMap } from '../../../../protocol/bounded-map.ts';
 import { coded } from '../../../../protocol/errors.ts';
+import { type Key16, key16Of } from '../../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../../protocol/ports/blobs.ts';
 import { declareLimit, type Limit } from '../../../../protocol/ports/metrics.ts';
 import { statedDigest } from '../../../../protocol/provenance/comparison.ts';
@@ -22,6 +23,7 @@ import {
 } from '../../../../protocol/slices.ts';
 import { type Claim, FairQueue } from '../../../platform/fair-queue.ts';
 import type { Requester } from '../../admission/quotas.ts';
+import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
@@ -148,8 +150,17 @@ export class Slicer {
     return (this.#retired.get(idOf(file)) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
-  retire(file: SlicedFile): void {
+  /** Also drops the head. Another PoP would start a download with it that nobody can complete. */
+  retire(file: SlicedFile, { site }: Resolved): void {
     this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
+    // If the store fails, this PoP still ignores the head.
+    this.#dropRetiredHead(key16Of(file.key, site.secret)).catch(() => undefined);
+  }
+
+  async #dropRetiredHead(key16: Key16): Promise<void> {
+    const { index } = this.#context.deps;
+    const head = (await index.load(key16)).find((replica) => this.isRetired(fileOfHead(replica)));
+    if (head) await index.drop(key16, head.variant);
   }
 
   /** Requests the start of a file. A small file is returned as a complete response. */
@@ -204,7 +215,7 @@ export class Slicer {
   }
 
   /** Returns a slice as a complete response. Throws `ORIGIN_CHANGED`, or any other `ORIGIN_*`. */
-  async fetchSlice(slice: Slice, fill: Fill, send: Send): Promise<Fetched> {
+  async fetchSlice(slice: Slice, resolved: Resolved, fill: Fill, send: Send): Promise<Fetched> {
     const { file } = slice;
     const wanted = rangeOfSlice(slice);
     const own = this.downloadOf(fill.waiters.leader, file);
@@ -220,7 +231,7 @@ export class Slicer {
     const range = isVersion(response, file) ? rangeIn(response) : undefined;
     if (range?.start === wanted.start && range.end === wanted.end)
       return { ...fetched, response: asSlice(sized(response, range)) };
-    if (CONCLUSIVE.has(status)) this.retire(file);
+    if (CONCLUSIVE.has(status)) this.retire(file, resolved);
     // The origin has ignored the range. Responses in progress can still be completed.
     if (range && status === 200)
       return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);

@@ -118,7 +118,7 @@ export class Slices {
           : undefined;
         if (lacking !== undefined) await reader.open(lacking);
         else if (missing && (!request.range || isLater)) await reader.open(missing);
-        const mayBeOutdated = isPartial || (needsSlices && !isLong);
+        const mayBeOutdated = isPartial || needsSlices;
         for await (const piece of joined(head.body, reader, { start, end }, mayBeOutdated)) {
           if (piece instanceof Extent) await sent?.addExtent(piece);
           else sent?.add(piece);
@@ -188,7 +188,7 @@ export class Slices {
     const response = { status: reply.status, headers: reply.fields, length };
     const coding = firstOf(reply.fields, 'content-encoding') ?? file.coding;
     if (rangeIn(response) && coding === file.coding && !isVersion(response, file))
-      this.#fills.slicer.retire(file);
+      this.#fills.slicer.retire(file, exchange.resolved);
     return { ...reply, size: () => STORED_HEAD_BYTES };
   }
 
