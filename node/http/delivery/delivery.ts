@@ -202,11 +202,12 @@ export function sendPrepared({ status, fields, body }: PreparedResponse, respons
   response.writeHead(status, [...fields]).end(body);
 }
 
-/** Forwards the interim responses 102 and 103, and drops all others. HTTP/1.0 has none (RFC 9110 §15.2). */
+/** Forwards the interim responses 100, 102 and 103, and drops all others. HTTP/1.0 has none (RFC 9110 §15.2). */
 export function sendInterim(response: HttpResponse, status: number, headers: Fields): void {
   if (response.headersSent || response.destroyed || response.req?.httpVersion === '1.0') return;
   try {
-    if (status === 102) response.writeProcessing();
+    if (status === 100) response.writeContinue?.();
+    else if (status === 102) response.writeProcessing();
     else if (status === 103) {
       const hints = groupByName(headers);
       if (hints.link !== undefined) response.writeEarlyHints(hints);

@@ -1,10 +1,12 @@
 import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { whoContinues } from '../messages/expectation.ts';
 import {
   HEADER_BYTES_MAX,
   type HttpRequest,
   type HttpResponse,
+  hasBody,
   problemDetails,
 } from '../messages/messages.ts';
 import type { Refused, ServedConnection, SlowPath } from '../messages/served-connection.ts';
@@ -94,6 +96,10 @@ function http1Server(timeouts: Timeouts, retired: WeakSet<Socket>, deps: NodeSer
     restoreMethod(message, response);
     closeWithConnection(response);
     startInTurn(response, () => deps.handle(message, response));
+  });
+  server.on('checkContinue', (message, response) => {
+    if (!hasBody(message) || whoContinues(message) !== 'origin') response.writeContinue();
+    server.emit('request', message, response);
   });
   server.setTimeout(timeouts.idle.max, (socket) => {
     const response = responseOn(socket);

@@ -1,8 +1,9 @@
 import type { Socket } from 'node:net';
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { whoContinues } from '../messages/expectation.ts';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
-import { HEADER_BYTES_MAX, type HttpRequest, headerOf, problemDetails } from '../messages/messages.ts';
+import { HEADER_BYTES_MAX, type HttpRequest, problemDetails } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import type { Refused, SlowPath } from '../messages/served-connection.ts';
 import type { Timeouts } from '../messages/timeouts.ts';
@@ -281,8 +282,7 @@ export class Streams {
     stream.writer = response;
     const start = () => {
       if (response.destroyed || socket.destroyed) return;
-      if (stream.body && headerOf(request, 'expect')?.toLowerCase() === '100-continue')
-        response.writeContinue();
+      if (stream.body && whoContinues(request) === 'pop') response.writeContinue();
       slowPath.handle(messageOf(request, socket, stream.body, received), response);
     };
     this.#network ??= networkOf(socket.remoteAddress ?? '');

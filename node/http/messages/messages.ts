@@ -75,6 +75,8 @@ export interface HttpResponse {
   readonly isRelayed?: boolean;
   /** Whether an HTTP/1.1 connection stays open after this response. */
   shouldKeepAlive: boolean;
+  /** Absent where no request has a body. */
+  writeContinue?(): void;
   writeProcessing(): void;
   writeEarlyHints(hints: Record<string, string | string[]>): void;
   writeHead(status: number, fields: string[]): this;

@@ -153,7 +153,7 @@ export class ServerConnections {
       headersTimeout:
         request.settings.originTimeout ?? (request.isDispensable ? responseTimeoutMs : passTimeoutMs),
       isForStore: request.fills !== undefined,
-      onInfo: request.interim && forwardInterim(request.interim),
+      onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };
     return Eventual.of(() => (request.isGrpc ? pool.grpc : pool.pool).request(call)).then(
       (response) => this.#received(request, response, requestedAt),
@@ -243,11 +243,11 @@ function busy(limit: Limit): PresageError {
 
 const ignore = (): void => undefined;
 
-/** Skips 100, which concerns only the origin connection, and 101, which would switch protocols. */
+/** Skips 101, which would switch protocols, and a 100 that has no body to ask for. */
 const forwardInterim =
-  (interim: NonNullable<OriginRequest['interim']>) =>
+  (interim: NonNullable<OriginRequest['interim']>, hasBody: boolean) =>
   (status: number, raw: string[]): void => {
-    if (status > 101) interim(status, endToEnd(raw));
+    if (status > 101 || (status === 100 && hasBody)) interim(status, endToEnd(raw));
   };
 
 function framing(raw: readonly string[]): { length: number | undefined; chunked: boolean } {

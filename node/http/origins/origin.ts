@@ -39,7 +39,7 @@ export interface OriginRequest {
   readonly network?: string | undefined;
   /** Called if the request has to wait for a connection. */
   readonly queued?: ((claim: Claim) => void) | undefined;
-  /** Receives interim responses (1xx other than 100 and 101). */
+  /** Receives interim responses other than 101. 100 is among them only if the request has a body. */
   readonly interim?: ((status: number, headers: Fields) => void) | undefined;
 }
 

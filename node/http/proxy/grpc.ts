@@ -2,6 +2,7 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
+import { whoContinues } from '../messages/expectation.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isGrpc } from '../semantics/media-types.ts';
 import { originRequest } from './origin-request.ts';
@@ -24,6 +25,7 @@ export async function forwardGrpc(context: EdgeContext, exchange: Exchange): Pro
     const status = firstOf(fields, 'grpc-status') ?? '';
     metrics.count('grpc_calls_total', { status: STATUS.test(status) ? status : 'none' });
   };
+  if (whoContinues({ rawHeaders: exchange.request.raw }) === 'origin') exchange.interim(100, []);
   const body = bodyOf(exchange, (bytes) => stream.count('in', bytes));
   const response = await origin
     .fetch({ ...originRequest(context, exchange, true), isGrpc: true, body })

@@ -7,7 +7,6 @@ import type { Source } from '../cache/source.ts';
 import type { Fetched } from '../cache/stored-response.ts';
 import { bodiless } from '../messages/messages.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
-import type { Fields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 import { Upload } from './request-body.ts';
@@ -31,12 +30,7 @@ export function askOrigin(context: EdgeContext, exchange: Exchange, request: Ori
   };
   return after(exchange.permit.beforeFetch(), () => {
     if (!exchange.hasBody) return origin.fetch(request).then(received);
-    const upload = new Upload(context, exchange);
-    const [length] = exchange.request.lines('content-length');
-    const headers: Fields = length ? [...request.headers, ['content-length', length]] : request.headers;
-    return origin
-      .fetch({ ...request, headers, body: upload.body })
-      .then(received, (error) => Promise.reject(upload.failure ?? error));
+    return new Upload(context, exchange).send(request).then(received);
   });
 }
 

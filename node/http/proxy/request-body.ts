@@ -4,9 +4,13 @@ import { exceeds } from '../../../protocol/ports/metrics.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { nativeSignal } from '../messages/cancellation.ts';
+import { whoContinues } from '../messages/expectation.ts';
+import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 
 /** Bytes that an upload must send within each period of the limit `request.progress`. */
 const PROGRESS_BYTES = 64 * 1024;
+/** Wait for `100 Continue` from the origin, which may ignore Expect, real ms. */
+const CONTINUE_MS = 1_000;
 
 /**
  * Returns the body of a request, with backpressure. It can be destroyed without closing the client's
@@ -31,11 +35,13 @@ export function bodyOf({ pipeBody, permit }: Exchange, received: (bytes: number)
 
 /** A request body on its way to the origin. Aborts the origin request if the body is too large or too slow. */
 export class Upload {
-  readonly body: Readable;
-  /** The reason for the abort, `HTTP_BODY_LIMIT`. */
-  failure: PresageError | undefined;
   readonly #context: EdgeContext;
-  readonly #abort: () => void;
+  readonly #exchange: Exchange;
+  readonly #body: Readable;
+  /** The reason for the abort, `HTTP_BODY_LIMIT`. */
+  #failure: PresageError | undefined;
+  /** Whether the client waits for `100 Continue`. */
+  #isHeldBack: boolean;
   #bytes = 0;
   #cancelDeadline: (() => void) | undefined;
   #progress = { bytes: 0, at: 0 };
@@ -47,20 +53,51 @@ export class Upload {
       throw tooLarge(context);
     const stream = context.streams.open('uploads', permit.signal);
     this.#context = context;
-    this.#abort = permit.abandon;
-    this.body = bodyOf(exchange, (bytes) => {
+    this.#exchange = exchange;
+    this.#isHeldBack = whoContinues({ rawHeaders: request.raw }) === 'origin';
+    this.#body = bodyOf(exchange, (bytes) => {
       stream.count('in', bytes);
       this.#received(bytes);
     });
     this.#restartDeadline();
-    this.body.once('close', () => {
+    this.#body.once('close', () => {
       stream.close();
       this.#cancelDeadline?.();
     });
   }
 
+  /** Sends a request with this body. Throws `HTTP_BODY_LIMIT` or `ORIGIN_*`. */
+  async send(request: OriginRequest): Promise<OriginResponse> {
+    const { origin, clock } = this.#context.deps;
+    // A refusal without the body would end the connections that a sign-in needs.
+    if (request.signIn) this.#continue();
+    const headers = [...request.headers];
+    const [length] = this.#exchange.request.lines('content-length');
+    if (length) headers.push(['content-length', length]);
+    if (this.#isHeldBack) headers.push(['expect', '100-continue']);
+    const cancel = this.#isHeldBack ? clock.after(CONTINUE_MS, () => this.#continue()) : undefined;
+    const interim = (status: number) => status === 100 && this.#continue();
+    try {
+      const response = await origin.fetch({ ...request, headers, interim, body: this.#body });
+      // The origin may read the body while it responds.
+      if (response.status < 300) this.#continue();
+      return response;
+    } catch (error) {
+      throw this.#failure ?? error;
+    } finally {
+      cancel?.();
+    }
+  }
+
+  #continue(): void {
+    if (this.#isHeldBack) this.#exchange.interim(100, []);
+    this.#isHeldBack = false;
+  }
+
   #received(bytes: number): void {
     const { limits, deps } = this.#context;
+    // After a refusal, Node would otherwise reset the connection of a client that has not waited.
+    this.#continue();
     this.#bytes += bytes;
     limits.progress.record(Math.round(deps.clock.monotonic() - this.#progress.at));
     if (exceeds(limits.body, this.#bytes)) this.#fail(tooLarge(this.#context));
@@ -78,8 +115,8 @@ export class Upload {
   }
 
   #fail(failure: PresageError): void {
-    this.failure = failure;
-    this.#abort();
+    this.#failure = failure;
+    this.#exchange.permit.abandon();
   }
 }
 

@@ -35,7 +35,7 @@ export type Frame =
   | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
   | readonly [type: 'request', channel: number, request: RelayedRequest]
   | readonly [type: 'read', channel: number, bodyChannel: number]
-  | readonly [type: 'processing', channel: number]
+  | readonly [type: 'continue' | 'processing', channel: number]
   | readonly [type: 'hints' | 'trailers', channel: number, fields: NamedFields]
   | readonly [type: 'head', channel: number, status: number, fields: string[], shouldKeepAlive: boolean]
   | readonly [type: 'data', channel: number, bytes: Uint8Array]

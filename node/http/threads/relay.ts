@@ -170,6 +170,9 @@ export class Relay {
       case 'read':
         this.#sendBody(frame[2], relayed);
         return;
+      case 'continue':
+        response.writeContinue?.();
+        return;
       case 'processing':
         response.writeProcessing();
         return;

@@ -35,6 +35,10 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
     link.channels.set(channel, (frame) => this.#receive(frame));
   }
 
+  writeContinue(): void {
+    this.#link.send(['continue', this.#channel]);
+  }
+
   writeProcessing(): void {
     this.#link.send(['processing', this.#channel]);
   }

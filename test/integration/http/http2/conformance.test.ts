@@ -232,7 +232,15 @@ describe('HTTP/2', () => {
 
   it('8.1 sends 100 if asked, and stops the request after an early response', async () => {
     const { client } = await connectTo();
-    client.send(frame(HEADERS, END_HEADERS, 1, head('/miss', 'PUT'), literals('expect', '100-continue')));
+    client.send(
+      frame(
+        HEADERS,
+        END_HEADERS,
+        1,
+        head('/miss', 'PUT'),
+        literals('expect', '100-continue', 'content-length', '9'),
+      ),
+    );
     expect((await client.until(() => client.of(RST_STREAM, 1)[0])).payload).toEqual(u32(0));
     expect(client.fields(1).map(([, status]) => status)).toEqual(['100', '200']);
     expect(client.body(1)).toEqual(bodyOf('/miss'));
