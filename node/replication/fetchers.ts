@@ -32,6 +32,8 @@ export class Fetchers {
   readonly #replies = new BoundedMap<Key16, { readonly fetchers: readonly PopId[]; readonly at: number }>(
     REPLIES_MAX,
   );
+  /** The monotonic time until which peers may take this PoP for the fetcher of each file, ms. */
+  readonly #ownUntil = new BoundedMap<Key16, number>(REPLIES_MAX);
 
   constructor(deps: FetchersDeps) {
     this.#deps = deps;
@@ -57,14 +59,16 @@ export class Fetchers {
 
   /** Returns the result of a recent or running claim, so that each slice of a file does not need its own. */
   recent(key16: Key16): readonly PopId[] | Promise<readonly PopId[]> | undefined {
-    return this.#within(key16, REUSE_MS) ?? this.#pending.get(key16);
+    const reply = this.#replies.get(key16);
+    const isRecent = reply && this.#deps.clock.monotonic() - reply.at < REUSE_MS;
+    return isRecent ? reply.fetchers : this.#pending.get(key16);
   }
 
   /** Whether this PoP fetches a file for the cluster. Peers may rely on a claim for a while after it has ended. */
   isOwn(key16: Key16): boolean {
     // The home PoP's reply may reach another PoP first.
     if (this.#pending.has(key16)) return true;
-    return this.#within(key16, 2 * CLAIM_MS)?.includes(this.#deps.self) ?? false;
+    return this.#deps.clock.monotonic() < (this.#ownUntil.get(key16) ?? 0);
   }
 
   /** See `Claims.purged`. */
@@ -75,17 +79,16 @@ export class Fetchers {
   async #claim(claim: Claim, peers: readonly PopId[], waiter: Waiter): Promise<readonly PopId[]> {
     const { self, clock } = this.#deps;
     for (const home of this.homesOf(claim.key16, peers).slice(0, HOME_ATTEMPTS)) {
-      const fetchers = waiter.signal?.aborted ? undefined : await this.#ask(home, claim, waiter);
+      if (waiter.signal?.aborted) break;
+      const fetchers = await this.#ask(home, claim, waiter);
+      // A home PoP that has not replied in time may still grant the claim.
+      if (!fetchers || fetchers.includes(self))
+        this.#ownUntil.set(claim.key16, clock.monotonic() + 2 * CLAIM_MS);
       if (!fetchers) continue;
       this.#replies.set(claim.key16, { fetchers, at: clock.monotonic() });
       return fetchers;
     }
     return [self];
-  }
-
-  #within(key16: Key16, ms: number): readonly PopId[] | undefined {
-    const reply = this.#replies.get(key16);
-    return reply && this.#deps.clock.monotonic() - reply.at < ms ? reply.fetchers : undefined;
   }
 
   /** Returns `undefined` if the home PoP does not reply. */

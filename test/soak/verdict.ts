@@ -1,4 +1,4 @@
-import { DISRUPTIONS, type Disruption, LATE_CLAIM } from './causes.ts';
+import { DISRUPTIONS, type Disruption, LOST_CLAIM } from './causes.ts';
 import { type FailureCount, total } from './journal.ts';
 import { BUDGET_MIB, POPS } from './pops.ts';
 import type { PopSample, Sample } from './sampler.ts';
@@ -19,7 +19,7 @@ const COLD_SECONDS = 120;
 const HIT_RATIO_SPREAD_MAX = 0.05;
 /** Longest time without a decision, seconds. */
 const UNDECIDED_MAX = 120;
-/** Pulls that may be refused after a late claim: a few in any run, and a share of the misses. */
+/** Pulls that may be refused after a lost claim: a few in any run, and a share of the misses. */
 const REFUSED = { anyway: 20, perMiss: 0.001 };
 
 export interface Run {
@@ -78,7 +78,7 @@ function correctness({ samples, failures, purges, isComplete }: Run): Check[] {
   const stale = count(({ kind }) => kind === 'stale response');
   const unexplained = count(({ cause }) => cause === undefined);
   const responses = sum(samples, 'responses');
-  const refused = count(({ cause }) => cause === LATE_CLAIM);
+  const refused = count(({ cause }) => cause === LOST_CLAIM);
   const refusedMax = REFUSED.anyway + REFUSED.perMiss * (responses - sum(samples, 'hits'));
   const load = `${whole(responses / sum(samples, 'seconds') || 0)} per second, ${(sum(samples, 'bytes') / 2 ** 30).toFixed(1)} GiB`;
   const errors = `${whole(total(failures))} errors; clients saw ${whole(count(({ source }) => source === 'client'))}`;

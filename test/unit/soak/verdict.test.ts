@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { causeOf, type Disruption, type Failure, LATE_CLAIM } from '../../soak/causes.ts';
+import { causeOf, type Disruption, type Failure, LOST_CLAIM } from '../../soak/causes.ts';
 import type { FailureCount } from '../../soak/journal.ts';
 import { faultOf } from '../../soak/response-check.ts';
 import type { PopSample, Sample } from '../../soak/sampler.ts';
@@ -61,8 +61,8 @@ describe('Soak test', () => {
     [['Peers rarely refuse a pull'], 50],
   ])('fails the checks %j if peers refuse %i pulls in 600 misses', (failed, count) => {
     const first: Failure = { source: 'metric', kind: 'pull_failures CONTENT_FORBIDDEN', pop: 1, since: 15 };
-    expect(causeOf(first, [])).toBe(LATE_CLAIM);
-    expect(failedChecks(60, () => ({}), [{ ...first, first, cause: LATE_CLAIM, count }])).toEqual(failed);
+    expect(causeOf(first, [])).toBe(LOST_CLAIM);
+    expect(failedChecks(60, () => ({}), [{ ...first, first, cause: LOST_CLAIM, count }])).toEqual(failed);
   });
 });
 
