@@ -97,6 +97,9 @@ function checkStreams(frames: readonly Received[]): void {
 async function converse(steps: readonly Step[]): Promise<string> {
   const site = new Site();
   const [near, far] = duplexPair();
+  // A socket has copied the bytes when it reports a write as done, and the server then reuses their buffer.
+  const push = near.push.bind(near);
+  near.push = (bytes: Buffer | null) => push(bytes && Buffer.from(bytes));
   const client = new RawClient(near).send(GREETING);
   const served = site.fastPath.serve(
     Object.assign(far as Socket, { alpnProtocol: 'h2', setTimeout: () => far }),
