@@ -20,6 +20,7 @@ interface Options {
   readonly origin: string;
   /** Interval between measurements of the heaps. */
   readonly heapMs: number;
+  readonly epoch: string;
 }
 
 /** The daemons of the soak test. Their logs go to disk, and their warnings and errors to the journal. */
@@ -39,7 +40,7 @@ export class Pops {
   }
 
   static async start(options: Options, journal: Journal): Promise<Pops> {
-    const { directory, origin, heapMs } = options;
+    const { directory, origin, heapMs, epoch } = options;
     const pem = join(directory, 'tls.pem');
     writeFileSync(pem, `${ONE.certificate}\n${ONE.key}\n`, { mode: 0o600 });
     mkdirSync(join(directory, 'heaps'));
@@ -61,7 +62,7 @@ export class Pops {
       origin,
       links,
       flags,
-      epoch: '10s',
+      epoch,
       addresses: POPS.map(addressOf),
     });
     const pops = new Pops(cluster, links, options, journal);

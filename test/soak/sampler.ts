@@ -4,6 +4,7 @@ import type { Daemon } from '../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../prometheus-text.ts';
 import type { Soak } from './disruptions.ts';
 import { loadPerCore, total } from './journal.ts';
+import { MachineSpeed } from './machine-speed.ts';
 import { POPS } from './pops.ts';
 
 const MIB = 2 ** 20;
@@ -36,6 +37,8 @@ export interface Sample {
   readonly p99Ms: number;
   readonly slowestPurgeMs: number | undefined;
   readonly load: number;
+  /** See `MachineSpeed.take`. */
+  readonly speed: number;
   readonly pops: readonly (PopSample | undefined)[];
 }
 
@@ -43,6 +46,7 @@ export interface Sample {
 export class Sampler {
   readonly #soak: Soak;
   readonly #scraped = new WeakMap<Daemon, Map<string, number>>();
+  readonly #speed = new MachineSpeed();
   #last = { at: 0, responses: 0, hits: 0, bytes: 0, errors: 0 };
 
   constructor(soak: Soak) {
@@ -67,6 +71,7 @@ export class Sampler {
       p99Ms: clients.latency.percentile(99) / 1000,
       slowestPurgeMs: purges.durations.length > 0 ? Math.max(...purges.durations.splice(0)) : undefined,
       load: loadPerCore(),
+      speed: this.#speed.take(),
       pops,
     };
     this.#last = now;

@@ -17,8 +17,8 @@ import { type Sample, Sampler } from './sampler.ts';
 import { RESOURCES, Site } from './site.ts';
 import { judge, whole } from './verdict.ts';
 
-/** Interval between measurements of the heaps. Each costs a full garbage collection. */
-const HEAP_MS = 30_000;
+/** Interval between measurements of the heaps. Each costs a full garbage collection in every thread. */
+const HEAP_MS = 150_000;
 const EXIT_CODES = { passed: 0, failed: 1, incomplete: 130 };
 
 const options = readOptions();
@@ -28,7 +28,7 @@ const sampleMs = Math.max(5_000, options.durationMs / 360);
 const conditions =
   `Presage ${VERSION}, Node.js ${process.versions.node}, ${new Date().toUTCString()}. ${POPS.length} PoPs, the origin ` +
   `and ${options.clients} clients (TLS, HTTP/1.1 and HTTP/2) share ${availableParallelism()} cores. ` +
-  `They request ${whole(RESOURCES)} URLs, and ${100 * options.unique} % new ones.`;
+  `They request ${whole(RESOURCES)} URLs, and ${100 * options.unique} % new ones. An epoch lasts ${options.epoch}.`;
 let purges: Purges | undefined;
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => finish(false));
@@ -46,12 +46,14 @@ function readOptions() {
     .description('Run a cluster under full load with purges and faults, and judge the result')
     .option('--duration <DURATION>', 'Length of the run, such as 3m', '2h')
     .option('--clients <N>', 'Number of concurrent clients', '32')
+    .option('--epoch <DURATION>', 'How often the PoPs plan', '30s')
     .option('--unique <SHARE>', 'Share of requests for URLs that never recur, 0 to 1', '0')
     .option('--out <DIR>', 'Directory for the report, samples and logs (default: a new one in .soak)')
     .option('--json', 'Print the verdict as JSON');
   const {
     duration,
     clients,
+    epoch,
     unique,
     json,
     out = join('.soak', new Date().toISOString().replaceAll(':', '')),
@@ -64,6 +66,7 @@ function readOptions() {
     return {
       durationMs: parseDuration(duration),
       clients: Number(clients),
+      epoch,
       unique: Number(unique),
       out: resolve(out),
       json,
@@ -78,7 +81,15 @@ async function run(): Promise<void> {
   // The daemons are killed by an earlier listener of this event.
   process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
   const site = new Site();
-  const pops = await Pops.start({ directory, origin: await site.listen(), heapMs: HEAP_MS }, journal);
+  const pops = await Pops.start(
+    {
+      directory,
+      origin: await site.listen(),
+      heapMs: Math.min(HEAP_MS, options.durationMs / 6),
+      epoch: options.epoch,
+    },
+    journal,
+  );
   journal.begin();
   purges = new Purges(site, pops, journal);
   const clients = new Clients(pops, purges, journal, options.unique);

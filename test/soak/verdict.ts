@@ -42,7 +42,7 @@ export interface Verdict {
   readonly checks: readonly Check[];
 }
 
-const sum = (samples: readonly Sample[], field: 'responses' | 'hits' | 'bytes' | 'seconds') =>
+const sum = (samples: readonly Sample[], field: 'responses' | 'hits' | 'bytes' | 'seconds' | 'speed') =>
   samples.reduce((all, sample) => all + sample[field], 0);
 const median = (values: readonly number[]) =>
   values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
@@ -165,13 +165,15 @@ function steadyRate(all: readonly Sample[], isLong: boolean): Check {
     if (last < 0) return [];
     const minute = samples.slice(first, last + 1);
     const rate = sum(minute, 'responses') / sum(minute, 'seconds');
-    return [{ from: at - seconds, rate, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) }];
+    const speed = sum(minute, 'speed') / minute.length;
+    return [{ from: at - seconds, rate, speed, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) }];
   });
   const [slowest] = minutes.toSorted((a, b) => a.rate - b.rate);
   if (!slowest) return check('Rate is steady', false, 'no samples', isLong);
   const usual = median(minutes.map(({ rate }) => rate));
   const when = `from second ${whole(slowest.from)}${slowest.isDisrupted ? ', with a disruption' : ''}`;
-  const evidence = `the slowest minute has ${(slowest.rate / usual).toFixed(2)} of the median, ${whole(usual)} per second (${when}; limit ${RATE_MIN})`;
+  const speed = slowest.speed / median(minutes.map((minute) => minute.speed));
+  const evidence = `the slowest minute has ${(slowest.rate / usual).toFixed(2)} of the median, ${whole(usual)} per second (${when}; the machine at ${speed.toFixed(2)} of its speed; limit ${RATE_MIN})`;
   return check('Rate is steady', slowest.rate >= RATE_MIN * usual, evidence, isLong);
 }
 
