@@ -88,6 +88,16 @@ describe('Sliced files', () => {
     expect(origin.requests).toHaveLength(1);
   });
 
+  it('gives a tiny last slice to a client that has overtaken the first one', async () => {
+    await begin();
+    const film = origin.put('/film', randomBytes(15 * MIB + 9));
+    const first = await request(`${under.url}/film`);
+    await expectRange(0, 15 * MIB, film);
+    await expectRange(15 * MIB, film.length, film);
+    expect(origin.requests).toHaveLength(1);
+    await first.body.dump();
+  });
+
   it('requests only the head for a copy that demand has caused', async () => {
     await begin();
     const { edge, index, site, observations } = under;

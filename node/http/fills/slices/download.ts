@@ -67,6 +67,10 @@ export class Download {
     return this.isOpen && start >= this.#last.end && end <= this.#options.range.end;
   }
 
+  get hasUncutBytes(): boolean {
+    return this.#last.end < this.#options.range.end;
+  }
+
   /** Whether a range may be cut next. */
   reaches(range: ByteRange): boolean {
     return this.contains(range) && range.start - this.#last.end <= (this.#isOwned ? 0 : SKIPPED_MAX);

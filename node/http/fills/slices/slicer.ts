@@ -47,6 +47,8 @@ const RETIRED_MS = 10 * 60_000;
 const RETIRED_MAX = 16_384;
 /** Maximum time that a client's range waits for the head of its file, real ms. */
 const HEAD_WAIT_MS = 2_500;
+/** How long all clients can still get a slice that has arrived with the end of the one before, real ms. */
+const TAIL_MS = 5_000;
 const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
 /** Statuses with which an origin shows its current version, or that it has none. Others may be temporary or personal. */
 const CONCLUSIVE = new Set([200, 206, 404, 410, 412, 416]);
@@ -60,7 +62,7 @@ const isHead = ({ start, end }: ByteRange): boolean => start === 0 && end === HE
 /** Requests heads and slices from origins, and turns them into responses that a fill stores like any other. */
 export class Slicer {
   readonly #context: EdgeContext;
-  /** Each of them occupies an origin connection, which limits their number. */
+  /** Each of them occupies an origin connection or has just left it, which limits their number. */
   readonly #downloads = new Map<string, Download>();
   /** The last download that each client has caused, and its version. */
   readonly #owned = new WeakMap<Requester, { readonly id: string; readonly download: Download }>();
@@ -268,9 +270,13 @@ export class Slicer {
     const id = idOf(file);
     if (isClient && !this.downloadOf(requester, file)?.isOpen) this.#owned.set(requester, { id, download });
     if (range.end - range.start > HEAD_BYTES) this.#downloads.set(id, download);
+    const forget = () => {
+      if (this.#downloads.get(id) === download) this.#downloads.delete(id);
+    };
     body.once('close', () => {
       place?.release();
-      if (this.#downloads.get(id) === download) this.#downloads.delete(id);
+      if (body.readableEnded && download.hasUncutBytes) deps.clock.after(TAIL_MS, forget);
+      else forget();
     });
     return download;
   }
