@@ -2,6 +2,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { firstOf } from '../semantics/fields.ts';
 import type { Terms } from '../semantics/terms.ts';
+import { hasValidator } from '../semantics/validators.ts';
 
 /** Time for which the origin may delay a body that is not sure to end, real ms. It covers the segments of live video. */
 const ENDLESS_MS = 20_000;
@@ -21,7 +22,7 @@ export function endOf({ headers, length, body }: OriginResponse, { isRuled }: Te
   const type = firstOf(headers, 'content-type') ?? '';
   const isFile =
     FILE_TYPE.test(type) ||
-    headers.some(([name]) => name === 'etag' || name === 'last-modified') ||
+    hasValidator(headers) ||
     /^attachment\b/i.test(firstOf(headers, 'content-disposition') ?? '');
   if (isFile) return 'certain';
   return PAGE_TYPE.test(type) ? 'likely' : 'doubtful';

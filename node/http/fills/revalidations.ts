@@ -1,7 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
-import { revalidationFields } from '../semantics/validators.ts';
+import { hasValidator, revalidationFields } from '../semantics/validators.ts';
 
 /** Time for which 304 responses without a validator keep a stored response alive, demand ms. */
 const UNPROVEN_MS = 3_600_000;
@@ -27,7 +27,7 @@ export class Revalidations {
   observe(stored: StoredResponse, { response: { status, headers }, receivedAt }: Fetched): void {
     if (status >= 400) return;
     const id = idOf(stored);
-    const isProven = status !== 304 || headers.some(([name]) => name === 'etag' || name === 'last-modified');
+    const isProven = status !== 304 || hasValidator(headers);
     if (isProven) this.#unprovenSince.delete(id);
     else if (!this.#unprovenSince.has(id)) this.#unprovenSince.set(id, receivedAt);
   }

@@ -5,6 +5,7 @@ import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
+import { hasValidator } from '../semantics/validators.ts';
 import { type Attempt, type Send, withField } from './attempt.ts';
 import { discard, ownResponse, shortText } from './bodies.ts';
 import type { OriginResponse } from './origin.ts';
@@ -185,6 +186,6 @@ function objectPath(path: string): string {
 const isListing = ({ status, headers }: OriginResponse): boolean =>
   status === 200 &&
   /^(?:application|text)\/xml/.test(firstOf(headers, 'content-type') ?? '') &&
-  !headers.some(([name]) => name === 'etag' || name === 'last-modified');
+  !hasValidator(headers);
 
 const notAnObject = () => new PresageError('HTTP_FORBIDDEN', 'the URL names no object of the bucket');

@@ -14,6 +14,7 @@ import {
 import { hasEvents, isFallback } from './media-types.ts';
 import { policyOf } from './policy.ts';
 import { isRemoved } from './removals.ts';
+import { hasValidator } from './validators.ts';
 import { FACTS, type ResponseHead } from './variants.ts';
 import { type RequestLines, varyNames } from './vary.ts';
 
@@ -115,9 +116,7 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   const isPublic = directives.has('public') || directives.has('s-maxage');
   const setsCookie = !ignoresCookie && has(headers, 'set-cookie');
   const isSession = setsCookie && !isPublic && !named.includes('set-cookie');
-  const canRevalidate =
-    (has(headers, 'etag') || has(headers, 'last-modified')) &&
-    ((explicit ?? ruledMs) !== undefined || status === 200);
+  const canRevalidate = hasValidator(headers) && ((explicit ?? ruledMs) !== undefined || status === 200);
   let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
   if (OF_REQUEST.has(status) && rule.lifetime?.[status] === undefined) refusal ??= 'status';
   if (names === '*') refusal ??= 'vary';

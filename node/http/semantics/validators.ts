@@ -1,6 +1,9 @@
 import { parseDate } from './date.ts';
 import { type Fields, firstOf } from './fields.ts';
 
+export const hasValidator = (headers: Fields): boolean =>
+  headers.some(([name]) => name === 'etag' || name === 'last-modified');
+
 /** Entity tag without its weakness mark. */
 const opaque = (tag: string): string => (tag.startsWith('W/') ? tag.slice(2) : tag);
 

@@ -47,7 +47,7 @@ const RETIRED_MS = 10 * 60_000;
 const RETIRED_MAX = 16_384;
 /** Maximum time that a client's range waits for the head of its file, real ms. */
 const HEAD_WAIT_MS = 2_500;
-/** How long all clients can still get a slice that has arrived with the end of the one before, real ms. */
+/** How long a finished download stays available if its last bytes are still unread, real ms. */
 const TAIL_MS = 5_000;
 const HEAD_RANGE = { start: 0, end: HEAD_BYTES };
 /** Statuses with which an origin shows its current version, or that it has none. Others may be temporary or personal. */
@@ -152,7 +152,7 @@ export class Slicer {
     return (this.#retired.get(idOf(file)) ?? 0) > this.#context.deps.clock.monotonic();
   }
 
-  /** Also drops the head. Another PoP would start a download with it that nobody can complete. */
+  /** Stops using a version, and deletes its stored head, so that peers do not start downloads that would be cut. */
   retire(file: SlicedFile, { site }: Resolved): void {
     this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
     // If the store fails, this PoP still ignores the head.

@@ -37,7 +37,7 @@ export function serialize(
   // A server may answer HEAD with a body, or take an unexpected body for the next request. A sign-in needs its
   // connection all the same, and no other client would suffer.
   const isPlain = (method !== 'HEAD' || signIn !== undefined) && (length === 0 || hasContent);
-  // A server that has refused to continue may do the same with a body that the client sends anyway.
+  // If a server refuses an upload and the client sends it anyway, the server may read it as the next request.
   const expects = length !== 0 && headers.includes('expect');
   const persists = mayPersist && !expects && (isPlain || signIn?.lasts === true);
   const fields = fieldLines(at < 0 ? headers : headers.toSpliced(at, 2));
