@@ -9,7 +9,7 @@ import { scratch, startDaemon } from '../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { absent, dataPath } from './forecast-data.ts';
-import { readLog } from './worth.ts';
+import { readLog } from './traces.ts';
 
 const NASA = 'nasa-http-1995-08-01.tsv';
 const MACHINES = 3;

@@ -2,7 +2,7 @@ import { byLongitude } from '../../node/simulation/longitudes.ts';
 import { type Listed, withPublished } from '../../node/simulation/published.ts';
 import { type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { type Random, seededRandom } from '../../protocol/ports/random.ts';
-import { readLog } from './worth.ts';
+import { readLog } from './traces.ts';
 
 const HOUR_S = 3_600;
 const WEEK_HOURS = 168;

@@ -14,7 +14,7 @@ import { seededRandom } from '../../protocol/ports/random.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { bodyOf } from '../e2e/origin.ts';
 import { CountingMetrics, silentLog } from '../step-clock.ts';
-import { readLog } from './worth.ts';
+import { readLog } from './traces.ts';
 
 const BUDGETS_MIB = [5, 10, 20];
 const SITE = 'default' as SiteId;

@@ -1,18 +1,16 @@
-import { resolve } from 'node:path';
 import { nullLoad } from '../../node/demo/load/null.ts';
-import { readLogFile } from '../../node/ingest/log-reader.ts';
 import { table } from '../../node/platform/terminal.ts';
 import type { DisruptionOptions } from '../../node/simulation/disruptions.ts';
 import { type Layout, ringLayout } from '../../node/simulation/layout.ts';
 import { byLongitude } from '../../node/simulation/longitudes.ts';
-import { referrerOf } from '../../node/simulation/parts.ts';
 import { REACTIVE_POLICIES } from '../../node/simulation/policies.ts';
 import { PresagePolicy } from '../../node/simulation/presage.ts';
-import { type Policy, Replay, type ReplayOptions } from '../../node/simulation/replay.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
+import { type Policy, Replay } from '../../node/simulation/replay.ts';
+import { type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { FLEETING_LOADS, spread } from './fleeting-loads.ts';
+import { optionsOf, POPS, readLog } from './traces.ts';
 import { youngForecasts } from './young.ts';
 
 const CRAN = 'cran-downloads-2014-05.tsv.gz';
@@ -20,7 +18,6 @@ const LOGS = ['nasa-http-1995-08-01.tsv', 'wikipedia-top-pages-2012-02.tsv.gz', 
 const MORE_LOGS = ['apache-combined-2015-05.log', 'hotel-2018.tsv.gz', 'maven-ci-2023.tsv.gz'];
 /** Storage of each PoP as a share of the unique bytes of the log. */
 const SHARES = [0.02, 0.1, 1];
-const POPS = 5;
 
 /** Time after which each resource of a renamed log gets another URL, ms. */
 const RENAMED_MS = 12 * 3_600_000;
@@ -28,23 +25,6 @@ const RENAMED_MS = 12 * 3_600_000;
 /** Renames each URL every 12 hours, at staggered times, so that old request counts become useless. */
 const renamed = (url: string, at: number): string =>
   `${url} ${Math.floor(at / RENAMED_MS + hash32(url) / 2 ** 32)}`;
-
-export async function readLog(
-  file: string,
-  nameOf: (url: string, at: number) => string = (url) => url,
-  [labelOf, placed]: readonly [LabelOf, ReadonlyMap<string, number>?] = [topLevelDomain],
-): Promise<Trace> {
-  const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
-  const builder = new TraceBuilder();
-  for await (const batch of readLogFile(resolve(folder, file), { host: 'site' })) {
-    for (const entry of batch) {
-      const { at, client, method, host, url, status, bytes } = entry;
-      if (method === 'GET' && status === 200 && bytes > 0)
-        builder.add({ at, client, key: nameOf(host + url, at), bytes, referrer: referrerOf(entry) });
-    }
-  }
-  return builder.finish(POPS, labelOf, placed);
-}
 
 /** Random independent requests, as `presage demo --load null` sends them. */
 function randomRequests(): Trace {
@@ -60,12 +40,6 @@ interface Row extends Readonly<Record<string, string | number>> {
   readonly ours: number;
   readonly peer: number;
 }
-
-export const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
-  ...layout,
-  storage: share * trace.sizes.reduce((sum, size) => sum + size, 0),
-  bandwidth: 50 << 20,
-});
 
 /** Compares the mean latency with that of caches that evict the least recently used and fetch from each other. */
 function* againstCooperative(log: string, trace: Trace, shares = SHARES): Iterable<Row> {

@@ -9,7 +9,7 @@ import { SITES } from '../foresight.ts';
 import { publishingSite, readAudience } from '../publisher.ts';
 import { longTail, movingCrowd } from '../race/loads/generated.ts';
 import { POPS } from '../race/worlds.ts';
-import { optionsOf, readLog } from '../worth.ts';
+import { optionsOf, readLog } from '../traces.ts';
 import { postedArticles, traceOf, viralClips } from './loads.ts';
 import { Altered, WithBursts, WithSignals } from './policies.ts';
 

@@ -1,0 +1,33 @@
+import { resolve } from 'node:path';
+import { readLogFile } from '../../node/ingest/log-reader.ts';
+import { ringLayout } from '../../node/simulation/layout.ts';
+import { referrerOf } from '../../node/simulation/parts.ts';
+import type { ReplayOptions } from '../../node/simulation/replay.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
+
+export const POPS = 5;
+
+/** Reads a real access log from the folder `PRESAGE_DATA`, and assigns its clients to the PoPs. */
+export async function readLog(
+  file: string,
+  nameOf: (url: string, at: number) => string = (url) => url,
+  [labelOf, placed]: readonly [LabelOf, ReadonlyMap<string, number>?] = [topLevelDomain],
+): Promise<Trace> {
+  const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
+  const builder = new TraceBuilder();
+  for await (const batch of readLogFile(resolve(folder, file), { host: 'site' })) {
+    for (const entry of batch) {
+      const { at, client, method, host, url, status, bytes } = entry;
+      if (method === 'GET' && status === 200 && bytes > 0)
+        builder.add({ at, client, key: nameOf(host + url, at), bytes, referrer: referrerOf(entry) });
+    }
+  }
+  return builder.finish(POPS, labelOf, placed);
+}
+
+/** Gives each PoP storage for `share` of the unique bytes of the trace. */
+export const optionsOf = (trace: Trace, share: number, layout = ringLayout(POPS)): ReplayOptions => ({
+  ...layout,
+  storage: share * trace.sizes.reduce((sum, size) => sum + size, 0),
+  bandwidth: 50 << 20,
+});
