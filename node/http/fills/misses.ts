@@ -13,12 +13,12 @@ import type { Forwarded } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { forwardRead } from '../proxy/reads.ts';
-import { endToEnd, firstOf } from '../semantics/fields.ts';
+import { endToEnd } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { needsGuest } from '../semantics/terms.ts';
-import { ifRangeMatches } from '../semantics/validators.ts';
+import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import { Fill, type FillRequest } from './fill.ts';
 import { fillFor, isSolitary } from './fill-request.ts';
@@ -263,7 +263,7 @@ export class Misses {
 
 /** Whether the validator of a response changes whenever its file does. Last-Modified misses a change within its second. */
 function showsEachChange({ headers, bornAt }: StoredResponse): boolean {
-  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  const validator = preferredValidator(headers) ?? '';
   return validator.endsWith('"') || ifRangeMatches(validator, headers, bornAt);
 }
 

@@ -5,6 +5,7 @@ import { coded, PresageError } from '../../../protocol/errors.ts';
 import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
 import type { World } from '../../../protocol/ports/world.ts';
 import { firstOf } from '../semantics/fields.ts';
+import { preferredValidator } from '../semantics/validators.ts';
 import { attemptAt, isRepeatable, type Routed, type Send } from './attempt.ts';
 import { discard } from './bodies.ts';
 import { wasUnsent } from './failures.ts';
@@ -131,7 +132,7 @@ export class Failover {
   }
 
   #remember(origin: string, request: Routed, response: OriginResponse): OriginResponse {
-    const validator = firstOf(response.headers, 'etag') ?? firstOf(response.headers, 'last-modified');
+    const validator = preferredValidator(response.headers);
     if (request.signIn) this.#signedIn.set(request.signIn.id, origin);
     else if (validator !== undefined && origin !== request.origins[0])
       this.#sources.set(versionOf(request, validator), origin);

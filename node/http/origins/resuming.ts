@@ -6,7 +6,7 @@ import { type Fields, firstOf } from '../semantics/fields.ts';
 import { policyOf } from '../semantics/policy.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { ifRangeMatches } from '../semantics/validators.ts';
+import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import type { Routed, Send } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
 
@@ -46,7 +46,7 @@ export function resumable(
 ): OriginResponse {
   const { headers, receivedAt } = response;
   const range = rangeIn(response);
-  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  const validator = preferredValidator(headers) ?? '';
   const { directives } = policyOf(headers);
   // A personal response may be due to a link that works only once.
   const isPersonal = directives.has('no-store') || directives.has('private');

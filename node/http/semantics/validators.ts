@@ -1,8 +1,10 @@
 import { parseDate } from './date.ts';
 import { type Fields, firstOf } from './fields.ts';
 
-export const hasValidator = (headers: Fields): boolean =>
-  headers.some(([name]) => name === 'etag' || name === 'last-modified');
+export const preferredValidator = (headers: Fields): string | undefined =>
+  firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified');
+
+export const hasValidator = (headers: Fields): boolean => preferredValidator(headers) !== undefined;
 
 /** Entity tag without its weakness mark. */
 const opaque = (tag: string): string => (tag.startsWith('W/') ? tag.slice(2) : tag);

@@ -7,7 +7,7 @@ import type { OriginResponse } from '../../origins/origin.ts';
 import { retryDelayMs } from '../../semantics/date.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
-import { freshenedFields, ifRangeMatches } from '../../semantics/validators.ts';
+import { freshenedFields, ifRangeMatches, preferredValidator } from '../../semantics/validators.ts';
 
 /** Sends the request of a fill to the origin, with additional fields. */
 export type Send = (fields: Fields) => PromiseLike<Fetched>;
@@ -34,7 +34,7 @@ export function refusalOf({ status, headers, receivedAt }: OriginResponse): Pres
 export async function fetchRest(known: Fragment, send: Send, now: number): Promise<Fetched> {
   const { range, headers } = known;
   const { size } = range;
-  const validator = firstOf(headers, 'etag') ?? firstOf(headers, 'last-modified') ?? '';
+  const validator = preferredValidator(headers) ?? '';
   const isStart = range.start === 0;
   const hasOneGap = isStart !== (range.end === size);
   if (!hasOneGap || !ifRangeMatches(validator, headers, now)) return send([]);
