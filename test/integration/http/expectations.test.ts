@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer, type IncomingHttpHeaders, type RequestListener, request } from 'node:http';
+import { connect } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -25,54 +26,70 @@ async function begin(asked: RequestListener, clock = patient) {
     await under.close();
     origin.close().closeAllConnections();
   });
-  /** Sends the body only after 100. Returns all statuses and the text. */
-  async function upload(headers: Record<string, string | number>, size = LARGE) {
-    const statuses: number[] = [];
-    const put = request(under.url, { method: 'PUT', headers: { expect: '100-continue', ...headers } })
-      .on('information', ({ statusCode }) => statuses.push(statusCode))
-      .once('continue', () => put.end(Buffer.alloc(size)));
-    const [response] = await once(put, 'response');
-    const body = await text(response);
-    put.destroy();
-    return [...statuses, response.statusCode, body];
-  }
-  return { seen, upload };
+  return { seen, url: under.url };
 }
 
-describe.each<Record<string, string | number>>([
-  { 'content-length': LARGE },
-  { 'transfer-encoding': 'chunked' },
-])('An upload with Expect and %o', (headers) => {
+type Framing = Record<string, string | number>;
+
+/** Sends the body only after 100. Returns all statuses and the text. */
+async function overHttp1(url: string, framing: Framing, size = LARGE) {
+  const statuses: number[] = [];
+  const put = request(url, { method: 'PUT', headers: { expect: '100-continue', ...framing } })
+    .on('information', ({ statusCode }) => statuses.push(statusCode))
+    .once('continue', () => put.end(Buffer.alloc(size)));
+  const [response] = await once(put, 'response');
+  const body = await text(response);
+  put.destroy();
+  return [...statuses, response.statusCode, body];
+}
+
+async function overHttp2(url: string, framing: Framing) {
+  const statuses: unknown[] = [];
+  const session = connect(url);
+  const put = session.request({ ':method': 'PUT', expect: '100-continue', ...framing });
+  for (const event of ['headers', 'response']) put.on(event, (head) => statuses.push(head[':status']));
+  put.once('continue', () => put.end(Buffer.alloc(LARGE)));
+  const body = await text(put);
+  session.destroy();
+  return [...statuses, body];
+}
+
+describe.each<[string, Framing, typeof overHttp2]>([
+  ['HTTP/1.1', { 'content-length': LARGE }, overHttp1],
+  ['HTTP/1.1', { 'transfer-encoding': 'chunked' }, overHttp1],
+  ['HTTP/2', { 'content-length': LARGE }, overHttp2],
+  ['HTTP/2', {}, overHttp2],
+])('An upload over %s with Expect and %o', (_version, framing, upload) => {
   it.each([307, 401, 413])('does not start if the origin responds with %i', async (status) => {
-    const { upload } = await begin((_request, response) => response.writeHead(status).end('no'));
-    expect(await upload(headers)).toEqual([status, 'no']);
+    const { url } = await begin((_request, response) => response.writeHead(status).end('no'));
+    expect(await upload(url, framing)).toEqual([status, 'no']);
   });
 
   it('starts when the origin agrees, and is the last request on its connection', async () => {
-    const { upload, seen } = await begin((request, response) => {
+    const { url, seen } = await begin((request, response) => {
       response.writeContinue();
       counts(request, response);
     });
-    expect(await upload(headers)).toEqual([100, 200, String(LARGE)]);
+    expect(await upload(url, framing)).toEqual([100, 200, String(LARGE)]);
     expect(seen).toMatchObject([{ expect: '100-continue', connection: 'close' }]);
   });
 
   it('starts if the origin responds before it reads', async () => {
-    const { upload } = await begin((request, response) => {
+    const { url } = await begin((request, response) => {
       response.flushHeaders();
       counts(request, response);
     });
-    expect(await upload(headers)).toEqual([100, 200, String(LARGE)]);
+    expect(await upload(url, framing)).toEqual([100, 200, String(LARGE)]);
   });
 
   it('starts if the origin ignores Expect', async () => {
-    const { upload } = await begin(counts, realClock);
-    expect(await upload(headers)).toEqual([100, 200, String(LARGE)]);
+    const { url } = await begin(counts, realClock);
+    expect(await upload(url, framing)).toEqual([100, 200, String(LARGE)]);
   });
 });
 
 it('A small upload does not wait for the origin', async () => {
-  const { upload, seen } = await begin(counts);
-  expect(await upload({ 'content-length': 9 }, 9)).toEqual([100, 200, '9']);
+  const { url, seen } = await begin(counts);
+  expect(await overHttp1(url, { 'content-length': 9 }, 9)).toEqual([100, 200, '9']);
   expect(seen.map((headers) => headers.expect)).toEqual([undefined]);
 });
