@@ -9,6 +9,11 @@ import type { Metrics } from '../../protocol/ports/metrics.ts';
 
 const SIGNALS_KEY = 'signals';
 const WINDOWS_KEY = 'windows';
+/**
+ * What passes between the threads at once. As a row, a series takes up to 16 times the memory that it has in the
+ * history, and clients wait while this thread decodes and encodes it.
+ */
+const BATCH = { savedSeries: 128, restoredRows: 32 };
 
 export interface DemandArchiveDeps {
   readonly history: Table<HistoryRow[1]>;
@@ -21,6 +26,7 @@ export interface DemandArchiveDeps {
 /** Stores the planner's state, with one row per resource and per accuracy tally. */
 export class DemandArchive {
   readonly #deps: DemandArchiveDeps;
+  #saving = Promise.resolve();
 
   constructor(deps: DemandArchiveDeps) {
     this.#deps = deps;
@@ -30,27 +36,44 @@ export class DemandArchive {
   async restore(planner: PlannerHandle): Promise<void> {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     const rows: HistoryRow[] = [];
-    for await (const [key, value] of history.entries()) rows.push([key as Key16, value]);
+    let [read, refused] = [0, 0];
+    for await (const [key, value] of history.entries()) {
+      read += 1;
+      rows.push([key as Key16, value]);
+      if (rows.length === BATCH.restoredRows) refused += await planner.restoreRows(rows.splice(0));
+    }
+    refused += await planner.restoreRows(rows);
     const tallies: AccuracyTally[] = [];
     for await (const [, tally] of accuracy.entries()) tallies.push(tally);
     const windows = (await learned.get(WINDOWS_KEY)) as [PopId, number, number][] | undefined;
     const signals = await learned.get(SIGNALS_KEY);
-    const refused = await planner.restore({
-      rows,
+    await planner.restore({
       windows: Array.isArray(windows) ? windows : [],
       accuracy: tallies,
       signals,
     });
     if (refused > 0) metrics.count('errors_total', { code: 'STORE_CORRUPT' }, refused);
-    log.info('demand history restored', { resources: rows.length - refused, refused });
+    log.info('demand history restored', { resources: read - refused, refused });
   }
 
-  /** Writes the changes since the last call. Never rejects. */
-  async save(planner: PlannerHandle): Promise<void> {
+  /** Writes the changes since the last call, after that one has ended. Never rejects. */
+  save(planner: PlannerHandle): Promise<void> {
+    this.#saving = this.#saving.then(() => this.#write(planner));
+    return this.#saving;
+  }
+
+  async #write(planner: PlannerHandle): Promise<void> {
     const { history, learned, accuracy, log, metrics } = this.#deps;
     try {
+      // Counted first, because summaries keep changing rows meanwhile.
+      for (let left = await planner.changedRowCount(); left > 0; ) {
+        const rows = await planner.takeChangedRows(BATCH.savedSeries);
+        if (rows.length === 0) break;
+        await history.batch(writesOf(rows, []));
+        left -= rows.length;
+      }
       const changes = await planner.changes();
-      await history.batch(writesOf(changes.rows, changes.gone));
+      await history.batch(writesOf([], changes.gone));
       await accuracy.batch(writesOf(changes.accuracy.rows, changes.accuracy.gone));
       await learned.put(WINDOWS_KEY, changes.windows);
       await learned.put(SIGNALS_KEY, changes.signals);

@@ -1,6 +1,5 @@
 import type { VectorRegion } from '../../protocol/decision/demand-vector.ts';
 import type { AgreementStatus, DecidedResource } from '../../protocol/decision/participant.ts';
-import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
 import type { Forecast } from '../../protocol/placement/replica-worth.ts';
@@ -75,18 +74,16 @@ export interface PlanList {
   readonly listed: readonly PlannedResource[];
 }
 
-/** The planner's state in the database. */
+/** The planner's state in the database, without the rows of its history. */
 export interface SavedState {
-  readonly rows: readonly HistoryRow[];
   readonly windows: readonly [PopId, number, number][];
   readonly accuracy: readonly AccuracyTally[];
   /** Trust in the sources of signals. */
   readonly signals: unknown;
 }
 
-/** Changes since the last call, for the database. */
+/** Changes since the last call, for the database, without the rows of the history. */
 export interface Changes {
-  readonly rows: readonly HistoryRow[];
   readonly gone: readonly Key16[];
   readonly windows: readonly [PopId, number, number][];
   readonly accuracy: AccuracyChanges;

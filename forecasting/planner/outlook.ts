@@ -1,13 +1,8 @@
 import { EXPECTED_MIN, type VectorRegion } from '../../protocol/decision/demand-vector.ts';
-import {
-  History,
-  type HistoryRow,
-  type RegionDemand,
-  type ResourceDemand,
-} from '../../protocol/demand/history.ts';
+import { History, type RegionDemand, type ResourceDemand } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
+import type { Key16, RegionId } from '../../protocol/ids.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { RegionShares } from '../cold-start/region-shares.ts';
 import { YoungDemand } from '../cold-start/young-demand.ts';
@@ -44,16 +39,14 @@ export class Outlook {
     this.#shortSeries = new ShortSeries(this.history, profilesMs);
   }
 
-  /** See `History.restore`. */
-  restore(rows: readonly HistoryRow[], windows: readonly (readonly [PopId, number, number])[]): number {
-    const invalid = this.history.restore(rows, windows);
+  /** Learns from the history after it has been restored. */
+  restored(): void {
     if (this.history.size > 0) this.#young.restored();
     for (const resource of this.history.resources()) {
       if (isFamily(resource.key16)) continue;
       for (const { region, recent, last } of resource.regions)
         this.#shares.add(resource, region, recent, last);
     }
-    return invalid;
   }
 
   /** See `History.add`. */

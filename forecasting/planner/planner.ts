@@ -11,7 +11,7 @@ import {
 } from '../../protocol/decision/participant.ts';
 import { Plan, popsOf } from '../../protocol/decision/plan.ts';
 import type { DecidedState } from '../../protocol/decision/state.ts';
-import type { History } from '../../protocol/demand/history.ts';
+import type { History, HistoryRow } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
@@ -120,16 +120,30 @@ export class Planner {
     });
   }
 
-  /** Restores the state from the database. Returns the number of damaged rows. */
-  restore({ rows, windows, accuracy, signals }: SavedState): number {
+  /** Restores a part of the history. Returns the number of damaged rows. */
+  restoreRows(rows: readonly HistoryRow[]): number {
+    return this.#history.restore(rows);
+  }
+
+  /** Restores the rest of the state, after the last `restoreRows`. */
+  restore({ windows, accuracy, signals }: SavedState): void {
     this.#accuracy.restore(accuracy);
     this.#signals.restore(signals);
-    return this.#outlook.restore(rows, windows);
+    this.#history.restore([], windows);
+    this.#outlook.restored();
+  }
+
+  changedRowCount(): number {
+    return this.#history.changedCount;
+  }
+
+  /** See `History.takeChanged`. */
+  takeChangedRows(seriesMax: number): HistoryRow[] {
+    return this.#history.takeChanged(seriesMax);
   }
 
   changes(): Changes {
     return {
-      rows: this.#history.takeChanged(),
       gone: this.#history.takeEvicted(),
       windows: this.#history.windows(),
       accuracy: this.#accuracy.takeChanged(),

@@ -100,7 +100,7 @@ export class History {
   readonly #resources = new Map<Key16, ResourceDemand>();
   readonly #windows = new Map<PopId, { sequence: number; to: number }>();
   readonly #profile = new DiurnalProfile();
-  #changed = new Set<ResourceDemand>();
+  readonly #changed = new Set<ResourceDemand>();
   #evicted = new Set<Key16>();
 
   constructor(bytes = HISTORY_BYTES) {
@@ -184,10 +184,21 @@ export class History {
     }
   }
 
-  /** Returns the records that have changed since the last call. */
-  takeChanged(): HistoryRow[] {
-    const rows = [...this.#changed].map((resource) => this.#row(resource));
-    this.#changed = new Set();
+  /** Number of records that wait for `takeChanged`. */
+  get changedCount(): number {
+    return this.#changed.size;
+  }
+
+  /** Returns changed records, earliest change first, until they have `seriesMax` series. Each has at least one. */
+  takeChanged(seriesMax = Number.POSITIVE_INFINITY): HistoryRow[] {
+    const rows: HistoryRow[] = [];
+    let series = 0;
+    for (const resource of this.#changed) {
+      if (series >= seriesMax) break;
+      series += 1 + resource.regions.filter(({ slot }) => slot >= 0).length;
+      rows.push(this.#row(resource));
+      this.#changed.delete(resource);
+    }
     return rows;
   }
 

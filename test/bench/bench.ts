@@ -34,6 +34,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   certificates: () => import('./certificates.ts'),
   checks: () => import('./checks.ts'),
   dns: () => import('./dns.ts'),
+  history: () => import('./history.ts'),
   http: () => import('./http.ts'),
   hostile: () => import('./hostile/hostile.ts'),
   replicate: () => import('./replicate.ts'),

@@ -163,7 +163,7 @@ describe('Planner with signals', () => {
     for (let i = 0; i < 12; i += 1) driver.horizon(100 * i, true);
     const next = new Driver();
     const { signals } = structuredClone(driver.planner.changes());
-    next.planner.restore({ rows: [], windows: [], accuracy: [], signals });
+    next.planner.restore({ windows: [], accuracy: [], signals });
     expect(next.planner.status().signals).toEqual([{ ...driver.planner.status().signals[0], open: 0 }]);
   });
 });
