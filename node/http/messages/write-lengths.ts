@@ -13,7 +13,8 @@ const FAST = { bytes: 1024 * 1024, ms: 500 };
 /** Maximum number of a thread's connections with long writes. */
 export const LONG_WRITERS_MAX = 64;
 
-export type CountingSocket = Writable & { readonly bytesWritten?: number };
+/** The socket's own `bytesWritten` throws while Node takes a write from its queue, so its handle is asked. */
+export type CountingSocket = Writable & { readonly _handle?: { readonly bytesWritten: number } | null };
 
 const longWriters = new Set<CountingSocket>();
 /** The start of each connection's current measurement. */
@@ -29,7 +30,7 @@ export function writeBytesOf(socket: CountingSocket): number {
 }
 
 function isFast(socket: CountingSocket): boolean {
-  const now = { at: performance.now(), bytes: (socket.bytesWritten ?? 0) - socket.writableLength };
+  const now = { at: performance.now(), bytes: socket._handle?.bytesWritten ?? 0 };
   const mark = marks.get(socket);
   if (mark && now.at - mark.at <= FAST.ms) return now.bytes - mark.bytes >= FAST.bytes;
   marks.set(socket, now);

@@ -12,10 +12,10 @@ afterEach(() => {
 
 /** Returns the length of the writes to a new connection after 4 MiB. */
 function lengthAt(msPerWrite: number) {
-  const socket = Object.assign(new Writable(), { bytesWritten: 0 });
+  const socket = Object.assign(new Writable(), { _handle: { bytesWritten: 0 } });
   open.push(socket);
-  while (socket.bytesWritten < 4 << 20) {
-    socket.bytesWritten += writeBytesOf(socket);
+  while (socket._handle.bytesWritten < 4 << 20) {
+    socket._handle.bytesWritten += writeBytesOf(socket);
     vi.advanceTimersByTime(msPerWrite);
   }
   return writeBytesOf(socket);
