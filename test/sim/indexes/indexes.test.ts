@@ -205,6 +205,23 @@ describe('A watched index of indexes', () => {
     );
   });
 
+  it('reports a list that its first check meets during an update, and follows it from the next check', async () => {
+    const packages = (version: number) => ({ body: `Package: a\nFilename: files/a_${version}.deb\n` });
+    const release = (version: number) => ({
+      body: `SHA256:\n ${sha256(packages(version).body)} 1 main/Packages\n`,
+    });
+    const [index, list] = ['/dists/s/InRelease', '/dists/s/main/Packages'];
+    const files = { [index]: release(1), [list]: packages(2) };
+    world = await Publisher.start(1, { watch: [index], watchInterval: 10_000 }, files);
+    expect((await world.watched(0))[0]?.failure?.code).toBe('ORIGIN_PROTOCOL');
+    for (const version of [2, 3]) {
+      world.files.set(index, release(version)).set(list, packages(version));
+      await world.pass(11);
+      expect((await world.watched(0))[0]?.failure).toBeUndefined();
+    }
+    expect(world.fetched(/files/)).toEqual(['/files/a_3.deb']);
+  });
+
   it('reads only the lists of a large suite that clients use', async () => {
     const architectures = ['amd64', 'arm64', 'armhf', 'i386', 's390x'];
     const publish = (version: number) => {

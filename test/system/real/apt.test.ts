@@ -83,10 +83,13 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
   it('has the packages of an update at every PoP before the first client upgrades', async () => {
     const { pops } = site.cluster;
     const updated = PACKAGES.slice(0, 5);
-    await untilWatched(pops, `${way.url}/dists/stable/InRelease`);
+    const index = `${way.url}/dists/stable/InRelease`;
+    // A purge only saves the wait for the next check. The first one fails if it meets the repository during an update.
+    const checkNow = () => pops[0]!.rpc('purge', { url: index });
+    await checkNow();
+    await untilWatched(pops, index);
     await repository.publish(updated, 5);
-    // The purge only saves the wait for the next check.
-    await pops[0]!.rpc('purge', { url: `${way.url}/dists/stable/InRelease` });
+    await checkNow();
     await untilCopied(
       pops,
       updated.map((name) => way.url + debOf(name, 5)),

@@ -57,12 +57,13 @@ export const untilActivated = (pops: readonly Daemon[], version: number): Promis
     return texts.every((text) => parseMetrics(text).get('charter_version') === version);
   });
 
-/** Waits until a PoP has read the first version of a watched index. */
+/** Waits until a PoP has read a watched index, and all that it names. Only later files count as new. */
 export const untilWatched = (pops: readonly Daemon[], url: string): Promise<void> =>
   until(`${url} is watched`, async () => {
     const lists = await Promise.all(pops.map((pop) => pop.rpc<Result<'watched'>>('watched')));
-    const rows = lists.flatMap(({ indexes }) => indexes);
-    return rows.some(({ index, changedAt }) => `http://${index}` === url && changedAt !== null);
+    const rows = lists.flatMap(({ indexes }) => indexes).filter(({ index }) => `http://${index}` === url);
+    if (rows.some(({ checkedAt, failure }) => checkedAt !== null && failure === null)) return true;
+    throw new Error(JSON.stringify(rows));
   });
 
 /** Waits until all PoPs have copied the URLs completely. It asks without causing demand. */
@@ -70,9 +71,9 @@ export async function untilCopied(pops: readonly Daemon[], urls: readonly string
   for (const [pop, resource] of pops.flatMap((one) => urls.map((url) => [one, url] as const)))
     await until(`${pop.ready.name} has copied ${resource}`, async () => {
       const { steps } = await pop.rpc<Result<'explain'>>('explain', { resource });
-      return steps.some(
-        ({ step, code }) => step === 'transfer' && (code === null || code === 'left-to-client'),
-      );
+      if (steps.some(({ step, code }) => step === 'transfer' && (code === null || code === 'left-to-client')))
+        return true;
+      throw new Error(JSON.stringify(steps));
     });
 }
 
