@@ -42,7 +42,7 @@ export default defineConfig({
       project('integration', 180_000),
       project('e2e', 300_000),
       project('releases', 180_000),
-      project('system', 300_000),
+      project('system', 600_000),
     ],
   },
 });

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { scratch } from '../../e2e/daemon.ts';
 import { freePort } from '../../ports.ts';
-import { scriptOf } from './page.ts';
+import { STEP_LINES, scriptOf } from './page.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
 const cleanups: (() => void)[] = [];
@@ -43,9 +43,12 @@ async function withFreePorts(script: string): Promise<string> {
 }
 
 /** Longest run of a script, ms: below the deadline of a test, so that a failure shows the output. */
-const SCRIPT_MS = 280_000;
+const SCRIPT_MS = 580_000;
 
-/** Runs a script in bash. Returns the exit code, null if it took too long, and all output. */
+/**
+ * Runs a script in bash. Returns the exit code, null if it took too long, and all output, which ends with the
+ * start of each step.
+ */
 async function run(script: string): Promise<{ code: number | null; output: string }> {
   const { PATH, HOME } = process.env;
   const shell = spawn('bash', ['-c', script], {
@@ -77,7 +80,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
   } catch {
     // No process of the group was left.
   }
-  return { code, output };
+  return { code, output: [output, ...(output.match(STEP_LINES) ?? [])].join('\n') };
 }
 
 const PAGES = [

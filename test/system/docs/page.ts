@@ -3,7 +3,10 @@
 /** Timeout for a command to print the documented output, s. It allows for a slow machine under load. */
 const TIMEOUT_S = 120;
 
-/** A shell function that repeats a block until it prints the expected text. */
+/** Matches the lines in which a script reports the start of a step. */
+export const STEP_LINES = /--- at \d+ s: .*/g;
+
+/** A shell function that repeats a block until it prints the expected text. Its pause leaves the processor to the PoPs. */
 const EXPECT = `
 expect() {
   local deadline=$((SECONDS + ${TIMEOUT_S}))
@@ -12,7 +15,7 @@ expect() {
       printf '%s\\n--- printed:\\n%s\\n--- instead of:\\n%s\\n' "$1" "$output" "$2" >&2
       exit 1
     fi
-    sleep 0.2
+    sleep 1
   done
 }`;
 
@@ -48,7 +51,8 @@ export function scriptOf(page: string): string {
     if (file !== undefined) return `cat > ${file} <<'END_OF_FILE'\n${text}END_OF_FILE`;
     if (language !== 'sh') return '';
     const next = blocks[index + 1];
-    return next?.language === 'text' ? `expect ${quoted(text)} ${quoted(pattern(next.text))}` : text;
+    const step = next?.language === 'text' ? `expect ${quoted(text)} ${quoted(pattern(next.text))}` : text;
+    return `echo "--- at $SECONDS s:" ${quoted(text.split('\n')[0] ?? '')} >&2\n${step}`;
   });
   return ['set -e', EXPECT, ...steps].join('\n');
 }
