@@ -4,11 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { ONE } from '../integration/http/certificates.ts';
 import type { Journal } from './journal.ts';
-import { POPS, type Pops } from './pops.ts';
+import { POPS } from './pops.ts';
 import type { Purges } from './purges.ts';
 import { type Expectation, faultOf, RANGE_START } from './response-check.ts';
 import { HOST, pathOf, popularId, RESOURCES } from './site.ts';
 
+/** Default number of concurrent clients. */
+export const CLIENTS = 32;
 const REQUESTS_PER_CONNECTION = 300;
 const TIMEOUT_MS = 45_000;
 
@@ -21,16 +23,21 @@ export class Clients {
   /** The PoP that DNS no longer returns. Clients do not avoid a PoP for any other reason. */
   avoided: number | undefined;
   readonly #connections = new Map<Client, number>();
-  readonly #pops: Pops;
-  readonly #purges: Purges;
+  readonly #urlOf: (pop: number) => string;
+  readonly #purges: Pick<Purges, 'oldestAllowed'>;
   readonly #journal: Journal;
   readonly #uniqueShare: number;
   #uniqueId = RESOURCES;
 
   /** `uniqueShare` of the requests are for URLs that never recur. */
-  constructor(pops: Pops, purges: Purges, journal: Journal, uniqueShare: number) {
+  constructor(
+    urlOf: (pop: number) => string,
+    purges: Pick<Purges, 'oldestAllowed'>,
+    journal: Journal,
+    uniqueShare: number,
+  ) {
     this.#uniqueShare = uniqueShare;
-    this.#pops = pops;
+    this.#urlOf = urlOf;
     this.#purges = purges;
     this.#journal = journal;
   }
@@ -44,7 +51,7 @@ export class Clients {
     for (;;) {
       const pop = randomInt(POPS.length);
       if (pop === this.avoided) continue;
-      const connection = new Client(this.#pops.at(pop).ready.http ?? '', {
+      const connection = new Client(this.#urlOf(pop), {
         allowH2: randomInt(2) === 0,
         headersTimeout: TIMEOUT_MS,
         bodyTimeout: TIMEOUT_MS,

@@ -6,7 +6,7 @@ import { Command } from 'commander';
 import { parseDuration } from '../../node/config/units.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { VERSION } from '../../node/platform/version.ts';
-import { Clients } from './clients.ts';
+import { CLIENTS, Clients } from './clients.ts';
 import { disrupt } from './disruptions.ts';
 import { queryDns } from './dns.ts';
 import { Journal, total } from './journal.ts';
@@ -45,7 +45,7 @@ function readOptions() {
   const command: Command = new Command('npm run soak --')
     .description('Run a cluster under full load with purges and faults, and judge the result')
     .option('--duration <DURATION>', 'Length of the run, such as 3m', '2h')
-    .option('--clients <N>', 'Number of concurrent clients', '32')
+    .option('--clients <N>', 'Number of concurrent clients', String(CLIENTS))
     .option('--epoch <DURATION>', 'How often the PoPs plan', '30s')
     .option('--unique <SHARE>', 'Share of requests for URLs that never recur, 0 to 1', '0')
     .option('--out <DIR>', 'Directory for the report, samples and logs (default: a new one in .soak)')
@@ -92,7 +92,7 @@ async function run(): Promise<void> {
   );
   journal.begin();
   purges = new Purges(site, pops, journal);
-  const clients = new Clients(pops, purges, journal, options.unique);
+  const clients = new Clients((pop) => pops.at(pop).ready.http ?? '', purges, journal, options.unique);
   const soak = { site, pops, purges, clients, journal };
   await Promise.race([
     disrupt(soak, options.durationMs / 1000),

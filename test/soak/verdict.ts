@@ -6,7 +6,7 @@ import type { PopSample, Sample } from './sampler.ts';
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
 export const WARM_UP = 1 / 3;
 /** Shortest run whose trends are judged, seconds. */
-const TRENDS_FROM = 1_800;
+export const TRENDS_FROM = 1_800;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
 /** Shortest run in whose second half the resident memory must have settled, seconds, and its growth per hour then, MiB. */
@@ -31,6 +31,8 @@ export interface Run {
   readonly failures: readonly FailureCount[];
 }
 
+export type RateSample = Pick<Sample, 'at' | 'seconds' | 'responses' | 'speed' | 'isDisrupted'>;
+
 export interface Check {
   readonly name: string;
   readonly result: 'passed' | 'failed' | 'too short';
@@ -42,7 +44,7 @@ export interface Verdict {
   readonly checks: readonly Check[];
 }
 
-const sum = (samples: readonly Sample[], field: 'responses' | 'hits' | 'bytes' | 'seconds' | 'speed') =>
+const sum = <Field extends string>(samples: readonly Record<Field, number>[], field: Field) =>
   samples.reduce((all, sample) => all + sample[field], 0);
 const median = (values: readonly number[]) =>
   values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN;
@@ -158,7 +160,7 @@ function flat(
 }
 
 /** Judges the minute that starts with each sample, also during disruptions. */
-function steadyRate(all: readonly Sample[], isLong: boolean): Check {
+export function steadyRate(all: readonly RateSample[], isLong: boolean): Check {
   const samples = all.filter(({ at, seconds }) => at - seconds >= COLD_SECONDS);
   const minutes = samples.flatMap(({ at, seconds }, first) => {
     const last = samples.findIndex((sample) => sample.at >= at - seconds + 60);
