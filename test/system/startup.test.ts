@@ -42,6 +42,23 @@ describe('A daemon that starts', () => {
     );
   });
 
+  it.runIf(process.platform === 'linux').each([
+    ['--dns', 'dns'],
+    ['--dns', 'http'],
+    ['--http', 'dns'],
+  ] as const)('exits if the port of %s belongs to the %s threads of another daemon', async (flag, owner) => {
+    const start = async (...flags: string[]) => {
+      const threads = ['--http-threads', '2', '--dns-threads', '2'];
+      const daemon = await startDaemon(scratch(onTestFinished), [...FLAGS, ...threads, ...flags]);
+      onTestFinished(async () => void (await daemon.stop('SIGKILL')));
+      return daemon;
+    };
+    const port = (await start()).ready[owner]?.split(':').at(-1);
+    await expect(start(flag, `127.0.0.1:${port}`)).rejects.toThrow(
+      new RegExp(`exited with [1-9].*${port}`, 's'),
+    );
+  });
+
   it.runIf(installed('systemd-notify', 'python3'))('tells systemd that it is ready', async () => {
     const directory = scratch(onTestFinished);
     const socket = join(directory, 'notify');

@@ -6,6 +6,7 @@ import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RequestCounts } from '../../platform/request-counts.ts';
+import { ThreadRecords } from '../../platform/thread-report.ts';
 import { RCODE } from '../answers/query.ts';
 import { Resolution, type SiteOfName } from '../answers/resolution.ts';
 import { TextRecords } from '../zones/text-records.ts';
@@ -151,11 +152,26 @@ export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps):
   };
 }
 
+/**
+ * Binds an address for an instant without sharing it, and returns its port. Throws `CONFIG_INVALID` if it is in use.
+ * Threads would not notice that, because their sockets allow sharing, and would take clients from the other program.
+ */
+export async function probePort(host: string, port: number): Promise<number> {
+  const unreported = new ThreadRecords();
+  const sockets = await listenBoth(
+    { host, port, reusePort: false, ...TCP_DEFAULTS },
+    () => undefined,
+    unreported,
+  );
+  await sockets.close();
+  return sockets.port;
+}
+
 /** Listens on the same port for UDP and TCP. */
 async function listenBoth(
   options: Binding & TcpOptions,
   respond: Respond,
-  deps: DnsServerDeps,
+  deps: Pick<DnsServerDeps, 'log' | 'metrics'>,
 ): Promise<Listening> {
   for (let attempt = 1; ; attempt += 1) {
     const udp = await listenUdp(options, respond, deps);

@@ -8,12 +8,13 @@ import type { Log } from '../../../protocol/ports/log.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
 import type { Random } from '../../../protocol/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
+import { overlap } from '../../config/listeners.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { AskHolders } from '../answers/holders.ts';
 import { keyOfText } from '../records/name.ts';
 import { TextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
-import type { DnsListener, DnsServer, DnsServerOptions } from './server.ts';
+import { type DnsListener, type DnsServer, type DnsServerOptions, probePort } from './server.ts';
 import type { DnsThread, ThreadCharter } from './thread.ts';
 import type { KeptPair } from './udp.ts';
 
@@ -78,7 +79,11 @@ export class DnsThreads implements DnsServer {
   }
 
   async listen(host: string, port: number, kept?: KeptPair): Promise<DnsListener> {
-    let taken = port;
+    const isOwn =
+      kept?.udp ||
+      kept?.tcp ||
+      [...this.#listeners.keys()].some(({ address }) => overlap(address, { host, port }));
+    let taken = isOwn ? port : await probePort(host, port);
     for (const { remote } of this.#threads) taken = await listenOn(remote, host, taken, kept);
     const listener: DnsListener = {
       address: { host, port: taken },

@@ -1,8 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { ListenerSpec } from '../../config/listeners.ts';
+import { type ListenerSpec, overlap } from '../../config/listeners.ts';
 import { Acceptors } from '../listeners/acceptors.ts';
-
-const WILDCARDS = new Set(['::', '0.0.0.0']);
 
 /** A configured address, and the address on which the threads listen for it. */
 export interface Binding {
@@ -34,11 +32,6 @@ export async function chooseAddresses(
   });
   const free = await probe(specs.filter((_, at) => !held[at]));
   return specs.map((wanted, at) => ({ wanted, bound: held[at] ?? free.shift() ?? wanted }));
-}
-
-function overlap(a: ListenerSpec, b: ListenerSpec): boolean {
-  if ('path' in a || 'path' in b) return 'path' in a && 'path' in b && a.path === b.path;
-  return a.port === b.port && (a.host === b.host || WILDCARDS.has(a.host) || WILDCARDS.has(b.host));
 }
 
 /** Binds the addresses for an instant, and returns them as bound. */

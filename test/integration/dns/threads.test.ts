@@ -87,6 +87,13 @@ describe('DnsThreads', () => {
     expect(await eventually(() => all('192.0.2.1')('www.cdn.example'))).toBe(true);
   });
 
+  it('listens on a wildcard beside its own address', async () => {
+    const { port } = listener.address;
+    const wildcard = await threads.listen('0.0.0.0', port);
+    expect(wildcard.address.port).toBe(port);
+    await wildcard.close();
+  });
+
   it('routes a resource to its current holder', async () => {
     const name = `${labelOfKey16(heldInBoston)}.r.cdn.example`;
     expect(await eventually(() => all('192.0.2.2')(name))).toBe(true);
