@@ -79,10 +79,8 @@ export const isIpv6Only = ({ host, port }: Endpoint, all: readonly Address[]): b
 
 const WILDCARDS = new Set(['::', '0.0.0.0']);
 
-type Place = Endpoint | { readonly path: string };
-
 /** Whether a socket on one address may keep another from binding the other. */
-export function overlap(a: Place, b: Place): boolean {
+export function overlap(a: Address, b: Address): boolean {
   if ('path' in a || 'path' in b) return 'path' in a && 'path' in b && a.path === b.path;
   return a.port === b.port && (a.host === b.host || WILDCARDS.has(a.host) || WILDCARDS.has(b.host));
 }
