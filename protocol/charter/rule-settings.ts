@@ -196,6 +196,7 @@ export const SETTINGS = {
   rate: setting(rate, { isPerRequest: true }),
   maxLifetime: setting(duration),
   keepRemoved: setting(duration),
+  stripCookies: setting(v.boolean()),
 };
 
 export type SettingName = keyof typeof SETTINGS;

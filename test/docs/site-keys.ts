@@ -56,6 +56,8 @@ const SETTING: Meanings<typeof SETTINGS> = {
     'How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` revalidates each time.',
   maxLifetime:
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
+  stripCookies:
+    '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-requests.md#requests-with-cookies). Those in `key.cookies` stay.',
   keepRemoved:
     'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with a version in their name.',
   staleIfError:

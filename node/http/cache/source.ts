@@ -42,6 +42,8 @@ export interface Source {
   readonly action?: Action | undefined;
   /** The rule that gives its lifetime to a response that is still arriving. */
   readonly rule?: string | undefined;
+  /** Set if a response to this request without its cookies was compared with the marker of the URL. */
+  readonly marker?: 'matched' | 'differed' | undefined;
   /** Set if the reply is an error of this PoP. */
   readonly error?: ErrorCode;
 }
