@@ -103,8 +103,8 @@ export interface Replica {
   readonly rules: number;
 }
 
-/** Edition of the rules by which this release decides what may be shared. Releases up to 0.2.0 have written 0. */
-export const SHARING_RULES = 1;
+/** Edition of the rules by which this release decides what may be shared. 0.3.0 has written 1, and older releases 0. */
+export const SHARING_RULES = 2;
 
 /**
  * Why a replica was stored: a client requested it, another PoP reported a burst (`speculative`), or it was copied for

@@ -9,8 +9,8 @@ import type { Streams } from '../../protocol/ports/streams.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { isSameResponse, statedDigest } from '../../protocol/provenance/comparison.ts';
 import type { SignatureVerifier } from '../../protocol/provenance/signature.ts';
-import { type NamedPop, type Provenance, type Replica, SHARING_RULES } from '../../protocol/replica.ts';
-import { type OfferedReplica, REPLICA_PROTOCOL_9 } from '../../protocol/replication/messages.ts';
+import type { NamedPop, Provenance, Replica } from '../../protocol/replica.ts';
+import { type OfferedReplica, sharingRulesOf } from '../../protocol/replication/messages.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { rulingOfKey } from '../../protocol/sites/ruling.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
@@ -53,7 +53,7 @@ export class OfferValidator {
       try {
         const site = this.#siteOf(offered);
         this.#allowed(site, holder);
-        const rules = streams.speaks(holder, REPLICA_PROTOCOL_9) ? SHARING_RULES : 0;
+        const rules = sharingRulesOf((protocol) => streams.speaks(holder, protocol));
         const replica = { ...this.#vouched(key16, site, offered), rules };
         this.#checkClaims(replica);
         this.#checkPossession(replica, offered);

@@ -274,8 +274,8 @@ const repliesCodec = ({ maxBytes }: Codec<unknown>): Codec<readonly ReplicaReply
   );
 export type ReplicaReply = Uint8Array | string;
 
-/** Has the messages of version 8. A PoP that speaks it offers only replicas that satisfy `SHARING_RULES`. */
-export const REPLICA_PROTOCOL_9 = streamProtocol({
+/** Has the messages of version 8. A PoP that speaks it offers only replicas that satisfy edition 1 of `SHARING_RULES`. */
+const REPLICA_PROTOCOL_9 = streamProtocol({
   name: 'replica',
   id: '/presage/replica/9',
   concurrency: 48,
@@ -283,10 +283,18 @@ export const REPLICA_PROTOCOL_9 = streamProtocol({
   reply: repliesCodec(REPLICA_OFFER),
 });
 
+/** A PoP that speaks it offers only replicas that satisfy edition 2 of `SHARING_RULES`. */
+const REPLICA_PROTOCOL_10 = { ...REPLICA_PROTOCOL_9, id: '/presage/replica/10' };
+
+/** Returns the edition of `SHARING_RULES` that the offers of a PoP satisfy. */
+export const sharingRulesOf = (speaks: (protocol: typeof REPLICA_PROTOCOL_9) => boolean): number =>
+  [REPLICA_PROTOCOL_9, REPLICA_PROTOCOL_10].findLastIndex(speaks) + 1;
+
 /** Metadata of replicas, and their bodies or how to fetch them. */
 export const REPLICA_PROTOCOL = streamProtocol({
-  ...REPLICA_PROTOCOL_9,
+  ...REPLICA_PROTOCOL_10,
   older: [
+    REPLICA_PROTOCOL_9,
     { ...REPLICA_PROTOCOL_9, id: '/presage/replica/8' },
     {
       name: 'replica',
