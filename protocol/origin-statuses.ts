@@ -9,3 +9,7 @@ export const isFailure = (status: number): boolean => isServerError(status) || s
 
 /** Whether a status asks for restraint, and says nothing about the URL. */
 export const isDistress = (status: number): boolean => status >= 500 || status === 429 || status === 408;
+
+/** Whether an origin may send a status to turn one requester away: an error, or a redirect such as that to a login. */
+export const isRefusal = (status: number): boolean =>
+  status >= 400 || status === 302 || status === 303 || status === 307;

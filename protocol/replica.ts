@@ -96,6 +96,11 @@ export interface Replica {
   readonly provenance?: Provenance | undefined;
   /** `Ruling.recipe` of the request that fetched it; undefined if that was empty. */
   readonly recipe?: string | undefined;
+  /**
+   * The headers of its request that Presage repeats when it requests the resource again, as `packedHeaders`. They are
+   * kept apart from `headers`, so that no release can send them to a client.
+   */
+  readonly clientHeaders?: string | undefined;
   readonly source: ReplicaSource;
   /** Reserved: the group of companions that are replicated together. */
   readonly group: number;
@@ -134,6 +139,7 @@ export interface FetchedResponse {
   readonly receivedAt: number;
   readonly tags: readonly string[];
   readonly source: ReplicaSource;
+  readonly clientHeaders?: Replica['clientHeaders'];
   /** Set if the response has passed another PoP. */
   readonly provenance?: Provenance | undefined;
 }

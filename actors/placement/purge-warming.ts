@@ -183,5 +183,6 @@ function lossOf({ demand, worth, copying, warmedSite }: WarmingDeps, replica: Re
   if (lifetimeMs === 0) return undefined;
   const isWorthIt =
     lifetimeMs >= SHORT_LIFETIME_MS || worth.isExpectedWithin(key16, lifetimeMs, demand.now());
-  return isWorthIt ? { key, key16, site: site.id, variants: [variant], file } : undefined;
+  const clientHeaders = copying.clientHeadersOf(replica);
+  return isWorthIt ? { key, key16, site: site.id, variants: [variant], file, clientHeaders } : undefined;
 }

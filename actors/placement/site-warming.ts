@@ -27,7 +27,7 @@ const ATTEMPTS_MAX = 3;
 const PATIENCE_MS = 3_600_000;
 
 /** What a purge has taken from a resource. */
-export interface Loss extends Pick<Replica, 'key' | 'key16' | 'site'> {
+export interface Loss extends Pick<Replica, 'key' | 'key16' | 'site' | 'clientHeaders'> {
   readonly variants: readonly string[];
   readonly file: SlicedFile | undefined;
 }
@@ -169,6 +169,7 @@ export class SiteWarming {
           pace,
           bytes: job.order.size,
           variant,
+          clientHeaders: job.clientHeaders,
           responded,
         } as const;
         replica = await this.#deps.copying.copy(site, job, options).catch((error: unknown) => {

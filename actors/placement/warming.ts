@@ -31,6 +31,7 @@ export interface WarmingSources {
       pace: Pace;
       bytes: number;
       variant: string;
+      clientHeaders: Replica['clientHeaders'];
       responded(reply: OriginReply): void;
     },
   ): Promise<Replica | undefined>;
@@ -41,6 +42,8 @@ export interface WarmingSources {
   ): Promise<Replica | undefined>;
   /** Returns the lifetime of a response, ms, or 0 if only a client may request it again. */
   repeatableMs(site: Site, replica: Replica): number;
+  /** Returns the headers of clients with which a response is requested again. */
+  clientHeadersOf(replica: Replica): Replica['clientHeaders'];
 }
 
 /** What the warming after a purge and that of a new PoP need. */

@@ -14,6 +14,7 @@ import type { Database, Table, TableSpec, TableWrite } from '../../protocol/port
 import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
 import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
 import type { Provenance, Replica } from '../../protocol/replica.ts';
+import { packedHeaders } from '../../protocol/replication/client-headers.ts';
 import { RECIPE_LENGTH } from '../../protocol/sites/ruling.ts';
 import { decode, decodeOwn, encode } from '../../protocol/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../protocol/wire/http-metadata.ts';
@@ -66,8 +67,9 @@ const REPLICA = v.strictTuple([
   uint(),
   uint(),
   v.nullable(PROVENANCE),
-  // Only records with a recipe have this field. A release without rules drops them, and could not serve them rightly.
-  v.optional(text(RECIPE_LENGTH, RECIPE_LENGTH)),
+  // A release that does not know one of these fields drops the records that have it.
+  v.nullish(text(RECIPE_LENGTH, RECIPE_LENGTH)),
+  v.optional(packedHeaders),
 ]);
 /** The positions of the fields that `REPLICA` converts. */
 const AT = { key16: 2, content: 7, provenance: 17 };
@@ -112,7 +114,7 @@ export const REPLICA_RECORD = {
       r.group,
       r.rules,
       r.provenance ? packProvenance(r.provenance) : null,
-      ...(r.recipe ? [r.recipe] : []),
+      ...(r.clientHeaders === undefined ? (r.recipe ? [r.recipe] : []) : [r.recipe ?? null, r.clientHeaders]),
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => replicaFrom(decode(data, REPLICA_SPEC)),
@@ -130,7 +132,7 @@ export const REPLICA_RECORD = {
 
 function replicaFrom(fields: v.InferOutput<typeof REPLICA>): Replica {
   const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = fields;
-  const [covered, tags, version, source, group, rules, provenance, recipe] = rest;
+  const [covered, tags, version, source, group, rules, provenance, recipe, clientHeaders] = rest;
   return {
     key: key as ResourceKey,
     key16: id,
@@ -150,7 +152,8 @@ function replicaFrom(fields: v.InferOutput<typeof REPLICA>): Replica {
     version: unpackStamp(version),
     source: SOURCES[source],
     provenance: provenance ?? undefined,
-    recipe,
+    recipe: recipe ?? undefined,
+    clientHeaders,
   };
 }
 

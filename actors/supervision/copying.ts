@@ -70,6 +70,7 @@ export function copierDeps(
           pace,
           bytes: worth.extentOf(request),
           fields: (request.part ?? request.file)?.fields,
+          clientHeaders: request.part?.clientHeaders,
           purpose: PURPOSE_OF[request.kind],
           isLocal,
           isAnnounced: request.kind === 'announcement',

@@ -128,6 +128,8 @@ export interface CopyOptions {
   readonly bytes?: number;
   /** See `Part.fields`. */
   readonly fields?: Replica['headers'] | undefined;
+  /** The headers to repeat. Default: the usual ones of the site's clients. */
+  readonly clientHeaders?: Replica['clientHeaders'];
   /** The variant to fetch, in place of `fields`. */
   readonly variant?: string;
   /** Called for each response that the origin sends to this PoP. */

@@ -21,6 +21,7 @@ import {
 import { HOSTS_MAX } from '../../protocol/charter/size.ts';
 import { watchIntervalMs, watchList } from '../../protocol/charter/watch.ts';
 import type { SiteId } from '../../protocol/ids.ts';
+import { isAddress } from '../../protocol/networks.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { presetNames, presetText } from './presets.ts';
@@ -103,6 +104,12 @@ const FIELDS = {
   ...certificateKeys,
   httpsRedirect: v.exactOptional(v.boolean()),
   clientAddress: v.exactOptional(clientAddress),
+  ownAddress: v.exactOptional(
+    v.custom<string | false>(
+      (raw) => raw === false || (typeof raw === 'string' && isAddress(raw)),
+      'expected an IP address in quotes, such as "192.0.2.7", or false to state none',
+    ),
+  ),
   shareCookies: v.exactOptional(v.boolean()),
   warm: v.exactOptional(v.boolean()),
   spotChecks: v.exactOptional(v.boolean()),

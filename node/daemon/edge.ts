@@ -11,6 +11,7 @@ import { type EdgeDependencies, edgeOptions } from '../http/cache/context.ts';
 import { PeerSources } from '../http/cluster/peers.ts';
 import { removedAtPeers } from '../http/cluster/removed-at-peers.ts';
 import { Shields } from '../http/cluster/shield/shields.ts';
+import { usualHeadersAtPeers } from '../http/cluster/usual-headers.ts';
 import { Edge } from '../http/edge.ts';
 import { IndexUses } from '../http/watching/uses.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
@@ -62,6 +63,7 @@ export function createEdge(
     cluster: {
       hasPeers: () => peers.connected().length > 0,
       audits: store.audits,
+      usualHeaders: usualHeadersAtPeers(pop.streams, audience),
       removed: removedAtPeers({ streams: pop.streams, peers, audience, puller, catalogue: index.catalogue }),
       peers: new PeerSources({
         sizeGuesses,

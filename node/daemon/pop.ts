@@ -432,6 +432,7 @@ const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
   copy: (site, name, options) => edge.copying.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   isShareable: (replica) => edge.parse(replica).isReusable,
+  clientHeadersOf: (replica) => edge.parse(replica).clientHeaders,
   repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
 });
 

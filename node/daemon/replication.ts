@@ -1,5 +1,7 @@
 import type { World } from '../../protocol/ports/world.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../protocol/replication/client-headers.ts';
 import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
+import { hostName } from '../../protocol/sites/key.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { serveAsShield } from '../http/cluster/shield/carrier.ts';
@@ -84,6 +86,10 @@ export function servePeers(
       site !== undefined && audience.allows(site, from) && edge.fills.removed.renew(site, key16, replicas)
     );
   });
+  streams.handle(CLIENT_HEADERS_PROTOCOL, async (from, host) => {
+    const site = sites.ofHost(hostName(host));
+    return site && audience.allows(site, from) ? edge.core.context.repeated.usualAt(host) : undefined;
+  });
   serveReplicas({
     index,
     blobs,
@@ -100,8 +106,8 @@ export function servePeers(
     arriving: (key16) => puller.arriving(key16),
     forwardable: (key16) => puller.forwardable(key16),
     isFetcher: (file) => fetchers.isOwn(file),
-    fetchSlice: (site, slice, { from, signal }, isCopy) =>
-      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy),
+    fetchSlice: (site, slice, { from, signal }, isCopy, headers) =>
+      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy, headers),
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
     isDoubted(replica) {

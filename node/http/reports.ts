@@ -1,6 +1,7 @@
 import { RequestSample } from '../../protocol/changes/sample.ts';
 import type { ErrorCode } from '../../protocol/errors.ts';
 import { NO_SITE, ResponseCounts } from '../../protocol/monitoring/response-counts.ts';
+import { isRefusal } from '../../protocol/origin-statuses.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import type { Refusal } from './admission/admission.ts';
@@ -117,10 +118,11 @@ export class Reports {
     // A fixed response is no demand for a resource.
     if (kind === 'none') return;
     scheme.count(request.secure, count);
-    if (options.makesOwnRequests) prefetcher.served(client, requested, at, served);
+    if (options.makesOwnRequests) prefetcher.served(requested, at, served);
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
+    if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({
       key16: resolved.key16,

@@ -30,6 +30,7 @@ import {
 } from '../../protocol/release/messages.ts';
 import { BURST_TOPIC } from '../../protocol/replication/burst-report.ts';
 import { CLAIM_PROTOCOL } from '../../protocol/replication/claims.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../protocol/replication/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../protocol/replication/shield.ts';
@@ -44,6 +45,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   CERTIFICATE_KEY_PROTOCOL,
   CLAIM_PROTOCOL,
   CLEARANCE_PROTOCOL,
+  CLIENT_HEADERS_PROTOCOL,
   COPIES_PROTOCOL,
   DEMAND_PROTOCOL,
   DOCUMENT_PROTOCOL,

@@ -6,7 +6,7 @@ import { NO_TRACER, type Tracer } from '../../protocol/ports/tracer.ts';
 import {
   INLINE_BYTES,
   type OfferedReplica,
-  REPLICA_OFFER,
+  offerIn,
   REPLICA_PROTOCOL,
   REPLICA_REQUESTS_MAX,
   type ReplicaReply,
@@ -75,7 +75,7 @@ export class ReplicaRequests {
           : this.#join(holder, { ...request, traceparent }, signal),
     );
     if (signal?.aborted) throw new PresageError('CANCELLED');
-    if (typeof reply !== 'string') return REPLICA_OFFER.decode(reply);
+    if (typeof reply !== 'string') return offerIn(reply);
     const code = isErrorCode(reply) ? reply : 'WIRE_SCHEMA';
     throw new PresageError('PEER_REFUSED', `the peer refused: ${code}`, { code });
   }

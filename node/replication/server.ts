@@ -14,11 +14,11 @@ import {
   isTooOld,
   NAME_PROTOCOL,
   type OfferedReplica,
-  REPLICA_OFFER,
   REPLICA_PROTOCOL,
   REPLICA_REPLY_BYTES,
   type ReplicaReply,
   type ReplicaRequest,
+  replyWith,
 } from '../../protocol/replication/messages.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
@@ -49,9 +49,18 @@ export interface ReplicaServerDeps {
   /** Whether this PoP has claimed a file. */
   isFetcher(file: Key16): boolean;
   /** Fetches a slice from the origin for a peer. */
-  fetchSlice(site: Site, slice: Slice, caller: Caller, isCopy: boolean): Promise<Replica | undefined>;
+  fetchSlice(
+    site: Site,
+    slice: Slice,
+    caller: Caller,
+    isCopy: boolean,
+    headers?: string,
+  ): Promise<Replica | undefined>;
   /** Revalidates a response for a peer, or fetches it. */
-  refresh(site: Site, name: Pick<Replica, 'key' | 'key16' | 'variant'>): Promise<Replica | undefined>;
+  refresh(
+    site: Site,
+    name: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
+  ): Promise<Replica | undefined>;
   /** Resolves when this PoP's own fetches of a resource have ended. Throws `ORIGIN_TIMEOUT` if one is overdue. */
   fetched(key16: Key16, caller: Caller): Promise<void>;
   /** Whether the last response for a resource could not be stored. */
@@ -116,7 +125,7 @@ async function offerReplicas(
     const offers = await Promise.all(next);
     for (const reply of await Promise.all(offers.map((offer) => signedReply(deps, offer)))) {
       replies.push(reply);
-      bytes += reply.length;
+      bytes += Array.isArray(reply) ? reply[0].length + reply[1].length : reply.length;
     }
     // Read enough to fill the reply at the average size so far. It then usually waits for the disk only twice.
     count = Math.ceil(((REPLICA_REPLY_BYTES - bytes) * replies.length) / bytes);
@@ -129,7 +138,7 @@ async function signedReply(
   offer: UnsignedOffer | ErrorCode | undefined,
 ): Promise<ReplicaReply> {
   if (typeof offer === 'string') return offer;
-  return REPLICA_OFFER.encode(offer && { ...offer, signature: await signer.signatureOf(offer.replica) });
+  return replyWith(offer && { ...offer, signature: await signer.signatureOf(offer.replica) });
 }
 
 async function offerReplica(
@@ -186,7 +195,7 @@ async function fetchForPeer(
 ): Promise<Replica | undefined> {
   const { from } = caller;
   if (!request.fetchOnBehalf) return undefined;
-  const { key, site: id } = request.fetchOnBehalf;
+  const { key, site: id, headers } = request.fetchOnBehalf;
   const site = allowedSite(deps, from, id);
   if (key16Of(key, site.secret) !== request.key16)
     throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
@@ -200,12 +209,12 @@ async function fetchForPeer(
   if (site.shield === 'off' || !isFetcher)
     throw new PresageError('CONTENT_FORBIDDEN', 'this PoP does not fetch the key');
   const slice = sliceOf(key);
-  if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy');
+  if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy', headers);
   // Any other request may be that of a client, which only its own PoP can send.
   const { key16, variant, maxAgeMs } = request;
   return variant === undefined || maxAgeMs === undefined
     ? undefined
-    : deps.refresh(site, { key, key16, variant });
+    : deps.refresh(site, { key, key16, variant, clientHeaders: headers });
 }
 
 /**

@@ -232,6 +232,7 @@ export class Catalogue {
       version,
       provenance: response.provenance,
       recipe: ticket.recipe || undefined,
+      clientHeaders: response.clientHeaders,
       source,
       group: 0,
       rules: SHARING_RULES,

@@ -26,6 +26,7 @@ export class HeldReplica implements Replica {
   readonly version: Stamp;
   readonly provenance: Provenance | undefined;
   readonly recipe: string | undefined;
+  readonly clientHeaders: string | undefined;
   readonly source: ReplicaSource;
   readonly group: number;
   readonly rules: number;
@@ -68,12 +69,13 @@ export class HeldReplica implements Replica {
     this.version = replica.version;
     this.provenance = replica.provenance;
     this.recipe = replica.recipe;
+    this.clientHeaders = replica.clientHeaders;
     this.source = replica.source;
     this.group = replica.group;
     this.rules = replica.rules;
     this.id = variantId(replica.key16, variantHash(replica.variant));
     this.handle = handle;
-    this.metadataBytes = this.key.length + this.variant.length;
+    this.metadataBytes = this.key.length + this.variant.length + (this.clientHeaders?.length ?? 0);
     for (const [name, value] of this.headers) this.metadataBytes += name.length + value.length;
     for (const tag of this.tags) this.metadataBytes += tag.length;
   }
@@ -87,7 +89,7 @@ export class HeldReplica implements Replica {
 export function plainReplica(replica: Replica): Replica {
   const { key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt } =
     replica;
-  const { fence, tags, version, provenance, recipe, source, group, rules } = replica;
+  const { fence, tags, version, provenance, recipe, clientHeaders, source, group, rules } = replica;
   return {
     key,
     key16,
@@ -105,6 +107,7 @@ export function plainReplica(replica: Replica): Replica {
     version,
     provenance,
     recipe,
+    clientHeaders,
     source,
     group,
     rules,

@@ -75,6 +75,8 @@ export interface Site {
   readonly httpsRedirect?: boolean;
   /** Whether requests carry `X-Forwarded-For` to the origin. Default: true. */
   readonly clientAddress?: boolean;
+  /** The client address that Presage states in its own requests, or false for none. Default: one in no allow list. */
+  readonly ownAddress?: string | false;
   /** Whether a stored response keeps its `Set-Cookie` for all clients. Default: false. */
   readonly shareCookies?: boolean;
   /** Whether clients must present a signed URL or a bearer token. */

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { PresageError } from '../errors.ts';
 import type { SiteId } from '../ids.ts';
+import { isAddress } from '../networks.ts';
 import { decode, encode, messageSpec } from '../wire/codec.ts';
 import { rows, siteId, text } from '../wire/schemas.ts';
 import { ACME, nameList } from './acme.ts';
@@ -160,6 +161,11 @@ const FEATURES: readonly CharterFeature[] = [
   externalAccountFeature,
   rulesFeature('trial', triedSchema),
   siteFlag('spotChecks', true),
+  siteFeature(
+    'ownAddress',
+    v.union([v.literal(false), v.pipe(text(64), v.check(isAddress))]),
+    (value) => value,
+  ),
 ];
 
 /** Names of the features that this release can read. */

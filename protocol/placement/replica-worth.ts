@@ -45,10 +45,12 @@ export interface Part {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
-  /** Whether the copy must bypass the home PoP, because its URL may be personal or a guess. */
+  /** Whether the copy must bypass the home PoP, because its URL may be personal. */
   readonly isLocal: boolean;
   /** The request headers by which the client that will request the part selects a variant. */
   readonly fields: Replica['headers'];
+  /** The other headers of that client which the request repeats. */
+  readonly clientHeaders?: Replica['clientHeaders'];
 }
 
 /** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */

@@ -257,7 +257,7 @@ export const METRICS = {
   pull_failures_total: counter('Failed attempts to pull a replica from a peer, by error code.', 'code'),
   provenance_seconds_total: counter('Time spent on signatures of replicas: `sign` or `check`.', 'operation'),
   audits_total: counter(
-    'Replicas from peers that were compared with the origin: `same`, `different` or `forged`.',
+    'Replicas from peers that were compared with the origin: `same`, `different` or `forged`, or `refused` if the origin turned the audit away.',
     'signer',
     'verdict',
   ),

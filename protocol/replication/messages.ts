@@ -19,6 +19,7 @@ import { type Codec, messageCodec } from '../wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../wire/http-metadata.ts';
 import { within } from '../wire/limits.ts';
 import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
+import { packedHeaders } from './client-headers.ts';
 
 /** Maximum length of a canonical key in messages, characters. Resources with longer keys are not replicated. */
 export const KEY_MAX = 4_096;
@@ -45,14 +46,24 @@ const REQUEST_FIELDS_7 = [
 ] as const;
 const request7Schema = v.strictTuple(REQUEST_FIELDS_7);
 /** Version 8 appends `inlineBytes | nil`. */
-const requestSchema = v.strictTuple([...REQUEST_FIELDS_7, v.nullable(uint(CHUNK_BYTES))]);
+const request8Schema = v.strictTuple([...REQUEST_FIELDS_7, v.nullable(uint(CHUNK_BYTES))]);
+/** Version 10 appends the headers of `fetchOnBehalf`, or nil. */
+const requestSchema = v.strictTuple([...request8Schema.items, v.nullable(packedHeaders)]);
+type RequestSchema = typeof requestSchema | typeof request8Schema | typeof request7Schema;
+
+interface FetchOnBehalf {
+  readonly key: ResourceKey;
+  readonly site: SiteId;
+  /** The `packedHeaders` that the caller would send to the origin, without credentials. Earlier releases state none. */
+  readonly headers?: string | undefined;
+}
 
 export interface ReplicaRequest {
   readonly key16: Key16;
   /** If undefined, the newest variant is requested. */
   readonly variant: string | undefined;
   /** Lets the receiver, which fetches the file for the cluster, request a slice or a refresh from the origin. */
-  readonly fetchOnBehalf?: { readonly key: ResourceKey; readonly site: SiteId } | undefined;
+  readonly fetchOnBehalf?: FetchOnBehalf | undefined;
   /** Index of a chunk from the receiver that did not match its hash. */
   readonly damaged?: number | undefined;
   /** Whether the receiver may offer a replica that it is still fetching. */
@@ -92,13 +103,33 @@ function packRequest(request: ReplicaRequest): unknown[] {
   ];
 }
 
-function requestOf(row: v.InferOutput<typeof requestSchema | typeof request7Schema>): ReplicaRequest {
-  const [key, variant, fetchOnBehalf, damaged, arriving, maxAgeMs, traceparent, purpose, inlineBytes] = row;
+const packRequest8 = (request: ReplicaRequest): unknown[] => [
+  ...packRequest(request),
+  request.inlineBytes ?? null,
+];
+
+function requestOf(row: v.InferOutput<RequestSchema>): ReplicaRequest {
+  const [
+    key,
+    variant,
+    fetchOnBehalf,
+    damaged,
+    arriving,
+    maxAgeMs,
+    traceparent,
+    purpose,
+    inlineBytes,
+    headers,
+  ] = row;
   return {
     key16: key,
     variant: variant ?? undefined,
     fetchOnBehalf: fetchOnBehalf
-      ? { key: fetchOnBehalf[0] as ResourceKey, site: fetchOnBehalf[1] as SiteId }
+      ? {
+          key: fetchOnBehalf[0] as ResourceKey,
+          site: fetchOnBehalf[1] as SiteId,
+          headers: headers ?? undefined,
+        }
       : undefined,
     damaged: damaged ?? undefined,
     arriving,
@@ -110,7 +141,7 @@ function requestOf(row: v.InferOutput<typeof requestSchema | typeof request7Sche
 }
 
 const requestsCodec = (
-  schema: typeof requestSchema | typeof request7Schema,
+  schema: RequestSchema,
   pack: (request: ReplicaRequest) => unknown[],
 ): Codec<readonly ReplicaRequest[]> =>
   messageCodec(
@@ -254,37 +285,58 @@ export function adjustTimes(offered: OfferedReplica, now: number): OfferedReplic
   };
 }
 
-/**
- * One reply per request, in order: an encoded `REPLICA_OFFER`, which the caller decodes lazily, or an error code. A
- * full message has fewer replies than requests, and the caller resends the rest.
- */
-const repliesCodec = ({ maxBytes }: Codec<unknown>): Codec<readonly ReplicaReply[]> =>
-  messageCodec(
+/** An encoded `REPLICA_OFFER`, which the caller decodes lazily, also with its `clientHeaders`; or an error code. */
+export type ReplicaReply = Uint8Array | [offer: Uint8Array, clientHeaders: string] | string;
+
+export function replyWith(offer: OfferedReplica | undefined): ReplicaReply {
+  const encoded = REPLICA_OFFER.encode(offer);
+  const clientHeaders = offer?.replica.clientHeaders;
+  return clientHeaders === undefined ? encoded : [encoded, clientHeaders];
+}
+
+/** Reverses `replyWith`. Throws `WIRE_*`. */
+export function offerIn(reply: Exclude<ReplicaReply, string>): OfferedReplica | undefined {
+  if (!Array.isArray(reply)) return REPLICA_OFFER.decode(reply);
+  const offered = REPLICA_OFFER.decode(reply[0]);
+  return offered && { ...offered, replica: { ...offered.replica, clientHeaders: reply[1] } };
+}
+
+/** One reply per request, in order. A full message has fewer replies than requests, and the caller resends the rest. */
+function repliesCodec(
+  { maxBytes }: Codec<unknown>,
+  hasClientHeaders = false,
+): Codec<readonly ReplicaReply[]> {
+  // No copy is needed here, because decoding the offer copies the parts that are kept.
+  const offer = v.pipe(v.instance(Uint8Array), v.maxLength(maxBytes));
+  const forms = [offer, text(64, 1), ...(hasClientHeaders ? [v.strictTuple([offer, packedHeaders])] : [])];
+  return messageCodec(
     'replica replies',
-    within(
-      2 * REPLICA_OFFER_7.maxBytes,
-      rows(
-        // No copy is needed here, because decoding the offer copies the parts that are kept.
-        v.union([v.pipe(v.instance(Uint8Array), v.maxLength(maxBytes)), text(64, 1)]),
-        REPLICA_REQUESTS_MAX,
-      ),
-    ),
-    (replies: readonly ReplicaReply[]) => replies,
+    within(2 * REPLICA_OFFER_7.maxBytes, rows(v.union(forms), REPLICA_REQUESTS_MAX)),
+    (replies: readonly ReplicaReply[]) =>
+      hasClientHeaders ? replies : replies.map((reply) => (Array.isArray(reply) ? reply[0] : reply)),
     (replies) => replies,
   );
-export type ReplicaReply = Uint8Array | string;
+}
 
 /** Has the messages of version 8. A PoP that speaks it offers only replicas that satisfy edition 1 of `SHARING_RULES`. */
 const REPLICA_PROTOCOL_9 = streamProtocol({
   name: 'replica',
   id: '/presage/replica/9',
   concurrency: 48,
-  request: requestsCodec(requestSchema, (request) => [...packRequest(request), request.inlineBytes ?? null]),
+  request: requestsCodec(request8Schema, packRequest8),
   reply: repliesCodec(REPLICA_OFFER),
 });
 
-/** A PoP that speaks it offers only replicas that satisfy edition 2 of `SHARING_RULES`. */
-const REPLICA_PROTOCOL_10 = { ...REPLICA_PROTOCOL_9, id: '/presage/replica/10' };
+/** Adds the headers of clients. A PoP that speaks it offers only replicas that satisfy edition 2 of `SHARING_RULES`. */
+const REPLICA_PROTOCOL_10 = {
+  ...REPLICA_PROTOCOL_9,
+  id: '/presage/replica/10',
+  request: requestsCodec(requestSchema, (request) => [
+    ...packRequest8(request),
+    request.fetchOnBehalf?.headers ?? null,
+  ]),
+  reply: repliesCodec(REPLICA_OFFER, true),
+};
 
 /** Returns the edition of `SHARING_RULES` that the offers of a PoP satisfy. */
 export const sharingRulesOf = (speaks: (protocol: typeof REPLICA_PROTOCOL_9) => boolean): number =>

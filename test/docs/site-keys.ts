@@ -27,6 +27,8 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
     '[Evidence](../guides/verifying.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
   httpsRedirect: '`true` [redirects](../guides/listeners.md#redirect-to-https) requests without TLS to HTTPS',
   warm: '`false` keeps PoPs from [fetching purged files again](copies.md#after-a-purge-or-a-deploy) before clients request them',
+  ownAddress:
+    'The client address that Presage states in [its own requests](origin-requests.md#requests-that-presage-makes-up), by default `"198.51.100.1"`. With `false` it states none, so the origin judges the address of the PoP.',
   shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
   private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/private-sites.md)',
   accessKeys:

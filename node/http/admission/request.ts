@@ -10,6 +10,7 @@ import type { Ruling } from '../../../protocol/sites/ruling.ts';
 import { addressText, senderAddress } from '../../platform/address.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';
+import { clientHeadersOf } from '../semantics/client-headers.ts';
 import { CODINGS, type Coding } from '../semantics/codings.ts';
 import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields } from '../semantics/fields.ts';
@@ -49,7 +50,15 @@ export interface ResolvedRequest {
 export interface CountedRequest {
   readonly request: Pick<
     EdgeRequest,
-    'head' | 'method' | 'host' | 'target' | 'secure' | 'hasAuthorization' | 'negotiation' | 'isIdentified'
+    | 'head'
+    | 'method'
+    | 'host'
+    | 'target'
+    | 'secure'
+    | 'hasAuthorization'
+    | 'negotiation'
+    | 'clientHeaders'
+    | 'isIdentified'
   >;
   readonly resolved: Resolved;
 }
@@ -249,14 +258,17 @@ export class EdgeRequest {
     return this.#received('cookie').length > 0 || this.lines(FACTS.unknown).length > 0;
   }
 
-  /** The fields that a prefetch repeats, so that it gets the variant that this client will request. */
+  /** The scheme and codings that a prefetch repeats, so that it gets the variant that this client will request. */
   get negotiation(): Fields {
-    const origins = this.#received('origin').map((origin) => ['origin', origin] as const);
     return [
       [SCHEME_FIELD, this.secure ? 'https' : 'http'],
       ['accept-encoding', canonicalEncodings(this.#received('accept-encoding')) || 'identity'],
-      ...origins.slice(0, 1),
     ];
+  }
+
+  /** See `Replica.clientHeaders`. */
+  get clientHeaders(): string {
+    return clientHeadersOf(this.lines);
   }
 
   /** Returns the client's address as the origin gets it, or nothing, as `clientAddress` says. */

@@ -8,10 +8,17 @@ import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
-import type { Asked, FillRequest } from '../fills/fill.ts';
+import type { Asked } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { backgroundRequest, commonFields, fieldsSelecting } from '../fills/requests.ts';
+import {
+  backgroundRequest,
+  commonFields,
+  fieldsSelecting,
+  type Occasion,
+  onBehalfOfPeer,
+  repeatedRequest,
+} from '../fills/requests.ts';
 import { SliceReader } from '../fills/slices/slice-reader.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
@@ -46,21 +53,29 @@ export class Copying {
     name: Pick<Resolved, 'key' | 'key16'>,
     options: CopyOptions,
   ): Promise<Replica | undefined> {
-    const { purpose = 'copy', source, bytes = 0, isAnnounced } = options;
+    const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
-    const { deps, via } = this.#context;
+    const { deps, via, repeated } = this.#context;
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, copying: options };
-    // A client that is about to request a file needs only its head at once.
-    const forSlices = (asked: Asked) =>
-      fillFor(purpose === 'warming' || purpose === 'trail' ? purpose : 'copy', asked, details);
+    const learning = repeated.learn(site, name.key);
+    // A copy from a peer should not wait for headers that only the origin needs.
+    if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
+    const readerOf = async (file: SlicedFile) => {
+      const asked = await this.#requestFor(site, file, { isNamed: isAnnounced });
+      // A client that is about to request a file needs only its head at once.
+      const ofSlices = purpose === 'warming' || purpose === 'trail' ? purpose : 'copy';
+      return asked && new SliceReader(this.#context, fills, file, fillFor(ofSlices, asked, details));
+    };
     const slice = sliceOf(name.key);
-    if (slice) return this.#readerOf(site, slice.file, forSlices)?.store(slice.index);
+    if (slice) return (await readerOf(slice.file))?.store(slice.index);
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
     if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const asked = backgroundRequest(via, site, name, this.#selecting(site, usual ?? [], options));
+    const ofClients = repeated.fieldsFor(site, name.key, options.clientHeaders);
+    const fields = this.#selecting(site, ofClients, usual ?? [], options);
+    const asked = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
     const replica = await fills.complete(
@@ -70,8 +85,7 @@ export class Copying {
     // Clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
     const { file } = stored;
-    if (file && bytes > stored.replica.size)
-      await this.#readerOf(site, file, forSlices)?.copy(Math.min(bytes, file.size));
+    if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
     prefetcher.fetched(asked.resolved, stored.replica);
     refresher.watch(stored, deps.demand.now());
     return replica;
@@ -90,35 +104,35 @@ export class Copying {
     slice: Slice,
     peer: Requester,
     isCopy: boolean,
+    headers?: string,
   ): Promise<Replica | undefined> {
-    return this.#readerOf(
-      site,
-      slice.file,
-      (asked) => fillFor('peer', { ...asked, requester: peer }),
-      !isCopy,
-    )?.store(slice.index);
+    const { file, index } = slice;
+    const own = await this.#requestFor(site, file, { isAwaited: !isCopy });
+    if (!own) return undefined;
+    const asked = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
+    const request = fillFor('peer', { ...asked, requester: peer });
+    return new SliceReader(this.#context, this.#deps.fills, file, request).store(index);
   }
 
   /** Returns the request fields of a copy. */
-  #selecting(site: Site, usual: Fields, { fields = [], variant }: CopyOptions): Fields {
+  #selecting(
+    site: Site,
+    ofClients: Fields,
+    usual: Fields,
+    { fields = [], variant, clientHeaders }: CopyOptions,
+  ): Fields {
     const common = commonFields(site.httpsRedirect || this.#deps.scheme.isHttps);
-    const exact = variant ? fieldsSelecting(variant) : undefined;
-    if (!variant || !exact) return [...new Map([...common, ...usual, ...fields])];
+    const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
+    const negotiated = clientHeaders === undefined ? [...ofClients, ...usual] : [...usual, ...ofClients];
+    if (!variant || !exact) return [...new Map([...common, ...negotiated, ...fields])];
     const scheme = common.filter(([name]) => name === SCHEME_FIELD && !variant.includes(name));
     return [...new Map([...exact, ...scheme])];
   }
 
-  /** Returns a reader without a client, or `undefined` if only a client can select the variant. */
-  #readerOf(
-    site: Site,
-    file: SlicedFile,
-    withPurpose: (asked: Asked) => FillRequest,
-    isAwaited = false,
-  ): SliceReader | undefined {
-    const fields = fieldsSelecting(file.variant);
-    if (!fields) return undefined;
-    const name = { key: file.key, key16: key16Of(file.key, site.secret) };
-    const asked = backgroundRequest(this.#context.via, site, name, fields, isAwaited);
-    return new SliceReader(this.#context, this.#deps.fills, file, withPurpose(asked));
+  /** Returns the request for the slices of a file, or `undefined` if only a client can select the variant. */
+  async #requestFor(site: Site, { key, variant }: SlicedFile, how: Occasion): Promise<Asked | undefined> {
+    const key16 = key16Of(key, site.secret);
+    const head = (await this.#context.deps.index.load(key16)).find((held) => held.variant === variant);
+    return repeatedRequest(this.#context, site, head ?? { key, key16, variant }, how);
   }
 }

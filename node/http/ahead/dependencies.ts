@@ -13,7 +13,7 @@ import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { headerOf } from '../messages/messages.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import type { Reader } from './reader.ts';
 import { wholeBody } from './whole-body.ts';
 
@@ -86,9 +86,11 @@ export class Dependencies {
   /** Handles a package that an installer received. */
   served({ request, resolved }: CountedRequest, content: Content): void {
     const accept = headerOf(request.head, 'accept');
+    const repeated = this.#context.repeated.fieldsFor(resolved.site, resolved.key, request.clientHeaders);
+    const fields = [...withoutFields(repeated, 'accept'), ...request.negotiation];
     const wanted =
       this.#current(resolved.key16) ??
-      this.#begin(resolved.key16, request.negotiation, accept === undefined ? [] : [['accept', accept]]);
+      this.#begin(resolved.key16, fields, accept === undefined ? [] : [['accept', accept]]);
     this.#read(resolved, content, wanted);
   }
 

@@ -4,7 +4,7 @@ import { type Key16, key16Of, type SiteId } from '../../../protocol/ids.ts';
 import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import type { Resolved } from '../admission/request.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
@@ -27,6 +27,7 @@ interface Waiting {
   readonly resolved: Resolved;
   /** The fields by which the client has selected its variant. */
   readonly fields: Fields;
+  readonly clientHeaders: string;
   /** Whether a script has named the file. Otherwise a client has received it. */
   readonly isNamed: boolean;
 }
@@ -49,10 +50,15 @@ export class LazyScripts {
   }
 
   /** Handles a reusable response that a client received. */
-  served(resolved: Resolved, fields: Fields): void {
+  served({ request, resolved }: CountedRequest): void {
     const { options, audience } = this.#context;
     if (SCRIPT.test(resolved.key) && options.makesOwnRequests && audience.allowsSelf(resolved.site))
-      this.#add({ resolved, fields, isNamed: false });
+      this.#add({
+        resolved,
+        fields: request.negotiation,
+        clientHeaders: request.clientHeaders,
+        isNamed: false,
+      });
   }
 
   close(): void {
@@ -86,7 +92,7 @@ export class LazyScripts {
   }
 
   async #follow(file: Waiting): Promise<void> {
-    const { resolved, fields } = file;
+    const { resolved } = file;
     const { site } = resolved;
     const replica = await this.#obtain(file);
     if (!replica || !SCRIPT.test(resolved.key) || isRemoved(replica.headers)) return;
@@ -94,11 +100,11 @@ export class LazyScripts {
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
       const key = keyOf(new URL(url), resolved);
       const named = key && resolvedKey(site, { key, key16: key16Of(key, site.secret) });
-      if (named) this.#add({ resolved: named, fields, isNamed: true });
+      if (named) this.#add({ ...file, resolved: named, isNamed: true });
     }
   }
 
-  async #obtain({ resolved, fields, isNamed }: Waiting): Promise<Replica | undefined> {
+  async #obtain({ resolved, fields, clientHeaders, isNamed }: Waiting): Promise<Replica | undefined> {
     const { index, cluster } = this.#context.deps;
     const { site, key16 } = resolved;
     await this.#fills.ending(key16)?.done;
@@ -109,7 +115,12 @@ export class LazyScripts {
       this.#seen.delete(key16);
       return undefined;
     }
-    const asked = backgroundRequest(this.#context.via, site, resolved, [['accept', '*/*'], ...fields]);
+    const repeated = this.#context.repeated.fieldsFor(site, resolved.key, clientHeaders);
+    const asked = backgroundRequest(this.#context.via, site, resolved, [
+      ...repeated,
+      ['accept', '*/*'],
+      ...fields,
+    ]);
     return this.#fills.complete(fillFor('copy', asked, { source: 'plan' }));
   }
 }

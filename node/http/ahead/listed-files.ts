@@ -134,6 +134,7 @@ export class ListedFiles {
 
   /** Fetches a file or its head, or revalidates `held`. Returns why the response is useless. Throws if the origin fails. */
   async fetch(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Failure | undefined> {
+    await this.#context.repeated.learn(file.site, file.key);
     const { fill, leader } = this.#fills.join(this.#fillFor(file, how, held));
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
@@ -240,10 +241,18 @@ export class ListedFiles {
   }
 
   #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): Asked {
-    const fields = new Map(commonFields(isHttps));
+    const isForBrowsers = accept === undefined && acceptEncoding === undefined;
+    const repeated = isForBrowsers ? this.#context.repeated.fieldsFor(site, key) : [];
+    const fields = new Map([...repeated, ...commonFields(isHttps)]);
     if (accept !== undefined) fields.set('accept', accept);
     if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
-    return backgroundRequest(this.#context.via, site, { key, key16: key16Of(key, site.secret) }, [...fields]);
+    return backgroundRequest(
+      this.#context.via,
+      site,
+      { key, key16: key16Of(key, site.secret) },
+      [...fields],
+      { isNamed: true },
+    );
   }
 }
 

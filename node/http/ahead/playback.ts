@@ -4,10 +4,6 @@ import type { References } from './reader.ts';
 
 /** Number of segments that are fetched ahead of a player. Live players start this far from the end (RFC 8216 §6.3.3). */
 const AHEAD = 3;
-/** Number of consecutive segments that a client must request before the next ones are guessed. */
-const EVIDENCE = 3;
-/** The last number in a file name, before the extension. */
-const NUMBER = /(?<!\d)\d{1,15}(?=[^\d/.]*\.\w+$)/;
 
 const MIB = 1024 * 1024;
 /** Estimates the memory of an entry, bytes. */
@@ -20,16 +16,9 @@ interface Segment {
   isPersonal: boolean;
 }
 
-/** Predicts the segments that players request next, from playlists or else from the numbers in their URLs. */
+/** Predicts the segments that players request next, from their playlists. */
 export class Playback {
   readonly #segments = new LRUCache<ResourceKey, Segment>({ maxSize: 16 * MIB, sizeCalculation });
-  /** Number of consecutive segments that a client has requested, by client and the key that would continue them. */
-  readonly #walks = new LRUCache<string, number>({ maxSize: MIB, sizeCalculation });
-
-  /** Whether a playlist lists the resource. */
-  isListed(key: ResourceKey): boolean {
-    return this.#segments.has(key);
-  }
 
   /** Records the order of the segments in a playlist. Returns those that its players request next. */
   list({ tracks, updateMs }: Pick<References, 'tracks' | 'updateMs'>, isPersonal: boolean): ResourceKey[] {
@@ -53,28 +42,8 @@ export class Playback {
     const segment = this.#segments.get(key);
     if (!segment) return undefined;
     segment.isRequested = true;
-    return { next: following(key, (at) => this.#segments.get(at)?.next), isPersonal: segment.isPersonal };
+    const next: ResourceKey[] = [];
+    for (let at = segment.next; at && next.length < AHEAD; at = this.#segments.get(at)?.next) next.push(at);
+    return { next, isPersonal: segment.isPersonal };
   }
-
-  /** Records a request for an unlisted segment. Returns the next ones if the client requests them in order. */
-  guess(key: ResourceKey, client: string): ResourceKey[] {
-    const next = following(key, successorOf);
-    if (next.length === 0) return [];
-    const walked = (this.#walks.get(`${client} ${key}`) ?? 0) + 1;
-    this.#walks.set(`${client} ${next[0]}`, walked);
-    return walked >= EVIDENCE ? next : [];
-  }
-}
-
-function following(key: ResourceKey, nextOf: (key: ResourceKey) => ResourceKey | undefined): ResourceKey[] {
-  const keys: ResourceKey[] = [];
-  for (let next = nextOf(key); next && keys.length < AHEAD; next = nextOf(next)) keys.push(next);
-  return keys;
-}
-
-/** Increments the number in a file name: `a/seg-009.m4s` becomes `a/seg-010.m4s`. */
-function successorOf(key: ResourceKey): ResourceKey | undefined {
-  const [path = ''] = key.split('?', 1);
-  const next = path.replace(NUMBER, (digits) => String(Number(digits) + 1).padStart(digits.length, '0'));
-  return next === path ? undefined : ((next + key.slice(path.length)) as ResourceKey);
 }

@@ -4,7 +4,6 @@ import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts'
 import type { PartKind } from '../../../protocol/placement/copies.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import type { Client } from '../admission/client.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -13,10 +12,10 @@ import type { Content } from '../cache/reply.ts';
 import type { Cacheability } from '../fills/cacheability.ts';
 import type { Fills } from '../fills/fills.ts';
 import { fieldsSelecting } from '../fills/requests.ts';
-import { formatOf, isMedia } from '../formats/formats.ts';
+import { type Format, formatOf } from '../formats/formats.ts';
 import { PARTS_MAX } from '../formats/outline.ts';
-import { parseDate } from '../semantics/date.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import { packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { Dependencies, isForInstaller } from './dependencies.ts';
 import { ImageSizes } from './image-sizes.ts';
 import { LazyScripts } from './lazy-scripts.ts';
@@ -39,8 +38,6 @@ const CHECKS_PER_UPDATE = 4;
 const HOLD_MAX_MS = 2_000;
 /** Timers can fire slightly early, real ms. */
 const TIMER_SLACK_MS = 10;
-/** Segments that are younger than this may be live, real ms. A guess could then fetch a half-written file. */
-const SETTLED_MS = 60_000;
 
 /** How a response was reached. */
 interface Trail {
@@ -50,6 +47,7 @@ interface Trail {
   readonly isLocal: boolean;
   /** See `Part.fields`. */
   readonly fields: Fields;
+  readonly clientHeaders: string;
 }
 
 /**
@@ -80,7 +78,7 @@ export class Prefetcher {
     this.#refresher = refresher;
     this.#reader = new Reader(context.deps);
     this.#dependencies = new Dependencies(context, fills, this.#reader, (from, keys, fields) =>
-      this.#order('dependencies', from, keys, { isLocal: false, fields }),
+      this.#order('dependencies', from, keys, { isLocal: false, fields, clientHeaders: '' }),
     );
     this.#scripts = new LazyScripts(context, fills);
     this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
@@ -89,7 +87,7 @@ export class Prefetcher {
   }
 
   /** Handles a response that a client received. Most hits return after one comparison. */
-  served(client: Client, { request, resolved }: CountedRequest, at: number, served: Served): void {
+  served({ request, resolved }: CountedRequest, at: number, served: Served): void {
     const { status } = served;
     const { stored: used, isReusable = false } = served.source;
     if (used && at < used.prefetchAt) return;
@@ -104,15 +102,16 @@ export class Prefetcher {
     this.#sizes.requested(key);
     if (isReusable) this.variants.count({ request, resolved }, headers);
     const format = formatOf(path, headers);
-    if (!format && isReusable) this.#scripts.served(resolved, request.negotiation);
+    if (!format && isReusable) this.#scripts.served({ request, resolved });
     // Without a lifetime for packages, there is probably none for their tarballs either.
     if (!format && isReusable && isForInstaller({ request, resolved }, headers))
       this.#dependencies.served({ request, resolved }, content);
-    if (!format && (this.#playback.isListed(key) || isMedia(path, headers)))
-      this.#play(client, resolved, headers, request.negotiation, isReusable);
+    const listed = format ? undefined : this.#playback.play(key);
+    if (listed)
+      this.#order('segments', resolved, listed.next, trailOf({ request, resolved }, listed.isPersonal));
     if (!format && firstOf(headers, 'link') === undefined) return;
     const isLocal = !isReusable || resolved.signed;
-    this.#scan(resolved, content, { depth: 0, isLocal, fields: request.negotiation })
+    this.#scan(resolved, content, trailOf({ request, resolved }, isLocal, format))
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
@@ -150,22 +149,6 @@ export class Prefetcher {
     return references;
   }
 
-  #play(client: Client, resolved: Resolved, headers: Fields, fields: Fields, isReusable: boolean): void {
-    const listed = this.#playback.play(resolved.key);
-    if (listed) {
-      this.#order('segments', resolved, listed.next, { isLocal: listed.isPersonal, fields });
-      return;
-    }
-    const now = this.#context.deps.clock.now();
-    const modifiedAt = parseDate(firstOf(headers, 'last-modified') ?? '', now) ?? 0;
-    if (!isReusable || resolved.signed || now - modifiedAt < SETTLED_MS) return;
-    // Other PoPs must not wait for a segment that may not exist yet.
-    this.#order('segments', resolved, this.#playback.guess(resolved.key, client.prefixHash), {
-      isLocal: true,
-      fields,
-    });
-  }
-
   /**
    * Reloads a live playlist after half of its lifetime, which leaves the other half for fetching its new segments.
    * Returns the real ms until the next check, or undefined if the playlist is no longer live.
@@ -176,13 +159,15 @@ export class Prefetcher {
     const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
     if (!held) return undefined;
     const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
-    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(held.variant) ?? [] };
+    const { key, key16, variant } = held;
+    const { clientHeaders = '' } = this.#context.stored(held);
+    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
     const beforeStore = (content: Content) =>
       this.#awaitSegments(resolved, content, trail, this.#freshForMs(held)).catch(this.#failed);
     const replica =
       this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
         ? held
-        : await this.#refresher.refreshOnBehalf(resolved.site, held, { beforeStore });
+        : await this.#refresher.refreshOnBehalf(resolved.site, { key, key16, variant }, { beforeStore });
     // Reloading a playlist that no client can reuse would only add to the requests of the players.
     if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
     const references = await this.#scan(resolved, this.#context.contentOf(replica), trail);
@@ -223,7 +208,7 @@ export class Prefetcher {
     kind: PartKind,
     { site }: Resolved,
     keys: readonly ResourceKey[],
-    { isLocal, fields }: Omit<Trail, 'depth'>,
+    { isLocal, fields, clientHeaders }: Omit<Trail, 'depth'>,
   ): Key16[] {
     const { deps, audience } = this.#context;
     if (!audience.allowsSelf(site)) return [];
@@ -235,6 +220,7 @@ export class Prefetcher {
         key16: key16Of(key, site.secret),
         site: site.id,
         fields,
+        clientHeaders,
         // A query may identify the client.
         isLocal: isLocal || key.includes('?'),
       }));
@@ -248,4 +234,14 @@ export class Prefetcher {
   readonly #failed = (error: unknown): undefined => {
     this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
   };
+}
+
+/** Returns how a client will request the URLs that a response of this `format` names. */
+function trailOf({ request, resolved }: CountedRequest, isLocal: boolean, format?: Format): Trail {
+  // Accept depends on the type of each file.
+  const headers = new Map(withoutFields(unpackHeaders(request.clientHeaders), 'accept'));
+  // A visitor may come from a search engine, but the parts of the page then name the page.
+  if (format === 'html' || format === 'css')
+    headers.set('referer', `${request.secure ? 'https' : 'http'}://${resolved.host}/`);
+  return { depth: 0, isLocal, fields: request.negotiation, clientHeaders: packHeaders([...headers]) };
 }

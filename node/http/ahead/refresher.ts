@@ -1,6 +1,7 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
+import { isRefusal } from '../../../protocol/origin-statuses.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
@@ -9,7 +10,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import type { FillDetails } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { backgroundRequest, fieldsSelecting, isSelectable } from '../fills/requests.ts';
+import { isSelectable, repeatedRequest } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
@@ -37,7 +38,7 @@ const RESCHEDULE_MS = 1_000;
 const TIMER_AHEAD_MS = 30_000;
 
 /** Names a stored response without keeping its body in memory. */
-export type VariantName = Pick<Replica, 'key' | 'key16' | 'variant'>;
+export type VariantName = Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>;
 
 interface Due {
   readonly name: VariantName;
@@ -184,7 +185,12 @@ export class Refresher {
   #leadMs(stored: StoredResponse): number | undefined {
     const { speed } = this.#context.deps.demand;
     const freshMs = freshOnArrivalMs(stored) / speed;
-    if (freshMs < FRESH_MIN_MS || stored.setsCookie || !isSelectable(stored.replica.variant))
+    if (
+      freshMs < FRESH_MIN_MS ||
+      stored.setsCookie ||
+      isRefusal(stored.status) ||
+      !isSelectable(stored.replica.variant)
+    )
       return undefined;
     return speed * Math.min(LEAD_MAX_MS, Math.max(LEAD_MIN_MS, LEAD_SHARE * freshMs));
   }
@@ -247,13 +253,12 @@ export class Refresher {
     name: VariantName,
     details: Partial<Pick<FillDetails, 'stored' | 'source' | 'younger' | 'beforeStore'>>,
   ): Promise<Replica | undefined> {
-    const { via, deps } = this.#context;
-    const fields = fieldsSelecting(name.variant);
-    if (!fields || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
+    const { deps } = this.#context;
+    const clientHeaders = name.clientHeaders ?? details.stored?.clientHeaders;
+    const asked = repeatedRequest(this.#context, site, { ...name, clientHeaders });
+    if (!asked || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
-    const renewed = await this.#fills.complete(
-      fillFor(purpose, backgroundRequest(via, site, name, fields), details),
-    );
+    const renewed = await this.#fills.complete(fillFor(purpose, asked, details));
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;
   }

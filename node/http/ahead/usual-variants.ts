@@ -1,27 +1,23 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { ResourceKey } from '../../../protocol/ids.ts';
 import type { CountedRequest } from '../admission/request.ts';
+import { Majority, typeOf } from '../cache/majority.ts';
 import { patternOf } from '../fills/cacheability.ts';
 import { fieldsSelecting } from '../fills/requests.ts';
 import { headerOf } from '../messages/messages.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { SCHEME_FIELD, VARIANT_LENGTH_MAX, variantOf, varyNames } from '../semantics/vary.ts';
 
-/** Maximum number of patterns that are remembered. */
-const REMEMBERED_MAX = 4_096;
-/** Maximum lead of a variant, so that a change of the clients soon takes effect. */
-const VOTES_MAX = 8;
 /** Fields that the reason for a request decides, such as the client of the page that names the URL. */
 const GIVEN = new Set(['accept-encoding', 'origin', SCHEME_FIELD]);
 
 /** Learns which variant most clients select, by pattern of URLs, so that no made-up request fetches another one. */
 export class UsualVariants {
-  readonly #leaders = new BoundedMap<number | string, { variant: string; votes: number }>(REMEMBERED_MAX);
+  readonly #leaders = new Majority();
 
   /** Counts the request of a client that has got a reusable response with these `headers`. */
   count({ request, resolved }: CountedRequest, headers: Fields): void {
     const varied = varyNames(headers);
-    if (varied === '*' || (varied.length === 0 && this.#leaders.size === 0)) return;
+    if (varied === '*' || (varied.length === 0 && this.#leaders.isEmpty)) return;
     const { key, requestHeaders = {} } = resolved.ruling.settings;
     const lines = (name: string) => (GIVEN.has(name) ? [] : [headerOf(request.head, name) ?? []].flat());
     // The head is as the client sent it, so it says nothing about a field that a rule changes.
@@ -36,19 +32,13 @@ export class UsualVariants {
 
   /** Returns the fields that select the usual variant, or `undefined` if only a client can, such as with its cookies. */
   fieldsFor(key: ResourceKey): Fields | undefined {
-    const variant = (this.#leaders.get(patternOf(key)) ?? this.#leaders.get(typeOf(key)))?.variant;
+    const variant = this.#leaders.of(patternOf(key)) ?? this.#leaders.of(typeOf(key));
     return variant ? fieldsSelecting(variant)?.filter(([name]) => !GIVEN.has(name)) : [];
   }
 
-  /** Boyer-Moore majority vote. Patterns without any variants take no space. */
+  /** Patterns without any variants take no space. */
   #vote(pattern: number | string, variant: string): void {
-    const leader = this.#leaders.get(pattern);
-    if (variant.length > VARIANT_LENGTH_MAX || (!leader && variant === '')) return;
-    if (!leader || leader.votes === 0) this.#leaders.set(pattern, { variant, votes: 1 });
-    else leader.votes = leader.variant === variant ? Math.min(leader.votes + 1, VOTES_MAX) : leader.votes - 1;
+    const isNeeded = variant !== '' || this.#leaders.of(pattern) !== undefined;
+    if (isNeeded && variant.length <= VARIANT_LENGTH_MAX) this.#leaders.vote(pattern, variant);
   }
 }
-
-/** Returns the host and the extension, or nothing without one. Browsers send the same Accept in all folders. */
-const typeOf = (key: string): string =>
-  /^([^/]*\/)[^?]*(\.\w{1,8})(?:\?|$)/.exec(key)?.slice(1).join('') ?? '';

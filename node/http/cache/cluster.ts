@@ -17,7 +17,12 @@ export interface EdgeCluster {
   readonly audits?: Audits;
   /** If absent, a PoP serves only the removed files that it stores itself. */
   readonly removed?: RemovedAtPeers;
+  /** If absent, a PoP knows only its own clients. */
+  readonly usualHeaders?: UsualHeadersAtPeers;
 }
+
+/** Returns the `Replica.clientHeaders` that are usual for a host at another PoP. Never rejects. */
+export type UsualHeadersAtPeers = (site: Resolved['site'], host: string) => Promise<string | undefined>;
 
 /** Yields a pull for each peer that keeps a file which the origin lacks, the quickest first. Nothing rejects. */
 export type RemovedAtPeers = (
@@ -63,6 +68,8 @@ export interface PeerFill {
       readonly awaited: Promise<void>;
       /** Whether to ask only PoPs that store the resource, because they could not use this PoP's own response. */
       readonly holdersOnly?: boolean;
+      /** The headers for the origin, in case the request is left to the fetcher. */
+      readonly headers?: Fields;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
       /** Whether this slice is part of the open response to the client's own request. */

@@ -30,6 +30,7 @@ import type { Lender } from './lender.ts';
 import type { Demand, Served, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
+import { RepeatedHeaders } from './repeated-headers.ts';
 import type { Content } from './reply.ts';
 import type { Source } from './source.ts';
 import { StandIns } from './stand-ins.ts';
@@ -46,6 +47,7 @@ export class EdgeContext {
   readonly options: EdgeOptions;
   readonly deps: EdgeDependencies;
   readonly audience: OwnAudience;
+  readonly repeated: RepeatedHeaders;
   /** This PoP's entry in Via. */
   readonly via: string;
   /** This PoP's name in Cache-Status and Proxy-Status, quoted (RFC 9211 §2). */
@@ -66,6 +68,7 @@ export class EdgeContext {
     this.options = options;
     this.deps = deps;
     this.audience = new OwnAudience(options.name);
+    this.repeated = new RepeatedHeaders(deps, options.harmlessHeaders);
     this.via = `1.1 ${/^[\w!#$%&'*+.^`|~-]+$/.test(options.name) ? options.name : 'presage'}`;
     this.pop = `"${options.name.replace(/[^\x20-\x7e]/g, '').replace(/["\\]/g, '')}"`;
     this.limits = {

@@ -85,8 +85,11 @@ export class StoredResponse {
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
   watchedUntil = 0;
+  /** Time until which the headers of further clients are not counted. */
+  countedUntil = 0;
   /** Time before which hits cause no prefetches. */
   prefetchAt = 0;
+  #lastClientHeaders: string | undefined;
   #isCompressible: boolean | undefined;
   /** Whether it was fetched as the rules of `site` would. A request that waits during a change still has the old ones. */
   readonly #fitsRules: boolean;
@@ -149,6 +152,19 @@ export class StoredResponse {
   get isCompressible(): boolean {
     this.#isCompressible ??= !this.file && isCompressible(this.fields, this.replica.size);
     return this.#isCompressible;
+  }
+
+  /**
+   * The headers that a refresh or warming repeats: those of the fill, unless only other clients have used the response
+   * since. Otherwise one hotlinker or crawler would decide the content for as long as it stays popular.
+   */
+  get clientHeaders(): string | undefined {
+    return this.#lastClientHeaders ?? this.replica.clientHeaders;
+  }
+
+  usedWith(clientHeaders: string): void {
+    const last = this.#lastClientHeaders;
+    if (last === undefined || last !== this.replica.clientHeaders) this.#lastClientHeaders = clientHeaders;
   }
 
   get bodyId(): string {

@@ -30,6 +30,7 @@ import {
 import type { Fetchers } from '../../replication/fetchers.ts';
 import type { Pull, Puller } from '../../replication/puller.ts';
 import type { PeerFill } from '../cache/cluster.ts';
+import { headersForFetcher } from '../fills/requests.ts';
 import { FetcherCalls } from './fetcher-calls.ts';
 
 export interface PeerFillDeps {
@@ -267,7 +268,9 @@ export class PeerSources implements PeerFill {
     const { key, site, options, claim, reachable } = miss;
     const isSlice = miss.request.file !== key;
     // Only requests for what could be stored before are left to another PoP.
-    const onBehalf = (isSlice || options.maxAgeMs !== undefined) && { fetchOnBehalf: { key, site: site.id } };
+    const onBehalf = (isSlice || options.maxAgeMs !== undefined) && {
+      fetchOnBehalf: { key, site: site.id, headers: headersForFetcher(options.headers ?? []) },
+    };
     let isUncacheable = false;
     let isOverdue = false;
     const request: Pull = {

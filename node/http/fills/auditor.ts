@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { isRefusal } from '../../../protocol/origin-statuses.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest, verdictOn } from '../../../protocol/provenance/comparison.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
@@ -7,12 +8,13 @@ import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Fetched, storedFields } from '../cache/stored-response.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
+import { clientHeadersOf } from '../semantics/client-headers.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { needsGuest, whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
-import { fillFor } from './fill-request.ts';
+import { fillFor, isOwnRequest } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
@@ -70,7 +72,7 @@ export class Auditor {
     if (!this.#selects(request, suspect)) return undefined;
     // The response to a request with credentials may be different for good reasons.
     if (request.hasAuthorization || request.directives.has('no-store')) return undefined;
-    void this.#conclude(fill, suspect);
+    void this.#conclude(fill, request, suspect);
     if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
     const { ticket, response, requestedAt, receivedAt } = await head();
     response.body.resume();
@@ -84,7 +86,12 @@ export class Auditor {
     cluster?.audits?.observeLifetime(suspect.site, terms.lifetimeMs);
     const own = { variant, status, headers, content, size, body, requestedAt, receivedAt };
     return index
-      .store(ticket, { ...own, tags: surrogateKeysOf(headers), source: request.source })
+      .store(ticket, {
+        ...own,
+        clientHeaders: clientHeadersOf(request.lines),
+        tags: surrogateKeysOf(headers),
+        source: request.source,
+      })
       .catch(() => undefined);
   }
 
@@ -95,10 +102,13 @@ export class Auditor {
   #requestFor(request: Asked, replica: Replica): Asked | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
-    if (isSelected && (request.isBackground || sliceOf(replica.key))) return request;
+    if (isSelected && sliceOf(replica.key)) return request;
     const common = commonVariant(replica.variant);
-    const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''));
-    const madeUp = (own: Fields) => backgroundRequest(this.#context.via, request.resolved.site, replica, own);
+    const { site } = request.resolved;
+    const clientHeaders = replica.clientHeaders ?? clientHeadersOf(request.lines);
+    const repeated = this.#context.repeated.fieldsFor(site, replica.key, clientHeaders);
+    const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''), repeated);
+    const madeUp = (own: Fields) => backgroundRequest(this.#context.via, site, replica, own);
     if (fields && common === replica.variant) return madeUp(fields);
     // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);
@@ -124,15 +134,18 @@ export class Auditor {
   }
 
   /** Records the result once the fill has ended, and drops a replica that the origin did not confirm or replace. */
-  async #conclude(fill: Fill, suspect: Replica): Promise<void> {
+  async #conclude(fill: Fill, request: FillRequest, suspect: Replica): Promise<void> {
     const { cluster, index, metrics, log } = this.#context.deps;
     const [outcome, original] = await Promise.all([fill.outcome, fill.done]);
     if (!original && !provesUncacheable(outcome)) return;
+    const { key16, variant, provenance } = suspect;
+    const signer = provenance?.sources.at(-1)?.name ?? '';
+    // The origin may well have served the peer's client, who had another address.
+    if (outcome.kind === 'uncacheable' && isOwnRequest(request) && isRefusal(outcome.response.status))
+      return metrics.count('audits_total', { signer, verdict: 'refused' });
     // The origin has nothing left to compare with.
     if (outcome.kind === 'stored' && outcome.how === 'removed') return;
     const verdict = original ? verdictOn(suspect, original) : 'different';
-    const { key16, variant, provenance } = suspect;
-    const signer = provenance?.sources.at(-1)?.name ?? '';
     cluster?.audits?.record(suspect, verdict);
     metrics.count('audits_total', { signer, verdict });
     if (verdict === 'forged')

@@ -2,7 +2,7 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { Fields } from '../semantics/fields.ts';
+import { type Fields, withoutFields } from '../semantics/fields.ts';
 import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
@@ -46,7 +46,8 @@ export class CommonVariants {
     const stored = this.#context.stored(replica, site);
     const { status, lifetimeMs, bodyId } = stored;
     const variant = commonVariant(replica.variant);
-    const fields = selecting(variant);
+    const repeated = this.#context.repeated.fieldsFor(site, resolved.key, replica.clientHeaders);
+    const fields = selecting(variant, withoutFields(repeated, 'origin'));
     if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || lines(FACTS.unknown).length === 0)
       return;
     const equal = (await deps.index.load(key16))
@@ -101,9 +102,9 @@ export class CommonVariants {
 }
 
 /** Like `fieldsSelecting`, but also for the pages of Next.js. */
-function selecting(variant: string): Fields | undefined {
+function selecting(variant: string, repeated: Fields): Fields | undefined {
   const routing = [...variant.matchAll(ROUTING)].flatMap(([, name = '', value]) =>
     value === undefined ? [] : [[name, value] as const],
   );
-  return fieldsSelecting(variant.replace(ROUTING, ''))?.concat(routing);
+  return fieldsSelecting(variant.replace(ROUTING, ''), repeated)?.concat(routing);
 }

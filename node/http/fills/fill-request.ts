@@ -1,3 +1,4 @@
+import { isRefusal } from '../../../protocol/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import type { PeerUse } from '../cache/cluster.ts';
 import type { Asked, FillDetails, FillRequest } from './fill.ts';
@@ -44,6 +45,10 @@ export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undef
   return peers === 'never' || skipsPeers ? undefined : peers;
 }
 
+/** Whether Presage sends a request on its own. An audit does so even if it needs the headers of a client. */
+export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
+  isBackground || purpose === 'audit';
+
 /** Returns the only status that a fill may store, if there is one. */
 export function requiredStatusOf({
   purpose,
@@ -52,7 +57,8 @@ export function requiredStatusOf({
   model = stored,
 }: FillRequest): number | undefined {
   const { status } = PURPOSES[purpose];
-  if (status === 'same') return model?.status ?? 200;
+  // These are own requests. The origin may refuse them and still serve clients.
+  if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
   // Any other status may be due to the credentials of this client.
   return status === 200 || needsConsent ? 200 : undefined;
 }

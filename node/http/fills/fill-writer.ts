@@ -3,9 +3,11 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { isParticular, type Replica } from '../../../protocol/replica.ts';
+import { sliceOf } from '../../../protocol/slices.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';
+import { clientHeadersOf } from '../semantics/client-headers.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { Backlog } from './backlog.ts';
 import type { Cacheability } from './cacheability.ts';
@@ -164,6 +166,7 @@ export class FillWriter {
         requestedAt,
         receivedAt,
         source,
+        clientHeaders: sliceOf(resolved.key) ? undefined : clientHeadersOf(lines),
         tags: surrogateKeysOf(headers),
         provenance: shield && {
           sources: [shield],

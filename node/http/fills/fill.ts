@@ -40,6 +40,8 @@ export class Fill {
   readonly done: Promise<Replica | undefined>;
   /** Whether an unsafe request changed the resource during the fill. If so, the response must not be stored. */
   invalidated = false;
+  /** Whether no client has sent the request. */
+  isOwnRequest = false;
   /** Whether the response head has arrived. Requests that join later must check the age of the response. */
   headReceived = false;
   /** Whether the body is complete and only remains to be stored. */

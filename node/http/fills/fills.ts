@@ -26,7 +26,7 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
-import { fillFor, requiredStatusOf } from './fill-request.ts';
+import { fillFor, isOwnRequest, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { Guests } from './guests.ts';
 import { Manifests } from './manifests.ts';
@@ -248,6 +248,7 @@ export class Fills {
       run,
       copying?.pace,
     );
+    fill.isOwnRequest = isOwnRequest(request);
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
       fill.waiters.retain();

@@ -115,6 +115,8 @@ export class Outcomes {
       case 'uncacheable':
         return leader ? this.#ofUncacheable(miss, wanted, outcome) : undefined;
       case 'failed':
+        // Some origins refuse a request by closing the connection. After a timeout, the client has waited long enough.
+        if (!leader && fill.isOwnRequest && outcome.error.code !== 'ORIGIN_TIMEOUT') return undefined;
         return this.#ofFailure(miss, outcome);
     }
   }

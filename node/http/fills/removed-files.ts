@@ -15,7 +15,7 @@ import { variantOf } from '../semantics/vary.ts';
 import type { Fill, FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { PURPOSES } from './purposes.ts';
-import { backgroundRequest, fieldsSelecting } from './requests.ts';
+import { repeatedRequest } from './requests.ts';
 import type { Obtained } from './upstream.ts';
 
 /** Searches at the peers for one site. Each costs many calls, and clients can invent any number of missing files. */
@@ -70,10 +70,9 @@ export class RemovedFiles {
   }
 
   async #renewVariant(site: Site, replica: Replica): Promise<boolean> {
-    const { deps, via, options } = this.#context;
+    const { deps, options } = this.#context;
     const stored = this.#context.stored(replica, site);
-    const fields = fieldsSelecting(replica.variant);
-    const asked = fields && backgroundRequest(via, site, replica, fields);
+    const asked = repeatedRequest(this.#context, site, replica);
     if (!asked || !stored.isReusable || !this.#mayKeep(asked.resolved, stored)) return false;
     if (deps.index.validity(replica) === 'valid' && stored.fresh(deps.demand.now())) return true;
     if (!options.makesOwnRequests) return false;

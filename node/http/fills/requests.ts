@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { memoized } from '../../../protocol/memoized.ts';
+import { isAddress } from '../../../protocol/networks.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
@@ -8,8 +9,10 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { OWN_NETWORK } from '../origins/origin.ts';
 import { forwarded } from '../proxy/origin-request.ts';
+import { PRODUCT, packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
 import { Directives } from '../semantics/directives.ts';
-import { type Fields, linesOf } from '../semantics/fields.ts';
+import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
+import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, canonicalEncodings, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Asked } from './fill.ts';
@@ -20,20 +23,25 @@ export const commonFields = (isHttps: boolean): Fields => [
   ['accept', '*/*'],
   ['accept-encoding', COMMON_ENCODINGS],
 ];
-/** Fields by which an origin can tell the requests that no client has sent. */
-const USER_AGENT = ['user-agent', 'Presage'] as const;
-const PURPOSE = ['sec-purpose', 'prefetch'] as const;
+/**
+ * The client that Presage states in its own requests: an address for documentation (RFC 5737), which is in no allow list.
+ * Without one, the origin would judge the address of the PoP, and outsiders would get what only its network may see.
+ */
+const OWN_ADDRESS = '198.51.100.1';
 /** One field of a variant key that may be sent without a client, because it identifies none. */
 const NEGOTIATED = /(accept|accept-encoding|accept-language|origin|x-forwarded-proto)\n(?:-|=([ -~]*))\n/gy;
 
 /** Whether a request without a client can select a variant. */
 export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, '') === '');
 
-/** Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. */
-export function fieldsSelecting(variant: string): Fields | undefined {
+/**
+ * Returns request fields that select a variant, or `undefined` if it depends on a field such as Cookie. Keeps those of the
+ * `repeated` fields that the variant does not decide.
+ */
+export function fieldsSelecting(variant: string, repeated: Fields = []): Fields | undefined {
   if (!isSelectable(variant)) return undefined;
   // Without Accept-Encoding, the origin sends a body that suits the same clients as a stored one without Vary.
-  const fields = new Map(commonFields(false).filter(([name]) => name !== 'accept-encoding'));
+  const fields = new Map([...withoutFields(commonFields(false), 'accept-encoding'), ...repeated]);
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
     if (value === undefined) fields.delete(name);
     else fields.set(name, name === 'accept-encoding' ? value || 'identity' : value);
@@ -123,19 +131,75 @@ export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'k
   };
 }
 
-/** Returns a request that no client has sent. `isAwaited`: a client of a peer may wait. */
+/** Returns a request without a client for the variant of a replica, or `undefined` if only a client can select it. */
+export function repeatedRequest(
+  { via, repeated }: EdgeContext,
+  site: Site,
+  replica: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
+  occasion?: Occasion,
+): Asked | undefined {
+  const fields = fieldsSelecting(
+    replica.variant,
+    repeated.fieldsFor(site, replica.key, replica.clientHeaders),
+  );
+  return fields && backgroundRequest(via, site, replica, fields, occasion);
+}
+
+/** Packs the headers of a request that is left to another PoP. The address goes first, so that it always fits. */
+export const headersForFetcher = (headers: Fields): string =>
+  packHeaders([
+    ...headers.filter(([name]) => name === ADDRESS_FIELD),
+    ...withoutFields(headers, ADDRESS_FIELD, ...CREDENTIALS),
+  ]);
+
+/**
+ * Gives a request the address and the harmless headers that a peer has stated in `headersForFetcher`. The origin then
+ * judges that peer's client. `variant` still decides what it names.
+ */
+export function onBehalfOfPeer(
+  { via, repeated }: EdgeContext,
+  asked: Asked,
+  variant: string,
+  packed: string,
+): Asked {
+  const { site, key, host } = asked.resolved;
+  const stated = withoutFields(unpackHeaders(packed), 'via', ...CREDENTIALS, ...NARROWING);
+  const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
+  const harmless = repeated.harmlessOf(
+    site,
+    key,
+    endToEnd(stated.flat(), (name) => !isDropped(name, false)),
+  );
+  const fields = fieldsSelecting(variant, harmless) ?? [];
+  return { ...asked, headers: [...fields, ...address, ['via', via], ['x-forwarded-host', host]] };
+}
+
+/** What sets some of Presage's own requests apart. */
+export interface Occasion {
+  /** Whether the operator has named the URL. The request then states no address, so the origin judges the PoP. */
+  readonly isNamed?: boolean;
+  /** Whether a client of a peer may wait. */
+  readonly isAwaited?: boolean;
+}
+
+/** Returns a request that no client has sent. Of fields with the same name, the last one counts. */
 export function backgroundRequest(
   via: string,
   site: Site,
   name: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
-  isAwaited = false,
+  { isAwaited = false, isNamed = false }: Occasion = {},
 ): Asked {
   const resolved = resolvedKey(site, name);
   const { host, path, ruling } = resolved;
-  const { requestHeaders = {} } = ruling.settings;
+  const { requestHeaders = {}, clientAddress = true } = ruling.settings;
+  const address = clientAddress === true && !isNamed && (site.ownAddress ?? OWN_ADDRESS);
+  const own = new Map(selecting);
+  own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
+  if (!isAwaited) own.set('sec-purpose', 'prefetch');
+  if (address) own.set(ADDRESS_FIELD, address);
   // As for clients, a header that a rule replaces selects no variant.
-  const fields: Fields = [...selecting, USER_AGENT, ...(isAwaited ? [] : [PURPOSE])].filter(
+  const fields: Fields = [...own].filter(
     ([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name),
   );
   const lines: RequestLines = (name) =>

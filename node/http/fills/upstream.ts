@@ -378,6 +378,7 @@ export class Upstream {
         use: savesPull ? 'preferred' : use,
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         isArriving,
+        headers: request.headers,
         superseded: () => this.#slicer.abandon(requester),
         onSlowerPeers,
         overdue: () => fill.patience.spentAtPeer(),

@@ -3,6 +3,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { hasUnkeyedCookies } from '../semantics/terms.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
 import type { FillRequest, Outcome } from './fill.ts';
+import { isOwnRequest } from './fill-request.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
 const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 403, 404, 410, 451]);
@@ -21,7 +22,7 @@ export function dropIfWithdrawn(
   if (!stored || !CONCLUSIVE.has(response.status) || stored.fresh(demand.now())) return;
   if (why === 'overload' || request.directives.has('no-store') || sliceOf(resolved.key)) return;
   // An origin may refuse the requests that Presage makes up, and still serve clients.
-  if (request.isBackground && !request.isForMember) return;
+  if (isOwnRequest(request) && !request.isForMember) return;
   // What a member gets says nothing about the response for guests.
   if (hasAuthorization || needsConsent || isRestored || hasUnkeyedCookies(request, stored.names)) return;
   if (!stored.isParticular && unkeyedNames(lines, stored).length > 0) return;

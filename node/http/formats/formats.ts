@@ -26,8 +26,3 @@ export function formatOf(path: string, headers: Fields): Format | undefined {
     return 'oci';
   return undefined;
 }
-
-/** Whether a response is video or audio. */
-export const isMedia = (path: string, headers: Fields): boolean =>
-  /^(?:video|audio)\//i.test(firstOf(headers, 'content-type') ?? '') ||
-  /\.(?:ts|m4[sav]|mp4|cmf[av]|aac|webm)(?:$|\?)/.test(path);

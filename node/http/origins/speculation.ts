@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { PRODUCT } from '../semantics/client-headers.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { type Attempt, isRepeatable, type Send } from './attempt.ts';
 import { discard } from './bodies.ts';
@@ -33,7 +34,7 @@ export function withoutRefusedPurpose(clock: Clock, send: Send): Send {
 const isMadeUp = (attempt: Attempt): boolean =>
   firstOf(attempt.headers, 'sec-purpose') !== undefined &&
   ((attempt.network ?? OWN_NETWORK) === OWN_NETWORK ||
-    firstOf(attempt.headers, 'user-agent') === 'Presage') &&
+    firstOf(attempt.headers, 'user-agent')?.endsWith(PRODUCT) === true) &&
   isRepeatable(attempt);
 
 const isFromCloudflare = ({ headers }: OriginResponse): boolean =>

@@ -57,6 +57,9 @@ const DROPPED = new Set([
 /** Headers that turn a request into one with another method. */
 const METHOD_OVERRIDES = new Set(['x-http-method', 'x-http-method-override', 'x-method-override']);
 
+/** Headers of a client that no other PoP gets. */
+export const CREDENTIALS: ReadonlySet<string> = new Set(['authorization', 'cookie']);
+
 /** Headers that make a response partial or conditional. */
 export const NARROWING: ReadonlySet<string> = new Set([
   'range',

@@ -71,7 +71,13 @@ export class CopySender {
     }
     // The hit was a 304.
     if (!body && Object.keys(encoded).length === 0) return;
-    const plain = { ...plainReplica(replica), tags: [], provenance: undefined, body };
+    const plain = {
+      ...plainReplica(replica),
+      tags: [],
+      provenance: undefined,
+      clientHeaders: undefined,
+      body,
+    };
     this.#link.send(['copy', 0, { replica: plain, encoded, snapshot }]);
   }
 

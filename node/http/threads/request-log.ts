@@ -26,6 +26,7 @@ export interface Row {
   readonly secure: boolean;
   readonly hasAuthorization: boolean;
   readonly negotiation: Fields;
+  readonly clientHeaders: string;
   /** Set only for a response that is not reusable. */
   readonly isIdentified: boolean;
   readonly kind: CacheResult;
@@ -105,6 +106,7 @@ export class RequestLog {
       secure,
       hasAuthorization,
       negotiation: request.negotiation,
+      clientHeaders: request.clientHeaders,
       isIdentified: !isReusable && request.isIdentified,
       kind,
       rule,
@@ -162,6 +164,7 @@ export class Replay {
       secure,
       hasAuthorization,
       negotiation,
+      clientHeaders,
       isIdentified,
       head = ANY_HEAD,
     } = row;
@@ -177,7 +180,17 @@ export class Replay {
     const now = clock.monotonic();
     if (waits && row.wait)
       openWait(waits, resolved, row.wait, now).finish(waitMs ?? row.durationMs, row.bytes, weight);
-    const request = { method, host, target, secure, hasAuthorization, head, negotiation, isIdentified };
+    const request = {
+      method,
+      host,
+      target,
+      secure,
+      hasAuthorization,
+      head,
+      negotiation,
+      clientHeaders,
+      isIdentified,
+    };
     const stored = kind === 'hit' && weight > 0 ? this.#use(resolved, row) : undefined;
     const source = { kind, stored, isReusable };
     const report = (times: number, bytes: number) =>

@@ -2,7 +2,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import type { IndexVersion } from '../../../protocol/demand/watch.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { pathOf } from '../../../protocol/sites/watching.ts';
+import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex } from '../formats/indexes.ts';
 import { discard } from '../origins/bodies.ts';
@@ -92,6 +92,7 @@ export class IndexRequests {
         // The origin may have a cache of its own.
         ['cache-control', 'max-age=0'],
       ],
+      { isNamed: isNamedInWatch(site, key) },
     );
     this.count += 1;
     const request = underRules(resolved, path, [...headers, ...conditions]);

@@ -28,6 +28,7 @@ import { NOTICES_PROTOCOL, NOTICES_TOPIC, type NoticesReply } from '../../../pro
 import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
@@ -342,6 +343,12 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [NAME_PROTOCOL.request.encode([key16(1), key16(2)])],
     run: called(NAME_PROTOCOL),
+  },
+  {
+    name: 'client-headers',
+    shape,
+    seeds: [CLIENT_HEADERS_PROTOCOL.request.encode('example.net')],
+    run: called(CLIENT_HEADERS_PROTOCOL),
   },
   {
     name: 'removal',

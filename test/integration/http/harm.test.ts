@@ -42,6 +42,7 @@ const prefetch = (part: Part) =>
     source: 'plan',
     pace: async () => undefined,
     fields: part.fields,
+    clientHeaders: part.clientHeaders,
   });
 
 describe('Once', () => {

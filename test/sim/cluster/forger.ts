@@ -2,8 +2,9 @@ import type { Charter } from '../../../protocol/charter/charter.ts';
 import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
 import {
   type OfferedReplica,
-  REPLICA_OFFER,
+  offerIn,
   REPLICA_PROTOCOL,
+  replyWith,
 } from '../../../protocol/replication/messages.ts';
 import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
 import { signedWith } from '../../signatures.ts';
@@ -23,8 +24,8 @@ export type Forge = (offered: OfferedReplica) => OfferedReplica;
 export const forgeReplies = (replies: Uint8Array, forge: Forge): Uint8Array =>
   REPLICA_PROTOCOL.reply.encode(
     REPLICA_PROTOCOL.reply.decode(replies).map((reply) => {
-      const offered = typeof reply === 'string' ? undefined : REPLICA_OFFER.decode(reply);
-      return offered ? REPLICA_OFFER.encode(forge(offered)) : reply;
+      const offered = typeof reply === 'string' ? undefined : offerIn(reply);
+      return offered ? replyWith(forge(offered)) : reply;
     }),
   );
 

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { type Config, loadConfig } from '../../../node/config/config.ts';
 import type { Pop } from '../../../node/daemon/pop.ts';
+import { ownResponse } from '../../../node/http/origins/bodies.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import type { Fields } from '../../../node/http/semantics/fields.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
@@ -64,6 +65,8 @@ export class DistantCluster {
     pages: new Map<string, { readonly type: string; readonly body: string }>(),
     /** Whether a body takes a round trip for each doubling of its size. */
     startsSlowly: false,
+    /** Whether a request is allowed. Others get 404. */
+    admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
     requests: 0,
     bytes: 0,
     /** Responses that are neither read to their end nor closed. */
@@ -268,6 +271,7 @@ export class DistantCluster {
       origin.last = { pop, headers };
       await pause(origin.state === 'slow' ? 3_000 : originMs);
       if (origin.state === 'down') throw new PresageError('ORIGIN_UNREACHABLE');
+      if (!origin.admits(new Map(headers), pop)) return ownResponse(404, [], '', clock.now());
       const page = origin.pages.get(path);
       const whole =
         origin.state === 'failing' ? Buffer.alloc(0) : page ? Buffer.from(page.body) : bodyAt(path);

@@ -43,11 +43,13 @@ export class Publisher {
   fallback: File | undefined;
   readonly seen: Seen[] = [];
   readonly pops: SimulatedPop[];
+  /** Chooses a response by the headers of its request, before `files`. */
+  choose: (path: string, headers: ReadonlyMap<string, string>) => File | undefined = () => undefined;
   /** Responds in place of `files`. */
   hub: Hub | undefined;
   readonly #clock = new VirtualClock();
 
-  private constructor(count: number, site: Partial<Site>, passive?: number, epochMs = 30_000) {
+  private constructor(count: number, site: Partial<Site>, passive?: number, epochMs = 30_000, audit = 0) {
     const clock = this.#clock;
     const draws = new SeededDraws(1);
     const conditions = { loss: 0, duplicates: 0, minMs: 20, maxMs: 40, stragglers: 0 };
@@ -59,7 +61,7 @@ export class Publisher {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
-      cluster: { ...base.cluster, audit: 0 },
+      cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
     const work = new SharedWork();
@@ -89,8 +91,9 @@ export class Publisher {
     files: Readonly<Record<string, File>>,
     passive?: number,
     epochMs?: number,
+    audit?: number,
   ): Promise<Publisher> {
-    const publisher = new Publisher(count, site, passive, epochMs);
+    const publisher = new Publisher(count, site, passive, epochMs, audit);
     for (const [path, file] of Object.entries(files)) publisher.files.set(path, file);
     for (const pop of publisher.pops) void pop.start();
     await publisher.pass(8);
@@ -171,10 +174,13 @@ export class Publisher {
         const fields = Object.entries(reply.headers).map(([name, value = '']) => [name, value] as const);
         return { ...ownResponse(reply.status, [], reply.text, clock.now()), headers: fields, requestedAt };
       }
-      const file = this.files.get(path) ?? (path.startsWith('/files/') ? { body: path } : this.fallback);
+      const sent = new Map(headers);
+      const file =
+        this.choose(path, sent) ??
+        this.files.get(path) ??
+        (path.startsWith('/files/') ? { body: path } : this.fallback);
       const { body, type = 'text/plain', cacheControl = 'max-age=3600' }: File = file ?? { body: '' };
       const etag = `"${hash('sha256', body)}"`;
-      const sent = new Map(headers);
       const usual = method === 'PUT' ? 201 : sent.get('if-none-match') === etag ? 304 : 200;
       const status = file ? (file.status ?? usual) : 404;
       this.seen.push({ pop, method, path, headers: sent, status });

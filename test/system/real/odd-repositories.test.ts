@@ -80,7 +80,7 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS, 'xz'))('apt behind a redire
         ({ target, headers }) =>
           target.startsWith(`/${layout.NAME}/`) &&
           target.includes('/by-hash/') &&
-          headers['user-agent'] === 'Presage',
+          String(headers['user-agent']).endsWith('Presage'),
       );
     await expect.poll(readLists, { timeout: 60_000 }).not.toEqual([]);
 

@@ -30,14 +30,6 @@ describe('Playback', () => {
     playback.play(key('D'));
     expect(playback.list(playlist(2000, 'bcde', 'BCDE'), false)).toEqual([...'CDE']);
   });
-
-  it('guesses only after one client has requested three consecutive segments', () => {
-    const playback = new Playback();
-    const name = (number: string) => key(`h/720/v2-${number}.m4s?v=1`);
-    for (const number of ['001', '007', '008']) expect(playback.guess(name(number), 'one')).toEqual([]);
-    expect(playback.guess(name('009'), 'other')).toEqual([]);
-    expect(playback.guess(name('009'), 'one')).toEqual(['010', '011', '012'].map(name));
-  });
 });
 
 describe('LivePlaylists', () => {

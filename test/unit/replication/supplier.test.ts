@@ -18,7 +18,7 @@ import type { Replica } from '../../../protocol/replica.ts';
 import { particularPart } from '../../../protocol/replica.ts';
 import {
   NAME_PROTOCOL,
-  REPLICA_OFFER,
+  offerIn,
   REPLICA_PROTOCOL,
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
@@ -153,7 +153,7 @@ afterEach(async () => {
 const request = async (from: PopId, ...requests: ReplicaRequest[]) =>
   REPLICA_PROTOCOL.reply
     .decode(await ask(from, 'replica', REPLICA_PROTOCOL.request.encode(requests)))
-    .map((reply) => (typeof reply === 'string' ? reply : REPLICA_OFFER.decode(reply)));
+    .map((reply) => (typeof reply === 'string' ? reply : offerIn(reply)));
 const newest = { key16, variant: undefined };
 
 describe('serveReplicas', () => {

@@ -2,11 +2,10 @@ import type { Site } from '../../../../protocol/charter/charter.ts';
 import { KEY_MAX } from '../../../../protocol/replication/messages.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { Fields } from '../../semantics/fields.ts';
-import { ADDRESS_FIELD, isDropped, NARROWING } from '../../semantics/request-fields.ts';
+import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../../semantics/request-fields.ts';
 
 /** Fields that the client's PoP adds. A client's own are dropped. */
 const ADDED = new Set(['via', ADDRESS_FIELD, 'x-forwarded-host', 'x-forwarded-proto']);
-const CREDENTIALS = new Set(['authorization', 'cookie']);
 
 /** A site that verifies what PoPs send each other could not trust a shield. */
 export const usesShields = ({ shield, verify = 'none', private: isPrivate }: Site): boolean =>

@@ -233,7 +233,9 @@ export class Slicer {
     const range = isVersion(response, file) ? rangeIn(response) : undefined;
     if (range?.start === wanted.start && range.end === wanted.end)
       return { ...fetched, response: asSlice(sized(response, range)) };
-    if (CONCLUSIVE.has(status)) this.retire(file, resolved);
+    // An origin may hide a file from Presage, and still serve clients.
+    const isHidden = fill.isOwnRequest && (status === 404 || status === 410);
+    if (CONCLUSIVE.has(status) && !isHidden) this.retire(file, resolved);
     // The origin has ignored the range. Responses in progress can still be completed.
     if (range && status === 200)
       return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);

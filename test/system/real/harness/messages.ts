@@ -12,7 +12,8 @@ export const CONDITIONS = ['if-none-match', 'if-modified-since', 'if-range'];
 export const isRead = ({ method }: SeenRequest): boolean => method === 'GET' || method === 'HEAD';
 export const isWrite = (request: SeenRequest): boolean =>
   !isRead(request) && !['OPTIONS', 'PROPFIND', 'REPORT'].includes(request.method);
-export const isMarked = ({ headers }: SeenRequest): boolean => headers['user-agent'] === 'Presage';
+export const isMarked = ({ headers }: SeenRequest): boolean =>
+  /(?:^| )Presage$/.test(String(headers['user-agent']));
 
 export const pathOf = ({ target }: SeenRequest): string => decode(target.replace(/\?.*/, ''));
 export const cookiesOf = (response?: Message): string[] => response?.headers['set-cookie']?.split('\n') ?? [];

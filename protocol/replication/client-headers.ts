@@ -1,0 +1,28 @@
+import * as v from 'valibot';
+import { streamProtocol } from '../ports/streams.ts';
+import { messageCodec } from '../wire/codec.ts';
+import { text } from '../wire/schemas.ts';
+
+/** Maximum length of packed request headers, characters. */
+export const PACKED_HEADERS_MAX = 2_048;
+/** Request headers as lines of `name: value`. No signature covers them, so their user checks each line. */
+export const packedHeaders = text(PACKED_HEADERS_MAX);
+
+/** Asks a PoP for the `Replica.clientHeaders` that are usual for a host. The reply is `undefined` if it knows none. */
+export const CLIENT_HEADERS_PROTOCOL = streamProtocol({
+  name: 'client-headers',
+  id: '/presage/client-headers/1',
+  concurrency: 8,
+  request: messageCodec(
+    'client headers request',
+    text(300, 1),
+    (host: string) => host,
+    (host) => host,
+  ),
+  reply: messageCodec(
+    'client headers',
+    v.nullable(packedHeaders),
+    (packed: string | undefined) => packed ?? null,
+    (packed) => packed ?? undefined,
+  ),
+});

@@ -1,0 +1,47 @@
+import type { ServerResponse } from 'node:http';
+import { afterEach, expect, it } from 'vitest';
+import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { Part } from '../../../protocol/placement/replica-worth.ts';
+import { begin, end, get, keyOf, origin, under } from './fill-fixture.ts';
+
+afterEach(end);
+
+const FRESH = { 'cache-control': 'max-age=60' };
+
+it.each([
+  ['403', (response: ServerResponse) => response.writeHead(403, FRESH).end()],
+  ['503', (response: ServerResponse) => response.writeHead(503).end()],
+  ['a closed connection', (response: ServerResponse) => response.destroy()],
+])('A client that waits for a copy sends its own request after %s', async (_, refuse) => {
+  const joined = Promise.withResolvers<void>();
+  await begin((request, response) => {
+    if (request.headers['sec-purpose']) void joined.promise.then(() => refuse(response));
+    else response.writeHead(200, FRESH).end('file');
+  });
+  const name = { key: `127.0.0.1:${under.port}/a` as ResourceKey, key16: keyOf('/a') };
+  const copied = under.edge.copying
+    .copy(under.site, name, { source: 'plan', pace: async () => undefined })
+    .catch(() => undefined);
+  await expect.poll(() => origin.seen).toHaveLength(1);
+  const response = get('/a');
+  await expect.poll(() => under.edge.waitingSince(Number.POSITIVE_INFINITY)).toHaveLength(1);
+  joined.resolve();
+  expect(String((await response).bytes)).toBe('file');
+  expect(await copied).toBeUndefined();
+});
+
+it('HTTP threads report the headers of the clients that they serve', async () => {
+  const parts: Part[] = [];
+  await begin(
+    (_, response) =>
+      void response.writeHead(200, { ...FRESH, 'content-type': 'text/html' }).end('<img src="/a.png">'),
+    { threads: 2, deps: { prefetch: (ordered) => void parts.push(...ordered) } },
+  );
+  await get('/', { 'accept-language': 'fr' });
+  await expect
+    .poll(async () => {
+      await get('/', { 'accept-language': 'de' });
+      return parts.at(-1)?.clientHeaders;
+    })
+    .toBe(`accept-language: de\nreferer: ${under.url}/`);
+});

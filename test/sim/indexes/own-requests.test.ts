@@ -1,0 +1,156 @@
+import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import { SCANNERS } from '../../../node/http/formats/formats.ts';
+import type { Site } from '../../../protocol/charter/charter.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { addressIn } from '../cluster/operator.ts';
+import { HOST, Publisher } from './world.ts';
+
+const NOBODY = '198.51.100.1';
+const GERMAN = {
+  accept: 'text/html,*/*',
+  'accept-language': 'de',
+  'user-agent': 'Mozilla/5.0',
+  referer: 'https://search.example/?q=secret',
+  'x-request-id': '7',
+};
+
+let world: Publisher;
+// Virtual time would not wait for a module that is being loaded.
+beforeAll(() => Promise.all(Object.values(SCANNERS).map((load) => load())));
+afterEach(() => world.stop());
+
+/** The origin responds in the client's language, without Vary. */
+async function start(pops: number, site: Partial<Site> = {}, cacheControl = 'max-age=3600', audit = 0) {
+  world = await Publisher.start(pops, site, {}, undefined, undefined, audit);
+  world.choose = (path, headers) =>
+    world.files.has(path) ? undefined : { body: headers.get('accept-language') ?? 'en', cacheControl };
+}
+
+async function read(pop: number, path: string, headers: object = GERMAN, client = 1) {
+  const request = { headers: Object.entries(headers).flat(), address: addressIn(0, client) };
+  const response = await world.request(pop, path, request);
+  expect([...(response?.headers.values() ?? [])].join()).not.toMatch(/Mozilla|search/);
+  return response?.status === 200 ? String(response.body) : response?.status;
+}
+
+/** Returns what the clients of some PoPs get in a time, at one request a second. */
+async function keepReading(pops: number[], seconds: number, headers: object = GERMAN) {
+  const bodies = new Set();
+  for (let second = 1; second <= seconds; second++) {
+    for (const pop of pops) bodies.add(await read(pop, '/a', headers, second));
+    await world.pass(1);
+  }
+  return [...bodies];
+}
+
+async function copy(pop: number, path: string, options: Partial<CopyOptions> = {}): Promise<void> {
+  const { edge, sites } = world.pops[pop]!.running!;
+  const [site, key] = [sites.ofHost(HOST)!, (HOST + path) as ResourceKey];
+  const how = { source: 'plan', pace: async () => undefined, ...options } as const;
+  await Promise.all([edge.copying.copy(site, { key, key16: key16Of(key, site.secret) }, how), world.pass(2)]);
+}
+
+const ownRequests = () => world.seen.filter(({ headers }) => headers.has('sec-purpose'));
+
+function expectGermanOwnRequests(): void {
+  expect(ownRequests()).not.toEqual([]);
+  for (const { headers } of ownRequests()) {
+    expect(Object.fromEntries(headers)).toMatchObject({
+      'accept-language': 'de',
+      'user-agent': 'Mozilla/5.0 Presage',
+      referer: 'https://search.example/',
+      'x-forwarded-for': NOBODY,
+    });
+    expect(headers.has('x-request-id')).toBe(false);
+  }
+}
+
+describe('An own request asks as the clients do', () => {
+  it('in a refresh, whichever PoP makes it', async () => {
+    await start(3, {}, 'max-age=5');
+    expect(await keepReading([1, 2], 20)).toEqual(['de']);
+    expectGermanOwnRequests();
+  });
+
+  it('but not forever as the one stranger who has filled the cache', async () => {
+    await start(2, {}, 'max-age=10');
+    await read(0, '/a', { 'accept-language': 'fr' });
+    expect(await keepReading([0], 15)).toEqual(['fr', 'de']);
+    expectGermanOwnRequests();
+  });
+
+  it('in warming', async () => {
+    await start(2);
+    await keepReading([0, 1], 5);
+    world.purge('/a');
+    await world.pass(5);
+    expectGermanOwnRequests();
+  });
+
+  it('in an audit at a PoP with other clients, after a restart of the holder', async () => {
+    await start(2, { shield: 'home' }, undefined, 1);
+    await read(0, '/a');
+    await world.pass(5);
+    world.pops[0]!.crash();
+    void world.pops[0]!.start();
+    await world.pass(20);
+    await read(1, '/a', {});
+    await world.pass(2);
+    expectGermanOwnRequests();
+  });
+
+  it('in a copy at a PoP that has had no client', async () => {
+    await start(3);
+    await read(0, '/a');
+    await copy(2, '/b');
+    expectGermanOwnRequests();
+  });
+
+  it('in a prefetch, which names the page as its referrer', async () => {
+    await start(2, { prefetch: true });
+    world.files.set('/', { type: 'text/html', body: '<img src="/a.png">' });
+    world.choose = (path, headers) =>
+      path === '/'
+        ? undefined
+        : { body: headers.get('referer') === `http://${HOST}/` ? 'picture' : 'no hotlinks' };
+    await read(0, '/');
+    await world.pass(2);
+    expect(ownRequests()).toMatchObject([{ path: '/a.png' }]);
+    expect(await read(0, '/a.png')).toBe('picture');
+  });
+
+  it('except with a header that the site does not call harmless', async () => {
+    await start(2, { rules: [{ name: 'b', path: ['/b'], harmlessHeaders: ['!accept-language'] }] });
+    await read(0, '/a');
+    await copy(0, '/b');
+    expect(ownRequests().map(({ headers }) => headers.has('accept-language'))).toEqual([false]);
+  });
+});
+
+it.each([
+  [{}, {}, NOBODY],
+  [{ ownAddress: '192.0.2.7' }, {}, '192.0.2.7'],
+  [{ ownAddress: false }, {}, undefined],
+  [{ clientAddress: false }, {}, undefined],
+  [{ rules: [{ name: 'all', clientAddress: 'passed' }] }, {}, undefined],
+  [{}, { isAnnounced: true }, undefined],
+] as const)('With %j, a copy with %j states the address %s', async (site, options, address) => {
+  await start(1, site);
+  await copy(0, '/a', options);
+  expect(world.seen.map(({ headers }) => headers.get('x-forwarded-for'))).toEqual([address]);
+});
+
+it.each([302, 403, 404, 503])('A %i for own requests harms neither clients nor peers', async (status) => {
+  await start(2, { shield: 'home' }, undefined, 1);
+  world.choose = (_, headers) =>
+    headers.get('x-forwarded-for') === NOBODY
+      ? { body: '', status }
+      : { body: 'inside', cacheControl: 'max-age=6' };
+  await copy(0, '/a');
+  await keepReading([0, 1], 2);
+  expect(await world.everywhere('/a')).toEqual(new Set(['hit']));
+  expect(await keepReading([0, 1], 12)).toEqual(['inside']);
+  for (const pop of world.pops)
+    expect(pop.running!.edge.core.context.deps.cluster?.audits?.signers).toEqual([]);
+});
