@@ -5,6 +5,7 @@ import { key16OfPurge, type PurgeNotice } from '../../protocol/invalidation/purg
 import { SiteScopes } from '../../protocol/invalidation/scopes.ts';
 import { SETTLE_MS } from '../../protocol/placement/warming.ts';
 import type { Replica } from '../../protocol/replica.ts';
+import { isShadowKey } from '../../protocol/sites/tried-rules.ts';
 import {
   fileOfHead,
   SLICE_BYTES,
@@ -53,6 +54,7 @@ export class PurgeWarming {
     const { catalogue } = deps.replicas;
     const losses: Loss[] = [];
     catalogue.onPurged = (replica) => {
+      if (isShadowKey(replica.key)) return;
       const isKnown = deps.worth.warming.purged(replica.key16, deps.demand.now());
       const loss = isKnown && losses.length < WAITING_MAX && lossOf(deps, replica);
       if (loss && losses.push(loss) === 1) context.send({ type: 'lost', losses });

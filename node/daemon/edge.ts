@@ -1,5 +1,7 @@
 import type { WritePurger } from '../../actors/storage/write-purger.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
+import { shareWithoutLifetime } from '../../protocol/advice/advice.ts';
+import type { SiteRecord } from '../../protocol/advice/ledger.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
 import type { World } from '../../protocol/ports/world.ts';
 import { resourceHosts } from '../../protocol/sites/resources.ts';
@@ -22,6 +24,20 @@ import type { PopBase } from './pop-base.ts';
 
 /** Time for which a response must stay fresh to be served without being stored, demand ms. Only a stored one can be revalidated. */
 const FRESH_MS = 1_000;
+/** Share of a site's bytes without a lifetime from which the log names it. */
+const LOGGED_SHARE = 0.1;
+
+/** Logs once for each record, which lasts an hour. It names no preset, because an application looks like a file server. */
+function lifetimeLogger(log: World['log']): (site: string, record: SiteRecord) => void {
+  const logged = new WeakSet<SiteRecord>();
+  return (site, record) => {
+    const share = shareWithoutLifetime(record);
+    if (share < LOGGED_SHARE || logged.has(record)) return;
+    logged.add(record);
+    const figures = { site, percentOfBytes: Math.round(100 * share), requests: record.requests };
+    log.info('responses without a lifetime are not stored: `presage advise` shows their paths', figures);
+  };
+}
 
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 export function createEdge(
@@ -44,6 +60,7 @@ export function createEdge(
   const { fetchTimes, sizeGuesses } = pop;
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   const indexUses = new IndexUses(clock, () => pop.actors().watcher);
+  const logLifetimes = lifetimeLogger(log);
   const edge: Edge = new Edge(edgeOptions(config, name), {
     index,
     blobs,
@@ -98,7 +115,7 @@ export function createEdge(
     observe: (served) => {
       const now = clock.monotonic();
       pop.traffic.count(served, now);
-      pop.waits.count(served.site.id, served.count ?? 1, now);
+      logLifetimes(served.site.id, pop.waits.count(served.site.id, served.count ?? 1, now, served.bytes));
       // A new replica without its first request would seem worthless, and a copy unused.
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));

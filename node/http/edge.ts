@@ -223,6 +223,7 @@ export class Edge {
     this.refresher.close();
     this.#ahead.prefetcher.close();
     await this.listeners.close(graceMs, onCut);
+    await this.checks.trials.close();
     await this.fills.written();
   }
 

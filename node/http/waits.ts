@@ -1,20 +1,17 @@
-import { createHash } from 'node:crypto';
-import { type Fingerprint, NO_COOKIES, UNCHANGED } from '../../protocol/advice/evidence.ts';
+import { NO_COOKIES, UNCHANGED } from '../../protocol/advice/evidence.ts';
 import type { Entry, Wait, WaitLedger } from '../../protocol/advice/ledger.ts';
 import type { Reason } from '../../protocol/advice/reasons.ts';
+import { fingerprintOf } from '../../protocol/fingerprint.ts';
 import { hash32 } from '../../protocol/math/rendezvous.ts';
-import { bytesOf } from '../../protocol/ports/extents.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
-import { type BodySource, type Reply, readThrough } from './cache/reply.ts';
+import type { Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
+import { Recording } from './checks/samples.ts';
 import type { OpenExchange } from './exchanges.ts';
 import { type Fields, linesOf } from './semantics/fields.ts';
 import { policyOf } from './semantics/policy.ts';
 import { termsOf } from './semantics/terms.ts';
-
-/** Maximum size of a body that is hashed for a comparison, bytes. */
-const HASHED_MAX = 8 * 1024 * 1024;
 
 /** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
 export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): Reply {
@@ -25,11 +22,13 @@ export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, r
   const { compare, finish } = openWait(waits, resolved, waitOf(context, exchange, reply), clock.monotonic());
   const isConfirmed = source.kind === 'revalidated';
   if (isConfirmed) compare?.(UNCHANGED);
+  const recording = compare && !isConfirmed ? new Recording(0) : undefined;
   return {
     ...reply,
-    body: compare && !isConfirmed ? fingerprinted(body, compare) : body,
+    body: recording?.tap(body) ?? body,
     ended(sent) {
       reply.ended?.(sent);
+      if (recording?.hash) compare?.(fingerprintOf({ status: reply.status, headers: [] }, recording.hash));
       const isFetched = source.stored === undefined && !source.isCollapsed;
       finish((sent.headAt ?? clock.monotonic()) - startedAt, isFetched ? sent.bytes : 0);
     },
@@ -53,6 +52,7 @@ export function waitOf(context: Judging, exchange: OpenExchange, reply: Reply): 
     hasAuthorization,
     cookies: cookies.length === 0 ? NO_COOKIES : hash32(cookies.join('; ')),
     isCollapsed: reply.source.isCollapsed === true,
+    marker: reply.source.marker,
     userAgent: lines('user-agent')[0] ?? '',
     fields: reply.fields,
   };
@@ -64,10 +64,22 @@ export function openWait(
   wait: PlainWait,
   now: number,
 ): Entry {
-  const { reason, method, status, hasAuthorization, cookies, isCollapsed, userAgent, fields } = wait;
+  const { reason, method, status, hasAuthorization, cookies, isCollapsed, marker, userAgent, fields } = wait;
   const field = (name: string) => linesOf(fields, name).join('\n') || undefined;
   return waits.open(
-    { site: site.id, key, reason, method, status, hasAuthorization, cookies, isCollapsed, userAgent, field },
+    {
+      site: site.id,
+      key,
+      reason,
+      method,
+      status,
+      hasAuthorization,
+      cookies,
+      isCollapsed,
+      marker,
+      userAgent,
+      field,
+    },
     now,
   );
 }
@@ -81,6 +93,8 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
   if (request.hasAuthorization && !source.isReusable) return 'authorization';
   if (why === 'bypass') return detail === 'spot-check' ? 'check' : 'bypass';
   if (why === 'request') return 'reload';
+  // Only the second fetch of a URL is due to cookies.
+  if (source.marker && !source.isCollapsed) return 'cookie';
   // The fill has already judged the response.
   if (detail === 'private' || (detail === 'no-store' && request.directives.empty)) return 'no-store';
   const usual = why === 'stale' ? 'expired' : 'first';
@@ -107,24 +121,4 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
   const dependsOnCookies = overruledBy !== undefined || names.includes('cookie');
   if (hasCookie && dependsOnCookies && settings.key?.cookies === undefined) return 'cookie';
   return detail === 'size' || detail === 'framing' ? 'unstorable' : usual;
-}
-
-/** Returns a body that reports its hash once a reader has got all of it. */
-function fingerprinted(body: BodySource, report: (content: Fingerprint) => void): BodySource {
-  if (body.size !== undefined && body.size > HASHED_MAX) return body;
-  if (body.whole) {
-    report(createHash('sha256').update(body.whole).digest('hex'));
-    return body;
-  }
-  return readThrough(body, async function* (start = 0, end) {
-    const hash = createHash('sha256');
-    let bytes = 0;
-    for await (const piece of bytesOf(body.read(start, end))) {
-      bytes += piece.length;
-      if (bytes <= HASHED_MAX) hash.update(piece);
-      yield piece;
-    }
-    const isWhole = body.size === undefined ? start === 0 && end === undefined : bytes === body.size;
-    if (isWhole && bytes <= HASHED_MAX) report(hash.digest('hex'));
-  });
 }

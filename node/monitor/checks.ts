@@ -1,10 +1,13 @@
 import { isPlain } from '../../protocol/advice/path-pattern.ts';
 import type { Site } from '../../protocol/charter/charter.ts';
+import type { Rule } from '../../protocol/charter/rule.ts';
 import {
   CHECKS_PROTOCOL,
   type ChecksReport,
   type ChecksRequest,
+  COVERED_MAX,
   type Finding,
+  NAMED_MAX,
   RULES_MAX,
   type RuleReport,
 } from '../../protocol/checks/messages.ts';
@@ -72,19 +75,22 @@ export async function clusterChecks(parts: Needs, wanted: string | undefined): P
     return report?.rules.filter(({ site }) => audience.allows(site as SiteId, pop));
   };
   const reports = await Promise.all(others.map(ask));
+  const silent = others.filter((pop, at) => !reports[at] && parts.nameOf(pop) !== undefined);
   return {
-    ...summarize(sites, [
-      ...ownChecks(parts, peers.self, request).rules,
-      ...reports.flatMap((rules) => rules ?? []),
-    ]),
-    unreachable: others.flatMap((pop, at) => (reports[at] ? [] : (parts.nameOf(pop) ?? []))).sort(),
+    ...summarize(
+      sites,
+      [...ownChecks(parts, peers.self, request).rules, ...reports.flatMap((rules) => rules ?? [])],
+      (site) => silent.filter((pop) => audience.allows(site, pop)).length,
+    ),
+    unreachable: silent.flatMap((pop) => parts.nameOf(pop) ?? []).sort(),
   };
 }
 
-/** Adds up the reports of PoPs. A trial without any request has a row, too. */
+/** Adds up the reports of PoPs. A trial without any request has a row, too. `silentAt` counts the PoPs without a report. */
 export function summarize(
   sites: readonly Site[],
   reports: readonly RuleReport[],
+  silentAt: (site: Site) => number = () => 0,
 ): Omit<CheckResults, 'unreachable'> {
   const bySite = Map.groupBy(reports, ({ site }) => site);
   const byRule = ({ id }: Site, isTrial: boolean) =>
@@ -93,7 +99,7 @@ export function summarize(
     trials: sites.flatMap((site) => {
       const tried = byRule(site, true);
       return [...trialsOf(site)].map(([name, rules]) =>
-        trialRow(site.id, name, merged(tried.get(name) ?? []), untestedIn(rules)),
+        trialRow(site.id, name, rules, tried.get(name) ?? [], silentAt(site)),
       );
     }),
     spotChecks: sites
@@ -102,17 +108,50 @@ export function summarize(
   };
 }
 
-function trialRow(site: string, rule: string, results: Results, untested: string[]): RuleTrialRow {
+/** Adds up what the PoPs have compared of a trial, and what not. */
+function extentOf(rules: readonly Rule[], reports: readonly RuleReport[], silent: number) {
+  const all = reports.flatMap(({ covered }) => covered ?? []);
+  const union = (list: 'paths' | 'rules' | 'uncomparedExamples') => [
+    ...new Set(all.flatMap((one) => one[list])),
+  ];
+  // PoPs do not tell each other their URLs, so a sum would count many twice.
+  const most = (name: 'urls' | 'uncomparedUrls') => Math.max(0, ...all.map((one) => one[name]));
+  const used = union('rules');
+  const sharing =
+    rules.length > 1 ? rules.filter((rule) => 'lifetime' in rule || 'stripCookies' in rule) : [];
+  return {
+    urls: most('urls'),
+    pops: all.filter(({ urls }) => urls > 0).length,
+    paths: union('paths').sort().slice(0, COVERED_MAX),
+    uncomparedUrls: most('uncomparedUrls'),
+    uncomparedExamples: union('uncomparedExamples').slice(0, NAMED_MAX),
+    uncomparedRules: sharing.map(({ name }) => name).filter((name) => !used.includes(name)),
+    missingPops: silent + reports.length - all.length,
+    untested: untestedIn(rules),
+  };
+}
+
+function trialRow(
+  site: string,
+  rule: string,
+  rules: readonly Rule[],
+  reports: readonly RuleReport[],
+  silent: number,
+): RuleTrialRow {
+  const results = merged(reports);
   const { counts, findings } = results;
-  const verdict = verdictOf(results, untested);
+  const extent = extentOf(rules, reports, silent);
+  const verdict = verdictOf(results, extent.uncomparedUrls + extent.missingPops > 0);
   const end = 'remove `trial = true`, or `--trial on`';
-  const doubt = untested.length > 0 ? `A trial cannot test ${untested.join(', ')}. ` : '';
   const advice: Record<Verdict, string> = {
-    wrong: `${doubt}Do not switch it on, unless you want these differences. Correct it; the trial then starts again.`,
-    'not-proven': `${doubt}Switch it on only if you know that visitors may share these responses.`,
+    wrong: 'Do not switch it on, unless you want these differences. Correct it; the trial then starts again.',
+    'not-proven':
+      counts.different + extent.uncomparedUrls > 0
+        ? 'Leave these paths out, unless you know that visitors may share their responses.'
+        : 'Ask again when all PoPs are reachable and upgraded: their clients may get other responses.',
     early: `Keep the trial running: it needs ${PROOFS - counts.compared} more comparisons.`,
     outdated: `Clients would get old content. Shorten the lifetime, or purge after each change; if it does no harm, ${end}.`,
-    safe: `It has earned its place, if your site's logins and edits took place meanwhile. To switch it on, ${end}.`,
+    safe: `This holds for the compared paths, and for the visitors, logins and edits of the trial. To switch it on, ${end}.`,
   };
   return {
     site,
@@ -120,7 +159,7 @@ function trialRow(site: string, rule: string, results: Results, untested: string
     verdict,
     advice: advice[verdict],
     ...counts,
-    untested,
+    ...extent,
     findings: findings.map(findingRow),
   };
 }

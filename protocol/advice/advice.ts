@@ -1,5 +1,5 @@
 import type { Cost, Group, SiteRecord } from './ledger.ts';
-import { patternsFor } from './path-pattern.ts';
+import { patternsFor, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
 import { type Kind, type Software, TRAIT_NAMES, type Trait } from './software.ts';
 
@@ -46,6 +46,7 @@ export type Proposal = { readonly cost: Cost } & (
     }
   | { readonly kind: 'headers'; readonly names: readonly string[] }
   | { readonly kind: 'reload'; readonly path: readonly string[] }
+  | { readonly kind: 'cookies'; readonly path: readonly string[] }
   | {
       readonly kind: 'lifetime';
       readonly content: Kind;
@@ -76,10 +77,13 @@ export function whyLittleIsStored(record: SiteRecord): Reason | undefined {
   return reasons.sort(([, a], [, b]) => costOf(b).requests - costOf(a).requests)[0]?.[0];
 }
 
+/** Returns the share of a site's bytes that were passed on for want of a lifetime, 0 … 1. It is 0 after only a few requests. */
+export const shareWithoutLifetime = ({ requests, bytes, bytesWithoutLifetime }: SiteRecord): number =>
+  requests < REQUESTS_MIN ? 0 : Math.min(1, bytesWithoutLifetime / (bytes || 1));
+
 /**
- * Returns the changes that would save most, in the order of their waiting time. No proposed rule overrules the origin:
- * equal responses to guests do not show that a private page may be shared. Nor does one remove cookies: the login that
- * needs them may happen at another PoP, or tomorrow.
+ * Returns the changes that are worth a trial, in the order of their waiting time. None is proven: the visitor who gets
+ * another response may use another PoP. No proposed rule overrules the origin.
  */
 export function propose(
   record: SiteRecord,
@@ -92,6 +96,7 @@ export function propose(
   const proposals = groups.flatMap((group) =>
     covered.includes(group) ? [] : rulesFor(group, record.traits),
   );
+  proposals.push(...groups.flatMap((group) => withoutCookies(group, groups)));
   if (preset && covered.length > 0) {
     const isLost = (name: string) => preset === 'wordpress' && !WORDPRESS_COOKIE.test(name);
     proposals.unshift({
@@ -106,6 +111,22 @@ export function propose(
   if (harmless.size > 0 && !site.listsHeaders && preset !== 'cargo' && preset !== 'nextjs')
     proposals.push({ kind: 'headers', names: [...harmless.keys()].sort(), cost: costOf(harmless.values()) });
   return proposals.sort((a, b) => b.cost.waitMs - a.cost.waitMs);
+}
+
+/** Proposes `stripCookies` for files that were the same without cookies, unless a similar one was different or personal. */
+function withoutCookies(group: Group, all: readonly Group[]): Proposal[] {
+  const { pattern, markers } = group;
+  if (!pattern || markers.matched.size === 0) return [];
+  const similar = all.filter(
+    (other) => other.pattern && printPattern(other.pattern) === printPattern(pattern),
+  );
+  if (
+    similar.some((one) => one.markers.hasDiffered || one.reason === 'no-store' || one.reason === 'set-cookie')
+  )
+    return [];
+  return [
+    { kind: 'cookies', path: patternsFor([...markers.matched], pattern.ending), cost: costOf([group]) },
+  ];
 }
 
 const isHelpedByPreset = ({ reason }: Group): boolean => ['no-lifetime', 'reload', 'cookie'].includes(reason);

@@ -1,3 +1,4 @@
+import { areSame, type Fingerprint } from '../fingerprint.ts';
 import { hash32 } from '../math/rendezvous.ts';
 import type { Kind } from './software.ts';
 
@@ -9,8 +10,8 @@ const IDLE_MS = 600_000;
 const EAGER_FETCHES = 4;
 const PAUSE_MS = 5_000;
 
-/** The hash of a complete body, or `UNCHANGED` if the origin has confirmed the stored one. */
-export type Fingerprint = string | typeof UNCHANGED;
+/** A response with the hash of its whole body, or `UNCHANGED` if the origin has confirmed the stored one. */
+export type Content = Fingerprint | typeof UNCHANGED;
 export const UNCHANGED = Symbol('unchanged');
 
 /** The cookies of a request without any. */
@@ -40,7 +41,7 @@ interface Probe extends Finding {
   readonly cookies: number;
   lastAt: number;
   fetches: number;
-  content: Fingerprint | undefined;
+  content: Content | undefined;
 }
 
 /** Compares repeated fetches of a few URLs. Times are monotonic ms. */
@@ -57,7 +58,7 @@ export class Evidence {
   }
 
   /** Returns the receiver of this fetch's fingerprint, or undefined if the fetch need not be compared. */
-  sample(sampled: Sampled, now: number): ((content: Fingerprint) => void) | undefined {
+  sample(sampled: Sampled, now: number): ((content: Content) => void) | undefined {
     const probe = this.#probeOf(sampled, now);
     if (!probe) return undefined;
     if (sampled.subject?.kind !== probe.subject?.kind) probe.subject = undefined;
@@ -68,7 +69,10 @@ export class Evidence {
     probe.fetches += 1;
     probe.lastAt = now;
     return (content) => {
-      if (content === UNCHANGED || content === probe.content) {
+      if (
+        content === UNCHANGED ||
+        (typeof probe.content === 'object' && areSame(content, probe.content, 'body'))
+      ) {
         this.equal += 1;
         this.stableMs = Math.max(this.stableMs, now - probe.firstAt);
         probe.isRepeated ||= canProve;

@@ -1,9 +1,10 @@
 import type { SiteId } from '../ids.ts';
 import { UNKEYED_FIELD } from '../replica.ts';
-import { Evidence, type Fingerprint, NO_COOKIES } from './evidence.ts';
+import { type Content, Evidence, NO_COOKIES } from './evidence.ts';
 import { isPlain, type PathPattern, patternOf, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
 import {
+  isFile,
   kindOf,
   reveals,
   type Seen,
@@ -23,6 +24,8 @@ const GROUPS_MAX = 1_024;
 const COOKIES_MAX = 32;
 /** Maximum number of names of unknown request headers that the record of a site keeps. */
 const HEADERS_MAX = 32;
+/** Maximum number of paths with a matching marker that a group keeps. */
+const MATCHED_MAX = 16;
 /** The name in a line of Set-Cookie, if it stands only for itself in a rule. */
 const COOKIE_NAME = /^[\w.-]{1,64}(?==)/gm;
 
@@ -36,6 +39,8 @@ export interface Wait extends Omit<Seen, 'path'> {
   readonly cookies: number;
   /** Whether it shares the fetch of another request, which is then no repeated fetch. */
   readonly isCollapsed: boolean;
+  /** Set if the URL was fetched again without cookies, and compared with its first response. */
+  readonly marker?: 'matched' | 'differed' | undefined;
 }
 
 export interface Cost {
@@ -55,6 +60,8 @@ export interface Group extends Cost {
   /** Successful responses by the software that they reveal. */
   readonly signs: Map<Software, number>;
   withCookies: number;
+  /** Some of the files that were the same without cookies, and whether any response was not. */
+  readonly markers: { readonly matched: Set<string>; hasDiffered: boolean };
 }
 
 /** The requests of one site since `since`, monotonic ms. */
@@ -62,6 +69,11 @@ export interface SiteRecord {
   readonly since: number;
   /** All requests, hits included. */
   requests: number;
+  /** Body bytes for clients, and those of them that were passed on for want of a lifetime. */
+  bytes: number;
+  bytesWithoutLifetime: number;
+  /** Second fetches of files that were the same without cookies. */
+  cookieRefetches: number;
   readonly groups: Map<string, Group>;
   /** These two also cover the time before `since`, because a login or a write can be rare. */
   readonly traits: Set<Trait>;
@@ -74,7 +86,7 @@ export interface SiteRecord {
 /** The entry of one wait. */
 export interface Entry {
   /** Receives the fingerprint of the whole body. Undefined if it is not needed. */
-  readonly compare: ((content: Fingerprint) => void) | undefined;
+  readonly compare: ((content: Content) => void) | undefined;
   /** `requests` is the number of similar waits for which this one stands; 1 by default. */
   finish(waitMs: number, bytes: number, requests?: number): void;
 }
@@ -85,9 +97,12 @@ export class WaitLedger {
   readonly #previous = new Map<SiteId, SiteRecord>();
   #groups = 0;
 
-  /** Counts requests, whether or not they waited. */
-  count(site: SiteId, requests: number, now: number): void {
-    this.#recordOf(site, now).requests += requests;
+  /** Counts requests of `bytes` each, whether or not they waited. Returns the record that has them. */
+  count(site: SiteId, requests: number, now: number, bytes = 0): SiteRecord {
+    const record = this.#recordOf(site, now);
+    record.requests += requests;
+    record.bytes += requests * bytes;
+    return record;
   }
 
   open(wait: Wait, now: number): Entry {
@@ -98,6 +113,7 @@ export class WaitLedger {
     const record = this.#recordOf(wait.site, now);
     learn(record, seen);
     const group = this.#groupOf(record, reason, path);
+    noteMarker(record, group, wait, seen);
     const software = status < 300 ? signOf(group, seen) : undefined;
     const hasCookie = cookies !== NO_COOKIES;
     const costs = [group, ...unkeyedCosts(record, seen)];
@@ -109,6 +125,8 @@ export class WaitLedger {
           cost.waitMs += requests * waitMs;
           cost.bytes += requests * bytes;
         }
+        if (reason === 'no-lifetime' || reason === 'no-cache')
+          record.bytesWithoutLifetime += requests * bytes;
         if (hasCookie) group.withCookies += requests;
         if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + requests);
       },
@@ -135,7 +153,17 @@ export class WaitLedger {
     this.forget(site);
     if (known && now < known.since + RECORD_MS + OVERLAP_MS) this.#previous.set(site, known);
     const { traits = new Set<Trait>(), cookies = new Set<string>() } = known ?? {};
-    const record = { since: now, requests: 0, groups: new Map(), traits, cookies, headers: new Map() };
+    const record = {
+      since: now,
+      requests: 0,
+      bytes: 0,
+      bytesWithoutLifetime: 0,
+      cookieRefetches: 0,
+      groups: new Map(),
+      traits,
+      cookies,
+      headers: new Map(),
+    };
     this.#current.set(site, record);
     return record;
   }
@@ -157,6 +185,7 @@ export class WaitLedger {
       waitMs: 0,
       bytes: 0,
       withCookies: 0,
+      markers: { matched: new Set<string>(), hasDiffered: false },
     };
     groups.set(idOf(pattern), group);
     this.#groups += 1;
@@ -174,6 +203,15 @@ function learn({ traits, cookies }: SiteRecord, seen: Seen): void {
   for (const trait of TRAIT_NAMES) if (!traits.has(trait) && reveals(seen, trait)) traits.add(trait);
   for (const name of seen.field('set-cookie')?.match(COOKIE_NAME) ?? [])
     if (cookies.size < COOKIES_MAX) cookies.add(name);
+}
+
+function noteMarker(record: SiteRecord, { markers }: Group, { marker, isCollapsed }: Wait, seen: Seen): void {
+  markers.hasDiffered ||= marker === 'differed';
+  if (marker !== 'matched' || isCollapsed || !isFile(seen)) return;
+  record.cookieRefetches += 1;
+  // A substring would keep the whole request in memory.
+  if (markers.matched.size < MATCHED_MAX && isPlain(seen.path))
+    markers.matched.add(structuredClone(seen.path));
 }
 
 function unkeyedCosts({ headers }: SiteRecord, { field }: Seen): Cost[] {

@@ -25,7 +25,8 @@ export const REASONS = {
   },
   cookie: {
     why: 'the responses may depend on the cookies of the client',
-    remedy: 'Name the cookies that matter in `key.cookies` of a rule; `[]` removes all.',
+    remedy:
+      'Where cookies do not matter, set `stripCookies = true` in a rule. Otherwise name them in `key.cookies`.',
   },
   authorization: {
     why: 'the requests carry credentials',

@@ -86,6 +86,10 @@ export function kindOf({ path, field }: Seen): Kind | undefined {
   return isPackage(path) ? 'package' : undefined;
 }
 
+/** Whether a response is neither a page nor data, which a login may change without changing their length. */
+export const isFile = ({ path, field }: Seen): boolean =>
+  /\.\w+$/.test(path) && !isType(field, /html|json|\/xml/i);
+
 const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
 /** Statuses with which a web server refuses the writes of scanners. */
 const UNSUPPORTED = new Set([404, 405, 501]);

@@ -16,6 +16,7 @@ import {
   SHARING_RULES,
   type Validity,
 } from '../replica.ts';
+import { isShadowKey } from '../sites/tried-rules.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../slices.ts';
 import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
@@ -212,7 +213,7 @@ export class Catalogue {
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
     if (!this.#freeSpace(response, id, now, draft)) return draft;
-    const version = this.#isUnannounced(response, id)
+    const version = this.#isUnannounced({ key, body, source }, id)
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
     const replica: Replica = {
@@ -270,11 +271,11 @@ export class Catalogue {
 
   /**
    * Whether a replica is stored without announcing it. This applies to small responses once many versions are known:
-   * most are requested only once, and peers find them at the home PoP of the key.
+   * most are requested only once, and peers find them at the home PoP of the key. A shadow has no home PoP.
    */
-  #isUnannounced({ body, source }: Pick<Replica, 'body' | 'source'>, id: VariantId): boolean {
+  #isUnannounced({ key, body, source }: Pick<Replica, 'key' | 'body' | 'source'>, id: VariantId): boolean {
     if (body === undefined || source !== 'client' || this.versions.get(id)) return false;
-    return this.versions.size >= ANNOUNCED_VERSIONS;
+    return this.versions.size >= ANNOUNCED_VERSIONS && !isShadowKey(key);
   }
 
   /** Freshens a replica after a 304. Returns undefined if it was deleted, replaced or purged during the request. */

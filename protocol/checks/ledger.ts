@@ -1,11 +1,9 @@
-import { patternOf, printPattern } from '../advice/path-pattern.ts';
 import { BoundedMap } from '../bounded-map.ts';
-import { withoutQuery } from '../sites/ruling.ts';
+import { addFew, Coverage, exampleOf, patternOfTarget } from './coverage.ts';
 import {
   type Cause,
   type Counts,
   countsOf,
-  EXAMPLE_LENGTH_MAX,
   FINDINGS_MAX,
   type Finding,
   NAMED_MAX,
@@ -48,20 +46,10 @@ interface Entry extends Seen {
   problemUntil: number;
 }
 
-export const patternOfTarget = (target: string): string => printPattern(patternOf(withoutQuery(target)));
-
-/** Longer values of parameters may be secrets. */
-const exampleOf = (target: string): string =>
-  target.replace(/(?<=[?&])([^=&]*=)?[^=&]{9,}=*(?=&|$)/g, '$1*').slice(0, EXAMPLE_LENGTH_MAX);
-
-function addFew(set: Set<string>, values: readonly string[], max = NAMED_MAX): void {
-  // A substring would keep the whole request in memory.
-  for (const value of values) if (set.size < max) set.add(structuredClone(value));
-}
-
 /** What the comparisons have shown about one rule. Times are monotonic ms. */
 export class RuleRecord {
   readonly counts: Counts = countsOf(() => 0);
+  readonly coverage = new Coverage();
   readonly #entries = new Map<string, Entry>();
   /** Comparisons in which the request made no difference, by pattern and trait. */
   readonly #harmless = new BoundedMap<string, number>(512);
@@ -73,6 +61,10 @@ export class RuleRecord {
       this.counts.different += 1;
       this.#enter(compared, cause);
     }
+    this.#noteHarmless(compared, cause);
+  }
+
+  #noteHarmless(compared: Compared, cause: Cause | undefined): void {
     if (cause === 'request' || cause === 'unknown') return;
     const pattern = patternOfTarget(compared.target);
     for (const trait of compared.traits)
@@ -85,6 +77,7 @@ export class RuleRecord {
     entry.responses -= 1;
     if (entry.responses <= 0) this.#entries.delete(`unknown ${entry.pattern}`);
     this.#enter(compared, cause);
+    this.#noteHarmless(compared, cause);
   }
 
   /**
@@ -190,6 +183,7 @@ export class CheckLedger {
       ...subject,
       counts: { ...record.counts },
       findings: record.findings(now),
+      ...(subject.isTrial && { covered: record.coverage.report() }),
     }));
   }
 

@@ -2,7 +2,6 @@ import * as v from 'valibot';
 import { amount, mapCodec } from '../monitoring/messages.ts';
 import { streamProtocol } from '../ports/streams.ts';
 import { rows, text } from '../wire/schemas.ts';
-import { PART_LENGTH_MAX } from './prints.ts';
 import { TRAIT_LENGTH_MAX } from './traits.ts';
 
 /**
@@ -22,6 +21,9 @@ export const RULES_MAX = 256;
 export const FINDINGS_MAX = 12;
 export const NAMED_MAX = 3;
 export const EXAMPLE_LENGTH_MAX = 200;
+export const PART_LENGTH_MAX = 64;
+/** Maximum numbers of the patterns, and of the rules, that a trial names as compared. */
+export const COVERED_MAX = 24;
 
 const finding = v.object({
   cause: v.picklist(CAUSES),
@@ -36,7 +38,7 @@ const finding = v.object({
 export type Finding = v.InferOutput<typeof finding>;
 
 /** See the result of the RPC method `checks`. */
-const counts = v.object({
+const counts1 = v.object({
   requests: amount,
   compared: amount,
   uncompared: amount,
@@ -47,6 +49,14 @@ const counts = v.object({
   savedBytes: amount,
   lostHits: amount,
 });
+const counts = v.object({
+  ...counts1.entries,
+  comparedHits: amount,
+  unstorable: amount,
+  refused: amount,
+  skipped: amount,
+  originRequests: amount,
+});
 export type Counts = v.InferOutput<typeof counts>;
 
 export const countsOf = (countOf: (name: keyof Counts) => number): Counts =>
@@ -54,13 +64,28 @@ export const countsOf = (countOf: (name: keyof Counts) => number): Counts =>
     Object.keys(counts.entries).map((name) => [name, countOf(name as keyof Counts)]),
   ) as Counts;
 
-const ruleReport = v.object({
+const covered = v.object({
+  urls: amount,
+  paths: rows(text(64), COVERED_MAX),
+  rules: rows(text(128), COVERED_MAX),
+  uncomparedUrls: amount,
+  uncomparedExamples: rows(text(EXAMPLE_LENGTH_MAX), NAMED_MAX),
+});
+export type Covered = v.InferOutput<typeof covered>;
+
+const ruleReport1 = v.object({
   site: text(64),
   /** Empty for the responses that the origin's own headers let Presage share. */
   rule: text(128),
   isTrial: v.boolean(),
-  counts,
+  counts: counts1,
   findings: rows(finding, FINDINGS_MAX),
+});
+const ruleReport = v.object({
+  ...ruleReport1.entries,
+  counts,
+  /** Absent for spot checks, and from releases whose trials have no shadows. */
+  covered: v.exactOptional(covered),
 });
 export type RuleReport = v.InferOutput<typeof ruleReport>;
 
@@ -70,10 +95,33 @@ export type ChecksRequest = v.InferOutput<typeof checksRequest>;
 const checksReport = v.object({ rules: rows(ruleReport, RULES_MAX) });
 export type ChecksReport = v.InferOutput<typeof checksReport>;
 
-export const CHECKS_PROTOCOL = streamProtocol<ChecksRequest, ChecksReport>({
+const REPLY_1 = mapCodec(
+  'checks reply',
+  v.object({ rules: rows(ruleReport1, RULES_MAX) }),
+  16_384 * RULES_MAX,
+  512 * RULES_MAX,
+);
+
+/** Its readers ignore the keys that they do not know. */
+const CHECKS_PROTOCOL_1 = streamProtocol<ChecksRequest, ChecksReport>({
   name: 'checks',
   id: '/presage/checks/1',
   concurrency: 4,
   request: mapCodec('checks request', checksRequest, 512),
-  reply: mapCodec('checks reply', checksReport, 16_384 * RULES_MAX, 512 * RULES_MAX),
+  reply: {
+    ...REPLY_1,
+    decode: (bytes) => ({
+      rules: REPLY_1.decode(bytes).rules.map((rule) => ({
+        ...rule,
+        counts: { ...countsOf(() => 0), ...rule.counts },
+      })),
+    }),
+  },
+});
+
+export const CHECKS_PROTOCOL = streamProtocol<ChecksRequest, ChecksReport>({
+  ...CHECKS_PROTOCOL_1,
+  id: '/presage/checks/2',
+  reply: mapCodec('checks reply', checksReport, 24_576 * RULES_MAX, 640 * RULES_MAX),
+  older: [CHECKS_PROTOCOL_1],
 });

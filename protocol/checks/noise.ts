@@ -1,9 +1,20 @@
-import { type Print, partsBetween } from './prints.ts';
+import { differences, type Fingerprint } from '../fingerprint.ts';
+import { PART_LENGTH_MAX } from './messages.ts';
 
 /** A response with its decoded body, one character for each byte. */
 export interface Sample {
-  readonly print: Print;
+  readonly fingerprint: Fingerprint;
+  /** Whether the rules would let other clients have it. */
+  readonly isShareable: boolean;
   readonly text: string;
+}
+
+/** Returns the parts in which two responses differ for a client: `status`, `body`, `privacy`, or names of headers. */
+export function partsBetween(a: Omit<Sample, 'text'>, b: Omit<Sample, 'text'>): string[] {
+  const parts = differences(a.fingerprint, b.fingerprint, 'content').map((part) =>
+    part.slice(0, PART_LENGTH_MAX),
+  );
+  return a.isShareable === b.isShareable || parts[0] === 'status' ? parts : [...parts, 'privacy'];
 }
 
 /** Names of values that each visitor must have for themselves. A nonce or a clock has none of them. */
@@ -23,7 +34,7 @@ export class Noise {
 
   constructor(base: Sample, other: Sample = base) {
     this.#base = base;
-    this.parts = partsBetween(base.print, other.print);
+    this.parts = partsBetween(base, other);
     if (!this.parts.includes('body')) return;
     const words = wordsOf(other);
     const isAligned = words.length === this.#words.length;
@@ -47,7 +58,7 @@ export class Noise {
 
   /** Returns the further parts in which a response differs from the base. Words that repeat one of `echoes` do not count. */
   beyond(sample: Sample, echoes: readonly string[] = []): string[] {
-    return partsBetween(this.#base.print, sample.print).filter((part) =>
+    return partsBetween(this.#base, sample).filter((part) =>
       part === 'body' ? !this.#explains(sample, echoes) : !this.parts.includes(part),
     );
   }
@@ -55,6 +66,8 @@ export class Noise {
   #explains(sample: Sample, echoes: readonly string[]): boolean {
     const positions = this.#positions;
     if (!positions) return true;
+    // A body that was too large has no text.
+    if (sample.text === '') return false;
     if (positions.size === 0 && echoes.length === 0) return false;
     const words = wordsOf(sample);
     const isExcused = (word: string, at: number) =>

@@ -19,7 +19,7 @@ export type Verdict = (typeof VERDICTS)[number];
 
 export type Results = Pick<RuleReport, 'counts' | 'findings'>;
 
-/** Settings whose effect shows in the responses to unchanged requests, or that change no content. */
+/** Settings whose effect shows in a shadow, or that change no content. */
 const TESTED: readonly SettingName[] = [
   'lifetime',
   'ignore',
@@ -29,7 +29,8 @@ const TESTED: readonly SettingName[] = [
   'location',
   'compress',
   'harmlessHeaders',
-  'staleIfError',
+  'maxLifetime',
+  'stripCookies',
   'originTimeout',
 ];
 
@@ -45,7 +46,7 @@ export const byGravity = (a: Finding, b: Finding): number =>
 /** Adds up the results of several PoPs for one rule. */
 export function merged(all: readonly Results[]): Results {
   const groups = Map.groupBy(
-    all.flatMap((one) => one.findings).sort(byGravity),
+    withoutChance(all.flatMap((one) => one.findings)),
     ({ cause, pattern }) => cause + pattern,
   );
   const findings = [...groups.values()].flatMap((group) => {
@@ -57,7 +58,7 @@ export function merged(all: readonly Results[]): Results {
   });
   return {
     counts: countsOf((name) => all.reduce((sum, { counts }) => sum + counts[name], 0)),
-    findings: withoutChance(findings).slice(0, FINDINGS_MAX),
+    findings: findings.sort(byGravity).slice(0, FINDINGS_MAX),
   };
 }
 
@@ -66,18 +67,21 @@ const withoutChance = (findings: readonly Finding[]): Finding[] =>
   findings
     .map((one): Finding => {
       const isNoisy = findings.some(({ cause, pattern }) => cause === 'random' && pattern === one.pattern);
-      return one.cause === 'request' && !one.isProblem && isNoisy && String(one.parts) === 'body'
-        ? { ...one, cause: 'unknown' }
+      return (one.cause === 'request' || one.cause === 'unknown') &&
+        !one.isProblem &&
+        isNoisy &&
+        String(one.parts) === 'body'
+        ? { ...one, cause: 'random', traits: [] }
         : one;
     })
     .sort(byGravity);
 
-export function verdictOf({ counts, findings }: Results, untested: readonly string[]): Verdict {
+/** `hasGaps`: a URL that the rule would have served was never compared, or a PoP takes no part. */
+export function verdictOf({ counts, findings }: Results, hasGaps: boolean): Verdict {
   const has = (...causes: Cause[]) => findings.some(({ cause }) => causes.includes(cause));
   if (has('request', 'token', 'rule')) return 'wrong';
-  if (has('random', 'unknown') || untested.length > 0) return 'not-proven';
-  if (has('time')) return 'outdated';
-  if (counts.uncompared > Math.max(PROOFS, counts.compared)) return 'not-proven';
+  if (has('random', 'unknown') || hasGaps) return 'not-proven';
+  if (counts.different > 0) return 'outdated';
   return counts.compared < PROOFS ? 'early' : 'safe';
 }
 
@@ -85,18 +89,18 @@ export function verdictOf({ counts, findings }: Results, untested: readonly stri
 export function ruleAgainst({ cause, traits }: Finding, path: readonly string[]): string | undefined {
   const where = path.length > 0 ? `path = ${JSON.stringify(path).replaceAll('","', '", "')}, ` : '';
   if (cause === 'request' && traits.length > 0) return `{ ${where}${remedyFor(traits)} }`;
-  return where && (cause === 'token' || cause === 'random') ? `{ ${where}bypass = true }` : undefined;
+  return where && ['request', 'token', 'random'].includes(cause) ? `{ ${where}bypass = true }` : undefined;
 }
 
 /** Completes "the responses …". */
 export function describeCause({ cause, traits }: Pick<Finding, 'cause' | 'traits'>): string {
   const named = traits.map((trait) => `the ${trait}`).join(' or ');
   return {
-    request: `depend on ${named || 'the request'}`,
+    request: `depend on ${named || "the client's address, or another part of the request"}`,
     token: 'have a token that is new each time',
     rule: 'are replaced by the rule, or lose their cookie',
-    random: 'differ between equal requests, as with a token, a clock or an A/B test',
-    unknown: `differ, perhaps because of ${named ? `${named}, or ` : ''}an edit`,
+    random: 'differ between equal requests, as with a token, a clock, an A/B test or content by address',
+    unknown: `differ, perhaps because of ${named ? `${named}, ` : ''}the client's address or an edit`,
     time: 'were out of date',
   }[cause];
 }

@@ -4,6 +4,7 @@ import type { NoticeKind } from '../notices/notice.ts';
 import { highest } from '../ports/limits.ts';
 import { fetchersOf, type PurgeFence, type Validity } from '../replica.ts';
 import { plainSpelling } from '../sites/spellings.ts';
+import { withoutShadow } from '../sites/tried-rules.ts';
 import { sliceOf } from '../slices.ts';
 import { PurgeBudget } from './budget.ts';
 import {
@@ -318,7 +319,8 @@ export class PurgeSet implements NoticeKind<Purge> {
     if (!site) return { key, site, scopes: [key16] };
     const slice = sliceOf(key);
     const name = slice?.file.key ?? key;
-    const plain = plainSpelling(name) === name ? undefined : plainSpelling(name);
+    const spelled = plainSpelling(withoutShadow(name));
+    const plain = spelled === name ? undefined : spelled;
     const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
     if (!slice) return { key, plain, site, scopes: [key16, ...others] };
     const file = key16Of(name, site.secret);

@@ -6,6 +6,7 @@ import type { Key16, PopId, ResourceKey, SiteId } from '../ids.ts';
 import { hash32 } from '../math/rendezvous.ts';
 import { type EntrySummary, SPARE, tagOf } from '../ports/entries.ts';
 import type { Replica } from '../replica.ts';
+import { isShadowKey } from '../sites/tried-rules.ts';
 import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../slices.ts';
 import { ClusterDemand } from './cluster-demand.ts';
 import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
@@ -592,6 +593,11 @@ export class ReplicaWorth {
 
   stored(replica: Replica, now: number): void {
     const { key, key16, size, site, source, status } = replica;
+    // A shadow never has demand, so once it is tracked it has no worth, and is evicted first.
+    if (isShadowKey(key)) {
+      this.#use(key16, size, site);
+      return;
+    }
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(site, key, fileOfHead(replica)?.size ?? size);
     const resource = this.#use(key16, size, site);
     this.#storedAt[resource] = now;

@@ -1,28 +1,7 @@
-import { CLEARED_FIELD, type Replica } from '../replica.ts';
+import { areSame, type Fingerprint, fingerprintOf } from '../fingerprint.ts';
+import type { Replica } from '../replica.ts';
 import { HEAD_STATUS } from '../slices.ts';
 
-/** Fields that differ between two fetches of the same response. `expiresAlike` compares Expires. */
-export const PER_REQUEST: ReadonlySet<string> = new Set([
-  CLEARED_FIELD,
-  'age',
-  'cache-status',
-  'cf-cache-status',
-  'cf-ray',
-  'date',
-  'expires',
-  'server-timing',
-  'via',
-  'x-amz-cf-id',
-  'x-amz-cf-pop',
-  'x-amz-id-2',
-  'x-amz-request-id',
-  'x-cache',
-  'x-guploader-uploadid',
-  'x-ms-request-id',
-  'x-request-id',
-  'x-runtime',
-  'x-varnish',
-]);
 /** Allowance for HTTP dates, which have whole seconds, and for the time on the network, ms. */
 const DATE_SLACK_MS = 5_000;
 
@@ -31,13 +10,13 @@ type Response = Pick<Replica, 'variant' | 'status' | 'headers' | 'content' | 'si
 const fieldOf = ({ headers }: Pick<Replica, 'headers'>, name: string): string | undefined =>
   headers.find(([each]) => each === name)?.[1];
 
-function canonicalForm({ variant, status, headers, content, size, tags }: Response): string {
-  // The sort is stable, because the order of lines with the same name matters.
-  const fields = headers
-    .filter(([name]) => !PER_REQUEST.has(name))
-    .sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
-  return JSON.stringify([variant, status, content, size, [...tags].sort(), fields]);
-}
+/** What a signer states besides the response itself. */
+const claimsOf = ({ variant, status, size, tags }: Response): string =>
+  JSON.stringify([variant, status, size, tags.toSorted()]);
+
+/** The head of a sliced file has all headers of the file, although its status is that of a range. */
+const fingerprintOfReplica = ({ status, headers, content }: Response): Fingerprint =>
+  fingerprintOf({ status: status === HEAD_STATUS ? 200 : status, headers }, content);
 
 /** Whether Expires is the same time in both responses, or equally long after Date. */
 function expiresAlike(a: Response, b: Response): boolean {
@@ -50,7 +29,9 @@ function expiresAlike(a: Response, b: Response): boolean {
 
 /** Whether two fetches returned the same status, body and fields. */
 export const isSameResponse = (a: Response, b: Response): boolean =>
-  canonicalForm(a) === canonicalForm(b) && expiresAlike(a, b);
+  claimsOf(a) === claimsOf(b) &&
+  areSame(fingerprintOfReplica(a), fingerprintOfReplica(b), 'replica') &&
+  expiresAlike(a, b);
 
 /** Result of an audit. A replica that is `different` may only be outdated. One that is `forged` cannot be. */
 export type Verdict = 'same' | 'different' | 'forged';

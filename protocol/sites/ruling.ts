@@ -20,6 +20,7 @@ import {
   withCaptures,
 } from './patterns.ts';
 import { RuleIndex, type UrlConditions } from './rule-index.ts';
+import { candidateOf, isShadowKey } from './tried-rules.ts';
 
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
 const RULINGS_MAX = 256;
@@ -27,7 +28,7 @@ const RULINGS_MAX = 256;
 export const RECIPE_LENGTH = 16;
 
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
-export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress'>;
+export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial'>;
 
 export interface CompiledRule extends UrlConditions {
   readonly name: string;
@@ -169,10 +170,10 @@ export function rulingOf(site: RuledSite, host: string, target: string): Ruling 
   return ruling.settings.rewrite === undefined ? ruling : withRewrite(ruling, path);
 }
 
-/** Like `rulingOf`, for the key of a resource or of one of its slices. */
+/** Like `rulingOf`, for the key of a resource or of one of its slices. Rules in trial apply only to a `shadowKey`. */
 export function rulingOfKey(site: RuledSite, key: string): Ruling {
   const slash = key.indexOf('/');
-  return rulingOf(site, key.slice(0, slash), key.slice(slash));
+  return rulingOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
 }
 
 /** Removes the query, and the number of a slice. */

@@ -1,7 +1,20 @@
 import type { Site } from '../charter/charter.ts';
 import type { Rule } from '../charter/rule.ts';
+import type { ResourceKey } from '../ids.ts';
 
 // Rules in trial are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
+
+/** No client can request a key with this ending, because keys have no fragment. */
+const SHADOW = '#trial';
+
+/** Returns the key under which the rules in trial store what they would share of a resource. */
+export const shadowKey = (key: ResourceKey): ResourceKey => (key + SHADOW) as ResourceKey;
+
+export const isShadowKey = (key: string): boolean => key.endsWith(SHADOW);
+
+/** The inverse of `shadowKey`. Returns any other key unchanged. */
+export const withoutShadow = (key: ResourceKey): ResourceKey =>
+  isShadowKey(key) ? (key.slice(0, -SHADOW.length) as ResourceKey) : key;
 
 type TriedSite = Pick<Site, 'rules' | 'trial'>;
 

@@ -30,6 +30,7 @@ it('names a site that stores nothing, and prints rules that store only what stay
   expect(await run('advise')).toContain('No requests yet');
   for (let round = 0; round < 7; round += 1) for (const path of paths) expect(await isHit(path)).toBe(false);
   expect(await run('status')).toContain(PROBLEM);
+  expect(await run('status')).toMatch(/shop: 100.*% of the bytes have no lifetime/);
   expect(await run('doctor')).toContain(PROBLEM);
   await expect
     .poll(async () => JSON.stringify((await pop.rpc<Result<'overview'>>('overview')).problems))

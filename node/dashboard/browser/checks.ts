@@ -48,9 +48,18 @@ function trialRow(row: Checks['trials'][number]): Row {
       [
         siteLink(site, `${site}: ${rule}`),
         note(verdict === 'safe' || verdict === 'early' ? result : marked('warning', result)),
+        row.untested.length > 0 && note(`not tested: ${row.untested.join(', ')}`),
       ],
       [`${number(savedHits)} of ${counted(requests, 'request')}`, note(`${duration(savedMs)} of waiting`)],
-      [`${number(different)} of ${counted(compared, 'response')}`, findingNotes(findings)],
+      [
+        `${number(different)} of ${counted(compared, 'response')}`,
+        row.urls > 0 && note(`At least ${counted(row.urls, 'URL')} at ${counted(row.pops, 'PoP')}.`),
+        row.uncomparedUrls > 0 &&
+          note(
+            html`Not compared: ${counted(row.uncomparedUrls, 'URL')}, such as <code>${row.uncomparedExamples[0]}</code>.`,
+          ),
+        findingNotes(findings),
+      ],
       prose(advice),
     ],
   };

@@ -229,7 +229,7 @@ export interface Fetched {
  * to the corrected initial age, so that later ages depend only on the demand clock.
  */
 export function storedFields(
-  response: OriginResponse,
+  response: Pick<OriginResponse, 'headers' | 'requestedAt' | 'receivedAt'>,
   omit: readonly string[],
 ): [name: string, value: string][] {
   const fields: [string, string][] = [];

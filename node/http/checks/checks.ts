@@ -14,11 +14,11 @@ export class Checks {
   readonly ledger = new CheckLedger();
   readonly picker: Picker;
   readonly spots: SpotChecks;
-  readonly #trials: RuleTrials;
+  readonly trials: RuleTrials;
 
   constructor(context: EdgeContext, fills: Fills) {
     this.spots = new SpotChecks(context, fills, this.ledger);
-    this.#trials = new RuleTrials(context, this.ledger);
+    this.trials = new RuleTrials(context, this.ledger);
     this.picker = new Picker(this.spots, context.options.makesOwnRequests);
   }
 
@@ -35,11 +35,11 @@ export class Checks {
   watched(exchange: Exchange, reply: Reply, startedAt: number): Reply {
     const { kind, isCollapsed } = reply.source;
     if (kind === 'miss' && isCollapsed === false) this.spots.filled(exchange);
-    return exchange.resolved.site.trial ? this.#trials.watched(exchange, reply, startedAt) : reply;
+    return exchange.resolved.site.trial ? this.trials.watched(exchange, reply, startedAt) : reply;
   }
 
   /** Call this when a site changes, because its results would describe the previous rules. */
   forget(site: SiteId): void {
-    for (const part of [this.ledger, this.spots, this.#trials]) part.forget(site);
+    for (const part of [this.ledger, this.spots]) part.forget(site);
   }
 }

@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { patternOfTarget } from '../../../protocol/checks/ledger.ts';
+import { patternOfTarget } from '../../../protocol/checks/coverage.ts';
 import { HITS_PER_CHECK } from '../../../protocol/checks/schedule.ts';
 import { deciderOf, rulingOf } from '../../../protocol/sites/ruling.ts';
 import { candidateOf, trialOfRule } from '../../../protocol/sites/tried-rules.ts';

@@ -1,36 +1,86 @@
-import { hash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import type { Sample } from '../../../protocol/checks/noise.ts';
-import { hashesOf, type Print } from '../../../protocol/checks/prints.ts';
 import { type Traits, traitsOf } from '../../../protocol/checks/traits.ts';
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import { fingerprintOf, type Observed } from '../../../protocol/fingerprint.ts';
+import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
 import type { EdgeRequest } from '../admission/request.ts';
+import { type BodySource, readThrough } from '../cache/reply.ts';
 import { type Body, decompressed } from '../formats/text.ts';
-import { firstOf } from '../semantics/fields.ts';
-import { hasUnkeyedCookies, type Terms } from '../semantics/terms.ts';
+import { codingOf } from '../semantics/fields.ts';
+import type { Terms } from '../semantics/terms.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 
-/** Maximum size of a body that is compared, before and after decoding, bytes. */
+/** Maximum size of a body that is held in memory for a comparison, before and after decoding, bytes. */
 export const BODY_BYTES_MAX = 1024 * 1024;
+/** Maximum size of a body that is hashed while it passes, bytes. */
+export const HASHED_BYTES_MAX = 8 * BODY_BYTES_MAX;
 
-/** Returns a whole body, or `undefined` if it is too large. Throws if it cannot be read. */
-export async function collect(body: Body): Promise<Buffer | undefined> {
-  const pieces: Uint8Array[] = [];
-  let length = 0;
-  for await (const piece of body) {
-    length += piece.length;
-    if (length > BODY_BYTES_MAX) return undefined;
-    // The source may use its buffer again.
-    pieces.push(Buffer.from(piece));
+/** Takes in one body. It keeps only the hash of one above `keptBytes`, and nothing above `HASHED_BYTES_MAX`. */
+export class Recording {
+  length = 0;
+  /** These two are set once the whole body has passed. */
+  hash: string | undefined;
+  bytes: Buffer | undefined;
+  readonly #keptBytes: number;
+
+  constructor(keptBytes = BODY_BYTES_MAX) {
+    this.#keptBytes = keptBytes;
   }
-  return Buffer.concat(pieces);
+
+  /** Reads a body for which no client waits. Throws if it fails. */
+  static async of(body: Body, limit = HASHED_BYTES_MAX): Promise<Recording> {
+    const recording = new Recording();
+    for await (const _ of recording.#through(body)) if (recording.length > limit) break;
+    return recording;
+  }
+
+  /** Returns a body with the same bytes, which is recorded if its client reads all of it. */
+  tap(body: BodySource): BodySource {
+    const { whole, size = whole?.length } = body;
+    if ((size ?? 0) > HASHED_BYTES_MAX) return body;
+    if (!whole)
+      return readThrough(body, (start, end) =>
+        !start && (end ?? size) === size
+          ? this.#through(bytesOf(body.read(start, end)))
+          : body.read(start, end),
+      );
+    this.length = whole.length;
+    this.#end(hash('sha256', whole, 'base64'), [whole]);
+    return body;
+  }
+
+  async *#through(body: Body): AsyncGenerator<Uint8Array> {
+    const sum = createHash('sha256');
+    const pieces: Uint8Array[] = [];
+    this.length = 0;
+    for await (const piece of body) {
+      this.length += piece.length;
+      if (this.length <= HASHED_BYTES_MAX) sum.update(piece);
+      // The source may use its buffer again.
+      if (this.length <= this.#keptBytes) pieces.push(Buffer.from(piece));
+      else pieces.length = 0;
+      yield piece;
+    }
+    this.#end(sum.digest('base64'), pieces);
+  }
+
+  #end(sum: string, pieces: readonly Uint8Array[]): void {
+    if (this.length <= HASHED_BYTES_MAX) this.hash = sum;
+    if (this.length <= this.#keptBytes) this.bytes = Buffer.concat(pieces);
+  }
 }
 
-async function decoded({ headers }: ResponseHead, body: Uint8Array): Promise<Buffer | undefined> {
+/** Returns `undefined` if the coding is unknown or corrupt, or the body too large. Its validator then stands for it. */
+async function decoded(
+  { headers }: ResponseHead,
+  body: Recording | undefined,
+): Promise<Recording | undefined> {
+  const coding = codingOf(headers);
+  if (coding === 'identity') return body;
   try {
-    return await collect(decompressed([body], firstOf(headers, 'content-encoding') ?? 'identity'));
+    return body?.bytes && (await Recording.of(decompressed([body.bytes], coding)));
   } catch {
-    // The coding is unknown or corrupt, so only the validator can be compared.
     return undefined;
   }
 }
@@ -41,34 +91,29 @@ export const asWhole = ({ status, headers }: ResponseHead): ResponseHead => ({
   headers,
 });
 
+/** Whether the origin turns a client away. */
+export const isRefusal = (status: number): boolean => status === 401 || status === 403;
+
 /** Prepares a response for comparisons. A redirect gets the `removed` parameters back, so they do not count. Never rejects. */
 export async function sampleOf(
-  head: ResponseHead,
+  head: Observed,
   terms: Terms,
-  body: Uint8Array | undefined,
+  body: Recording | undefined,
   removed: readonly string[] = [],
 ): Promise<Sample> {
-  const { status, headers } = asWhole(head);
-  const isRedirect = status >= 300 && status < 400;
-  const bytes = isRedirect
-    ? Buffer.alloc(0)
-    : body && status === head.status
-      ? await decoded(head, body)
-      : undefined;
-  // Web servers mark the ETag of a body that they have compressed.
-  const validator =
-    firstOf(headers, 'etag')?.replace(/^W\/|-(?:gzip|br)(?="$)/g, '') ?? firstOf(headers, 'last-modified');
-  const shared = headers
+  const { status, length } = head;
+  const isWhole = asWhole(head).status === status;
+  const isRedirect = isWhole && status >= 300 && status < 400;
+  const plain = isWhole && !isRedirect ? await decoded(head, body) : undefined;
+  const headers = head.headers
     .filter(([name]) => !terms.omit.includes(name))
     .map(([name, value]) => [name, name === 'location' ? without(removed, value) : value] as const);
-  const print: Print = {
-    status,
-    isShareable: !terms.refusal && (terms.lifetimeMs > 0 || head.status === 304),
-    headers: status === head.status ? hashesOf(shared) : undefined,
-    body: bytes && hash('sha256', bytes, 'base64'),
-    validator: validator === undefined ? undefined : hash32(validator),
+  return {
+    fingerprint: fingerprintOf({ status, headers, length }, isRedirect ? '' : plain?.hash),
+    // Many origins leave the lifetime out of a 304.
+    isShareable: !terms.refusal || (status === 304 && terms.refusal === 'freshness'),
+    text: plain?.bytes?.toString('latin1') ?? '',
   };
-  return { print, text: bytes?.toString('latin1') ?? '' };
 }
 
 const without = (parameters: readonly string[], url: string): string =>
@@ -89,7 +134,3 @@ export function traitsOfRequest(request: EdgeRequest, names: readonly string[]):
     header: (name) => (names.includes(name) ? undefined : lines(name)[0]),
   });
 }
-
-/** Whether the response to a request could enter the store as it is. */
-export const isGuest = (request: EdgeRequest, names: readonly string[]): boolean =>
-  !request.isReduced && !hasUnkeyedCookies(request, names);

@@ -9,9 +9,8 @@ import type { Cause } from '../../../protocol/checks/messages.ts';
 import { Noise, type Sample } from '../../../protocol/checks/noise.ts';
 import { Schedule } from '../../../protocol/checks/schedule.ts';
 import { traitsBetween, traitsOf } from '../../../protocol/checks/traits.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import type { Observed } from '../../../protocol/fingerprint.ts';
 import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import { isDistress } from '../../../protocol/origin-statuses.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
@@ -23,17 +22,18 @@ import type { Asked } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest, guestFields, isGuestVariant, unchangedRequest } from '../fills/requests.ts';
-import { Cancellation } from '../messages/cancellation.ts';
-import { underRules } from '../proxy/origin-request.ts';
+import { forwarded } from '../proxy/origin-request.ts';
 import { namesFile } from '../semantics/media-types.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { outlives } from '../semantics/removals.ts';
-import { type ResponseHead, withRuledVary } from '../semantics/variants.ts';
+import { ADDRESS_FIELD } from '../semantics/request-fields.ts';
+import { unkeyedNames, withRuledVary } from '../semantics/variants.ts';
+import { fetchSample, type Recorded } from './origin-samples.ts';
 import { ANY_REQUEST, type Chooser, kindOf, kindsOf, ruleBehind } from './picker.ts';
-import { collect, sampleOf, traitsOfRequest } from './samples.ts';
+import { BODY_BYTES_MAX, isRefusal, Recording, sampleOf, traitsOfRequest } from './samples.ts';
 
-/** Time after which the client of a check gets the stored response after all, real ms. */
-const PATIENCE_MS = 2_000;
+/** Real time and size from which the client of a check gets the stored response after all. */
+const LIMIT = { ms: 2_000, bytes: BODY_BYTES_MAX };
 /** Checks of a PoP, and of one client network, however many hits there are. */
 const POP_RATE: Rate = { perSecond: 1, burst: 100 };
 const NETWORK_RATE: Rate = { perSecond: 1 / 60, burst: 10 };
@@ -54,13 +54,18 @@ interface Check {
   readonly traits: readonly string[];
   readonly removed: readonly string[];
   /** Repeats the request of the fill. Absent if only a client can select the variant. */
+  readonly refill: Asked | undefined;
+  /** The same, with the address and the other headers of the client, so that only its traits are missing. */
   readonly control: Asked | undefined;
   readonly schedule: Schedule;
   readonly record: RuleRecord;
 }
 
-interface Whole extends ResponseHead {
-  readonly body: Buffer;
+/** The cause of a difference, with the parts and traits that it concerns. */
+interface Explanation extends Partial<Pick<Compared, 'parts' | 'traits'>> {
+  readonly cause: Cause;
+  /** Set if further controls must rule out chance. */
+  readonly noise?: Noise;
 }
 
 /**
@@ -129,16 +134,27 @@ export class SpotChecks implements Chooser {
       NEGOTIATED.includes(name) && !names.includes(name)
         ? [header(name) ?? ''].filter(Boolean)
         : request.lines(name);
-    const control = isGuestVariant(names, request.lines)
+    const refill = isGuestVariant(names, request.lines)
       ? backgroundRequest(this.#context.via, site, resolved, guestFields(ofFill))
       : undefined;
+    const control = refill && this.#fromClient(refill, admitted, stored);
     const record = this.#ledger.recordOf({
       site: site.id,
       rule: ruleBehind(resolved, stored),
       isTrial: false,
     });
     const removed = request.removedParameters;
-    this.#chosen.set(request, { resolved, stored, network, traits, removed, control, schedule, record });
+    this.#chosen.set(request, {
+      resolved,
+      stored,
+      network,
+      traits,
+      removed,
+      refill,
+      control,
+      schedule,
+      record,
+    });
     return true;
   }
 
@@ -152,23 +168,34 @@ export class SpotChecks implements Chooser {
     if (!check || check.stored !== hit.source.stored) return hit;
     this.#active += 1;
     check.record.counts.requests += 1;
-    const fetched = await this.#fetch(unchangedRequest(this.#context, exchange));
-    // An open page needs the script that a deploy has removed.
-    const actual = fetched && outlives(check.resolved, check.stored, fetched) ? undefined : fetched;
-    // The stored body may be gone, or the origin may fail. The check then shows nothing.
+    const actual = await fetchSample(this.#context, unchangedRequest(this.#context, exchange), LIMIT);
+    // A replacement may fail. The difference is counted by then.
     void Promise.resolve(actual && this.#judge(check, actual))
       .catch(() => undefined)
       .then(() => {
         this.#active -= 1;
       });
-    if (!actual) return hit;
+    // An open page needs the script that a deploy has removed.
+    if (!actual?.body.bytes || outlives(check.resolved, check.stored, actual)) return hit;
     exchange.request.restore();
     return {
       status: actual.status,
       fields: withRuledVary(actual, exchange.resolved.ruling.settings.key),
-      body: { ...bodyInMemory(actual.body), size: undefined, isPassed: true },
+      body: { ...bodyInMemory(actual.body.bytes), size: undefined, isPassed: true },
       source: { kind: 'pass', why: 'bypass', originStatus: actual.status, detail: 'spot-check' },
     };
+  }
+
+  #fromClient(refill: Asked, admitted: Admitted, stored: StoredResponse): Asked {
+    const own = refill.headers.filter(([name]) => name !== ADDRESS_FIELD && name !== 'referer');
+    const left = [
+      ...own.map(([name]) => name),
+      ...NEGOTIATED,
+      'cookie',
+      ...unkeyedNames(admitted.request.lines, stored),
+    ];
+    const kept = forwarded(this.#context, admitted, true).filter(([name]) => !left.includes(name));
+    return { ...refill, headers: [...own, ...kept] };
   }
 
   #isEarly(stored: StoredResponse): boolean {
@@ -189,73 +216,78 @@ export class SpotChecks implements Chooser {
     return (client.isExempt || own.take(now)) && this.#budget.take(now);
   }
 
-  async #judge(check: Check, response: Whole): Promise<void> {
-    const { resolved, stored, network, traits, removed, record } = check;
-    const body = await collect(this.#context.read(stored.replica));
-    const held = await this.#sample(check, stored, body);
+  /** Counts and lists a difference before it seeks the cause, so that a failed control cannot hide it. */
+  async #judge(check: Check, response: Recorded): Promise<void> {
+    const { resolved, stored, network, traits, refill, record } = check;
+    // The body may have been evicted. Its head can still differ.
+    const body = await Recording.of(this.#context.read(stored.replica)).catch(() => undefined);
+    const held = await this.#sample(
+      check,
+      { status: stored.status, headers: stored.headers, length: stored.replica.size },
+      body,
+    );
     const actual = await this.#sample(check, response, response.body);
-    // A page may repeat the parameters of a campaign in its links. Those that a key omits may be there for a reason.
-    const echoes = resolved.ruling.settings.key?.query ? [] : removed;
-    const compared = {
-      target: resolved.verbatim,
-      network,
-      traits,
-      parts: new Noise(held).beyond(actual, echoes),
-    };
-    const conclude = (cause: Cause | undefined) => {
-      record.add(compared, cause);
-      this.#context.deps.metrics.count('spot_checks_total', { result: cause ?? 'equal' });
-    };
-    if (compared.parts.length === 0) return conclude(undefined);
-    if (!check.control) return conclude('unknown');
+    const parts = new Noise(held).beyond(actual, echoesOf(check));
+    if (parts.length === 0 && !response.body.bytes) parts.push('body');
+    const compared = { target: resolved.verbatim, network, traits, parts };
+    const counted = parts.length > 0 ? 'unknown' : undefined;
+    record.add(compared, counted);
+    const found =
+      counted && !outlives(resolved, stored, response) ? await this.#causeOf(check, held, actual) : undefined;
+    this.#context.deps.metrics.count('spot_checks_total', { result: found?.cause ?? counted ?? 'equal' });
+    if (!found) return;
+    const { cause, noise, ...narrowed } = found;
+    const explained = { ...compared, ...narrowed };
+    record.explain(explained, cause);
+    if (cause === 'time' && refill) await this.#replace(stored, refill);
+    else if (cause !== 'random') await this.#pursue(check, explained, cause, noise);
+  }
+
+  async #causeOf(check: Check, held: Sample, actual: Sample): Promise<Explanation | undefined> {
     const control = await this.#control(check);
-    if (!control) return;
-    if (new Noise(control).beyond(actual, echoes).length === 0) {
-      conclude('time');
-      return this.#replace(stored, check.control);
-    }
-    // Any client can make an origin refuse it.
-    if (response.status >= 400) return;
+    if (!control) return undefined;
+    const { status } = actual.fingerprint;
+    // The origin turns this address away, with or without its cookies, while the cache serves it.
+    if (isRefusal(status) && status === control.fingerprint.status && held.fingerprint.status < 400)
+      return { cause: 'request', traits: [] };
+    if (isInconclusive(check, control)) return undefined;
+    if (new Noise(control).beyond(actual, echoesOf(check)).length === 0) return { cause: 'time' };
+    // Any client can make an origin refuse its cookies, so this raises no alarm.
+    if (status >= 400) return undefined;
     const noise = new Noise(control, held);
-    const own = noise.beyond(actual, echoes);
-    const isOwn = own.length > 0 && traits.length > 0;
-    const cause = isOwn ? 'request' : noise.hasToken && stored.rule !== undefined ? 'token' : 'random';
-    if (isOwn) compared.parts = own;
-    conclude(cause);
-    if (cause !== 'random') await this.#pursue(check, compared, cause, noise);
+    const parts = noise.beyond(actual, echoesOf(check));
+    if (parts.length > 0 && check.traits.length > 0) return { cause: 'request', parts, noise };
+    return { cause: noise.hasToken && check.stored.rule !== undefined ? 'token' : 'random' };
   }
 
   /** Seeks further witnesses of a difference. Once there are enough, rules out chance and makes it a problem. */
-  async #pursue(check: Check, compared: Compared, cause: Cause, noise: Noise): Promise<void> {
+  async #pursue(check: Check, compared: Compared, cause: Cause, noise: Noise | undefined): Promise<void> {
     const { resolved, stored, schedule, record } = check;
     const now = this.#context.deps.clock.monotonic();
     const { traits, networks, share, isProblem } = record.evidenceFor(compared, cause, now);
     schedule.settle(kindsOf(resolved, stored, check.traits));
     if (networks.size < WITNESSES) {
-      const suspects = cause === 'token' ? [ANY_REQUEST] : traits;
+      const suspects = noise ? traits : [ANY_REQUEST];
       return schedule.suspect(
         suspects.map((trait) => kindOf(resolved, stored, trait)),
         networks,
       );
     }
-    const controls = isProblem || cause === 'token' ? 0 : Math.min(CONTROLS.max, CONTROLS.perShare / share);
-    for (let sent = 0; sent < controls; sent += 1) {
+    const controls = isProblem ? 0 : Math.min(CONTROLS.max, CONTROLS.perShare / share);
+    for (let sent = 0; noise && sent < controls; sent += 1) {
       const control = await this.#control(check);
-      if (!control) return;
+      if (!control || isInconclusive(check, control)) return;
       if (noise.beyond(control).length > 0) return record.refute(compared, cause);
     }
     record.confirm(compared, cause, now);
   }
 
   async #control(check: Check): Promise<Sample | undefined> {
-    const { control, resolved, stored, schedule } = check;
+    const { control, resolved, schedule } = check;
     if (!control || this.#context.deps.site(resolved.name) !== resolved.site) return undefined;
     schedule.spend();
-    const response = await this.#fetch(control);
-    // A firewall may turn away Presage itself, which says nothing about the page.
-    if (!response || (response.status >= 400 && ![404, 410, stored.status].includes(response.status)))
-      return undefined;
-    return this.#sample(check, response, response.body);
+    const response = await fetchSample(this.#context, control, LIMIT);
+    return response && this.#sample(check, response, response.body);
   }
 
   /** Fetches a response again, without conditions: its validator may have missed the change. */
@@ -266,7 +298,7 @@ export class SpotChecks implements Chooser {
     if (next?.variant !== replica.variant) await index.drop(replica.key16, replica.variant);
   }
 
-  #sample({ resolved, removed }: Check, head: ResponseHead, body: Buffer | undefined): Promise<Sample> {
+  #sample({ resolved, removed }: Check, head: Observed, body: Recording | undefined): Promise<Sample> {
     return sampleOf(
       head,
       this.#context.termsOf(resolved, head, this.#context.deps.clock.now()),
@@ -274,24 +306,12 @@ export class SpotChecks implements Chooser {
       removed,
     );
   }
-
-  /** Returns `undefined` unless the whole response arrives in time, and is no sign of distress. */
-  async #fetch({ resolved, path, headers, requester }: Asked): Promise<Whole | undefined> {
-    const { origin, clock } = this.#context.deps;
-    const signal = new Cancellation();
-    const cancel = clock.after(PATIENCE_MS, () => signal.abort(new PresageError('CANCELLED')));
-    try {
-      const how = { method: 'GET', network: requester.network, isDispensable: true, signal };
-      const response = await origin.fetch({ ...underRules(resolved, path, headers), ...how });
-      signal.addEventListener('abort', () => response.body.destroy());
-      const body = await collect(response.body);
-      const isUsable = body && !signal.aborted && !isDistress(response.status);
-      return isUsable ? { status: response.status, headers: response.headers, body } : undefined;
-    } catch {
-      // The origin client counts failures.
-      return undefined;
-    } finally {
-      cancel();
-    }
-  }
 }
+
+/** A page may repeat the parameters of a campaign in its links. Those that a key omits may be there for a reason. */
+const echoesOf = ({ resolved, removed }: Check): readonly string[] =>
+  resolved.ruling.settings.key?.query ? [] : removed;
+
+/** Whether a firewall may have turned a control away, which says nothing about the page. */
+const isInconclusive = ({ stored }: Check, { fingerprint: { status } }: Sample): boolean =>
+  status >= 400 && ![404, 410, stored.status].includes(status);

@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { areSame, fingerprintOf } from '../../../protocol/fingerprint.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -50,10 +51,11 @@ export class CommonVariants {
     const fields = selecting(variant, withoutFields(repeated, 'origin'));
     if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || lines(FACTS.unknown).length === 0)
       return;
+    const fingerprint = fingerprintOf(stored, bodyId);
     const equal = (await deps.index.load(key16))
       .filter((other) => other.recipe === replica.recipe && commonVariant(other.variant) === variant)
       .map((other) => this.#context.stored(other, site))
-      .filter((other) => other.status === status && other.bodyId === bodyId);
+      .filter((other) => areSame(fingerprintOf(other, other.bodyId), fingerprint, 'body'));
     const evidence = equal.filter((other) => other.clearance === undefined);
     if (evidence.some((other) => !other.isParticular && other.fresh(deps.demand.now()))) return;
     if (evidence.length >= 2) return void (await this.#fetch(request, stored, fields, undefined));

@@ -47,8 +47,8 @@ const siteAdvice = v.object({
   proposals: list(
     v.object({
       preset: nullable(text('Name of the preset; null for a rule')),
-      toml: text('Lines for the table of the site'),
-      trialToml: v.optional(text('The same lines with `trial = true`')),
+      toml: text('Lines for the table of the site, with `trial = true`'),
+      trialToml: v.optional(text('The same as `toml`')),
       notes: list(v.string(), 'Evidence, and what to check first'),
       ...shares,
     }),
@@ -145,10 +145,11 @@ function isTried(proposal: Proposal, { trial }: Site): boolean {
   return trial.preset !== undefined || proposal.path.every((path) => tried.includes(path));
 }
 
-const withTrial = (description: Description): Description & { trialToml: string } => ({
-  ...description,
-  trialToml: description.toml.replace(/^(?:preset = |\[\[).*/gm, '$&\ntrial = true'),
-});
+/** Only a trial compares the clients of all PoPs, so nothing is proposed as a live rule. */
+function withTrial(description: Description): Description & { trialToml: string } {
+  const toml = description.toml.replace(/^(?:preset = |\[\[).*/gm, '$&\ntrial = true');
+  return { ...description, toml, trialToml: toml };
+}
 
 /** Returns a rule in TOML. JSON has the same form for plain texts. */
 const ruleToml = (keys: Readonly<Record<string, string | boolean | readonly string[]>>): string =>
@@ -174,10 +175,17 @@ function describe(proposal: Proposal, site: Site): Description {
   const { path } = proposal;
   if (proposal.kind === 'reload')
     return { preset: null, toml: ruleToml({ path, ignore: ['reload'] }), notes: [] };
+  if (proposal.kind === 'cookies') {
+    const notes = [
+      'These files were fetched twice, and were the same without cookies. With this rule, the first fetch is shared.',
+      'Leave out paths at which visitors without a login get another file, such as a blurred photo.',
+    ];
+    return { preset: null, toml: ruleToml({ path, stripCookies: true }), notes };
+  }
   const { content, lifetime, group } = proposal;
   if (content === 'package') {
     const notes = [
-      'These packages have their version in their name. Their indexes are still revalidated each time.',
+      'These packages have their version in their name. Their indexes still come from the origin.',
     ];
     return { preset: null, toml: ruleToml({ path, lifetime, ignore: ['reload'] }), notes };
   }
@@ -196,7 +204,7 @@ function describe(proposal: Proposal, site: Site): Description {
     );
   } else if (group.withCookies > 0)
     notes.push(
-      `Requests with cookies: ${group.withCookies}. If none of these files needs a login, add \`key.cookies = []\`, ` +
+      `Requests with cookies: ${group.withCookies}. If none of these files needs a login, add \`stripCookies = true\`, ` +
         'so that they are shared from the first request on.',
     );
   return { preset: null, toml: rules.join('\n'), notes };
@@ -263,7 +271,7 @@ function printSite({ site, periodMs, requests, waited, groups, headers, proposal
     headline,
     table(['reason', 'path', '>requests', '>waiting time', '>bytes', 'repeated fetches'], rows),
     legend.join('\n'),
-    changes.length > 0 ? `Add to the site ${printable(site)}:` : 'There is no safe rule to propose so far.',
+    changes.length > 0 ? `Add to the site ${printable(site)}:` : 'There is no rule to try so far.',
     ...changes,
   ].join('\n\n');
 }

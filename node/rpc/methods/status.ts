@@ -43,6 +43,7 @@ import { boolean, choice, count, instant, list, nullable, number, text } from '.
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
 import { outageRows, outages } from '../results/outages.ts';
+import { type UnsharedNeeds, unshared, unsharedLines, unsharedOf } from '../results/unshared.ts';
 import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
 
@@ -141,6 +142,7 @@ const result = v.object({
     number('Time that `shield = "home"` adds to an average miss here, ms; null if no site has this setting'),
   ),
   requests,
+  unshared: v.optional(unshared),
   outages: v.optional(outages),
   httpThreads,
   storage: v.object({
@@ -202,7 +204,7 @@ export interface Health {
   };
 }
 
-interface Needs extends DrainNeeds {
+interface Needs extends DrainNeeds, UnsharedNeeds {
   readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'warmer' | 'notices'>;
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
@@ -268,6 +270,7 @@ export const status = method({
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
       homeWaitMs: homeWaitOf(daemon),
       requests: requestsOf(daemon),
+      unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
       outages: daemon.outages?.list() ?? [],
       httpThreads: threads,
       ...storageOf(daemon, copier),
@@ -305,6 +308,7 @@ export const status = method({
     return [
       ...firstLines(found).map(printable),
       ...problems,
+      ...unsharedLines(found.unshared),
       ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
       '',
       fields(rows.filter(([name]) => isVerbose || !isDetail(name))),

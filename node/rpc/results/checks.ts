@@ -35,7 +35,21 @@ const ruleTrial = v.object({
   savedMs: number('Sum of their times to the first byte, ms'),
   savedBytes: count('Sum of their bodies, bytes'),
   lostHits: count('Hits that would have gone to the origin'),
-  uncompared: count('Hits that could not be compared: large bodies without a validator'),
+  uncompared: count('Responses that it may have replaced, and that could not be compared'),
+  uncomparedUrls: count(
+    'Their URLs that were never compared, at the PoP with the most. Each prevents `safe`.',
+  ),
+  uncomparedExamples: list(v.string(), 'Some of these URLs'),
+  uncomparedRules: list(v.string(), 'Rules of the preset that would share responses, and had no comparison'),
+  unstorable: count('Responses that were not compared, because it would not have stored them'),
+  refused: count('Those with the status 401 or 403'),
+  skipped: count('Comparisons and fills that exceeded the budget'),
+  missingPops: count('PoPs that are unreachable, or too old to take part. Each prevents `safe`.'),
+  urls: count('Compared URLs, at the PoP with the most; at most 4,096'),
+  pops: count('PoPs with a comparison'),
+  paths: list(v.string(), 'Patterns of the compared paths; at most 24'),
+  comparedHits: count('Compared responses that came from the live cache, and not from the origin'),
+  originRequests: count('Further requests that the trial has sent to the origin'),
   untested: list(v.string(), 'Its settings about which a trial says nothing'),
   ...comparisons,
 });
@@ -74,14 +88,50 @@ function findingLines({ pattern, responses, what, parts, examples, remedy }: Fin
   ];
 }
 
+/** Returns what a trial has compared, and what not. A daemon of an older release sends none of it. */
+function extentLines(row: RuleTrialRow): string[] {
+  if (!row.paths) return [];
+  const {
+    urls,
+    pops,
+    paths,
+    comparedHits,
+    originRequests,
+    uncomparedUrls,
+    uncomparedRules,
+    unstorable,
+    refused,
+    skipped,
+    missingPops,
+  } = row;
+  const gaps = [
+    uncomparedUrls > 0 &&
+      `${counted(uncomparedUrls, 'URL')} that it may serve, such as ${row.uncomparedExamples.join('  ')}`,
+    unstorable > 0 &&
+      `${counted(unstorable, 'response')} that it would not store${refused > 0 ? `, ${refused} with 401 or 403` : ''}`,
+    skipped > 0 && `${counted(skipped, 'response')} beyond the budget`,
+    missingPops > 0 && `the clients of ${counted(missingPops, 'unreachable or older PoP')}`,
+    uncomparedRules.length > 0 && `any path of ${uncomparedRules.join(', ')}`,
+  ];
+  return [
+    urls > 0 &&
+      `  Compared: at least ${counted(urls, 'URL')} at ${counted(pops, 'PoP')}, in ${paths.join('  ')}`,
+    comparedHits > 0 && `    ${comparedHits} of the responses came from the live cache.`,
+    originRequests > 0 && `    The origin got ${counted(originRequests, 'further request')}.`,
+    ...gaps.map((gap) => gap && `  Not compared: ${gap}`),
+  ].filter((line) => line !== false);
+}
+
 function trialLines(row: RuleTrialRow, findings: number): string[] {
   const { site, rule, verdict, requests, savedHits, savedMs, savedBytes, lostHits, compared, different } =
     row;
   const lost = lostHits > 0 ? `, and lost ${counted(lostHits, 'hit')}` : '';
+  const untested = row.untested.length > 0 ? ` (not tested: ${row.untested.join(', ')})` : '';
   return [
-    `${site}: trial of ${rule}: ${verdict.replace('-', ' ')}`,
+    `${site}: trial of ${rule}: ${verdict.replace('-', ' ')}${untested}`,
     `  Of ${counted(requests, 'request')}, it would have saved ${savedHits}, with ${span(savedMs)} of waiting and ${bytes(savedBytes)}${lost}.`,
     `  ${different} of ${counted(compared, 'compared response')} would have differed from the origin's.`,
+    ...extentLines(row),
     ...row.findings.slice(0, findings).flatMap(findingLines),
     `  → ${row.advice}`,
   ];
@@ -100,7 +150,9 @@ export function printChecks(results: CheckResults | undefined, isBrief = false):
   if (!results) return [];
   const paragraphs = results.trials.map((row) => trialLines(row, isBrief ? 1 : row.findings.length));
   for (const row of results.spotChecks) {
-    const findings = row.findings.filter(({ isProblem }) => isProblem || !isBrief);
+    const findings = row.findings.filter(
+      ({ isProblem, parts }) => isProblem || parts.includes('status') || !isBrief,
+    );
     if (!isBrief || findings.length > 0 || row.outdated > 0) paragraphs.push(spotLines(row, findings));
   }
   if (results.unreachable.length > 0)

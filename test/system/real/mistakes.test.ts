@@ -130,7 +130,7 @@ describe.runIf(IS_LONG)('A wrong rule before real software, on two PoPs', () => 
     const random = seededRandom(1);
     let sent = 0;
     return async (): Promise<number> => {
-      if (sent === 2 * VISITORS && program === dnf) (origin.publish as () => void)();
+      if (sent === 2 * VISITORS && program === dnf) (origin.publish as (version: number) => void)(2);
       for (const visitor of visitors) {
         const path = paths[Math.floor(paths.length * random.float())] ?? '';
         const got = await visitor.get(path);

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { propose, whyLittleIsStored } from '../../../protocol/advice/advice.ts';
-import { type Fingerprint, NO_COOKIES, UNCHANGED } from '../../../protocol/advice/evidence.ts';
+import { NO_COOKIES, UNCHANGED } from '../../../protocol/advice/evidence.ts';
 import { type Wait, WaitLedger } from '../../../protocol/advice/ledger.ts';
+import { fingerprintOf } from '../../../protocol/fingerprint.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { rulingOf } from '../../../protocol/sites/ruling.ts';
 
@@ -12,7 +13,7 @@ const PAGE = { 'content-type': 'text/html; charset=UTF-8' };
 const FILE = { 'last-modified': 'Thu, 01 Jan 2026 00:00:00 GMT' };
 
 interface Fetch extends Partial<Omit<Wait, 'key' | 'field'>> {
-  readonly content?: Fingerprint;
+  readonly content?: string | typeof UNCHANGED;
   readonly fields?: Readonly<Record<string, string>>;
   readonly waitMs?: number;
 }
@@ -41,7 +42,7 @@ class Visits {
     for (let time = 0; time < times; time += 1) {
       const { compare, finish } = this.ledger.open(wait, this.now);
       if (compare) this.compared += 1;
-      compare?.(content);
+      compare?.(content === UNCHANGED ? content : fingerprintOf({ status: 200, headers: [] }, content));
       finish(waitMs, 100);
       this.ledger.count(wait.site, 1, this.now);
     }
@@ -281,6 +282,19 @@ describe('propose', () => {
       { kind: 'reload', path: ['/slow/a.js'], cost: { requests: 1, waitMs: 500, bytes: 100 } },
       { kind: 'lifetime', path: ['/a.css'], cost: { requests: 9, waitMs: 90, bytes: 900 } },
     ]);
+  });
+});
+
+describe('stripCookies', () => {
+  const MATCHED: Fetch = { reason: 'cookie', marker: 'matched', cookies: 1 };
+
+  it.each<[string, Fetch, string[]]>([
+    ['matched too', MATCHED, ['/img/*.png']],
+    ['differed', { ...MATCHED, marker: 'differed' }, []],
+    ['was private', { reason: 'no-store' }, []],
+  ])('is proposed only for files, and only if due after a similar one %s', (_, other, paths) => {
+    const visits = new Visits().fetch('/img/a.png', MATCHED).fetch('/img/b.png', other);
+    expect(visits.fetch('/a.html', { ...MATCHED, fields: PAGE }).proposed).toEqual(paths);
   });
 });
 

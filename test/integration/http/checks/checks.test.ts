@@ -39,7 +39,7 @@ describe('A rule in trial', () => {
     'serves nobody, and names the %s',
     async (trait) => {
       const { trials, ...counts } = await play(MISTAKES[trait], 300, { isTrial: true });
-      expect(counts).toMatchObject({ hits: 0, origin: 300, madeUp: 0 });
+      expect(counts).toMatchObject({ hits: 0, origin: 300 + trials[0]!.originRequests, madeUp: 0 });
       expect(trials[0]?.verdict).toBe('wrong');
       expect(trials[0]?.findings[0]?.traits).toEqual([trait]);
       expect(JSON.stringify(trials)).not.toContain('secret');
@@ -62,7 +62,10 @@ describe('A rule in trial', () => {
 
   it('earns its place, and then shows an edit', async () => {
     let body = 'old';
-    const { visit, results } = await crowdAt(TRIED, () => ({ body }));
+    const { visit, results } = await crowdAt(TRIED, () => ({
+      body,
+      headers: { 'last-modified': new Date(body === 'old' ? 0 : 1_800_000_001_000).toUTCString() },
+    }));
     await visit(100);
     expect(results().trials).toMatchObject([
       { verdict: 'early', requests: 100, savedHits: 99, savedBytes: 297 },
@@ -77,7 +80,7 @@ describe('A rule in trial', () => {
   it.each([
     ['respond = 403', 'wrong'],
     ['lifetime = "1m"\nignore = ["set-cookie"]', 'wrong'],
-    ['rewrite = "/other"', 'not-proven'],
+    ['rewrite = "/other"', 'early'],
   ])('with %s affects no client, and is %s', async (keys, verdict) => {
     const { visit, results } = await crowdAt(`[[rules]]\ntrial = true\n${keys}`, ({ path }) => ({
       body: path,
@@ -100,7 +103,7 @@ describe('A rule in trial', () => {
       expect([await get('/?zip'), await get('/?a')]).toEqual(['same', 'same']);
     await expect
       .poll(() => resultsOf(under).trials)
-      .toMatchObject([{ requests: 10, compared: 9, different: 0 }]);
+      .toMatchObject([{ requests: 10, compared: 10, different: 0 }]);
   });
 
   it('leaves the site as it would be without it', () => {
@@ -136,6 +139,35 @@ describe('Spot checks', () => {
     expect(results().problems).toEqual([]);
     expect(crowd.counts.checks).toBeGreaterThan(1);
     expect(crowd.counts.origin - 1).toBeLessThanOrEqual(11);
+  });
+
+  it('report an internal page that outsiders get', async () => {
+    const { visit, results, crowd } = await crowdAt(RULE, ({ headers }) =>
+      headers['x-forwarded-for'] === '10.0.0.1' ? { body: 'internal' } : { body: 'forbidden', status: 403 },
+    );
+    await visit(601);
+    const { checks } = crowd.counts;
+    expect(results()).toMatchObject({
+      spotChecks: [
+        { compared: checks, different: checks, findings: [{ parts: ['status'], examples: ['/page'] }] },
+      ],
+      problems: [{ what: expect.stringContaining("depend on the client's address") }],
+    });
+  });
+
+  it.each([
+    ['the control fails', { body: 'other' }, 503],
+    ['only the cookie is refused', { body: 'refused', status: 403 }, 200],
+    ['the response is too large to hold', { body: 'x'.repeat(1_200_000) }, 503],
+  ])('list a difference although %s', async (_, page, status) => {
+    const { visit, results } = await crowdAt(RULE, ({ cookies }, { counts }) =>
+      cookies.user ? page : { body: 'page', status: counts.origin > 1 ? status : 200 },
+    );
+    await visit(1);
+    await visit(120, () => ({ user: 'a' }));
+    expect(results().spotChecks).toMatchObject([
+      { compared: 1, different: 1, findings: [{ examples: ['/page'] }] },
+    ]);
   });
 
   it('replace a response that is out of date', async () => {

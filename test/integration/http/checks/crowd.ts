@@ -71,6 +71,27 @@ function askingOf(target: string, headers: Headers): Asking {
   return { path, query: new URLSearchParams(query), headers, cookies };
 }
 
+/** Returns an origin without sockets. */
+export function originOf(now: () => number, respond: (request: Asking) => Page): OriginClient {
+  return {
+    close: async () => undefined,
+    async fetch({ path, headers: fields }) {
+      const { body, status = 200, headers } = respond(askingOf(path, Object.fromEntries(fields)));
+      const bytes = Buffer.from(body);
+      const head = { status, headers: Object.entries({ 'content-type': 'text/html', ...headers }) };
+      const times = { requestedAt: now(), receivedAt: now() };
+      return {
+        ...head,
+        ...times,
+        body: new WholeBody(bytes),
+        length: bytes.length,
+        framed: true,
+        trailers: () => [],
+      };
+    },
+  };
+}
+
 /** Thousands of visitors at a real edge, without sockets and on a clock that only the test moves. */
 export class Crowd {
   readonly counts = { requests: 0, hits: 0, origin: 0, madeUp: 0, checks: 0 };
@@ -89,26 +110,11 @@ export class Crowd {
   static async start(toml: string, application: Application, seed = 1): Promise<Crowd> {
     const crowd = new Crowd(seed);
     const now = () => 1_800_000_000_000 + crowd.now;
-    const origin: OriginClient = {
-      close: async () => undefined,
-      async fetch({ path, headers: fields }) {
-        const asking = askingOf(path, Object.fromEntries(fields));
-        crowd.counts.origin += 1;
-        if (asking.headers['user-agent'] === 'Presage') crowd.counts.madeUp += 1;
-        const { body, status = 200, headers } = application(asking, crowd);
-        const bytes = Buffer.from(body);
-        const head = { status, headers: Object.entries({ 'content-type': 'text/html', ...headers }) };
-        const times = { requestedAt: now(), receivedAt: now() };
-        return {
-          ...head,
-          ...times,
-          body: new WholeBody(bytes),
-          length: bytes.length,
-          framed: true,
-          trailers: () => [],
-        };
-      },
-    };
+    const origin = originOf(now, (asking) => {
+      crowd.counts.origin += 1;
+      if (asking.headers['user-agent']?.includes('Presage')) crowd.counts.madeUp += 1;
+      return application(asking, crowd);
+    });
     const deps = {
       origin,
       clock: { ...realClock, now, monotonic: () => crowd.now },
@@ -160,6 +166,7 @@ export class Crowd {
     if (status.includes('spot-check')) this.counts.checks += 1;
     await nextTurn();
     await this.under.edge.fills.written();
+    await this.under.edge.checks.trials.settled();
     return response;
   }
 }

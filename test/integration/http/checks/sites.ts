@@ -89,11 +89,11 @@ export const MISTAKES = {
   },
   'header accept': {
     application: ({ path, headers }) =>
-      headers.accept?.includes('json')
-        ? { body: '{}', headers: { 'content-type': 'application/json' } }
+      headers.accept?.includes('xml')
+        ? { body: '<post/>', headers: { 'content-type': 'application/xml' } }
         : { body: path },
     equip(visitor) {
-      if (visitor.luck < 0.05) visitor.headers.accept = 'application/activity+json';
+      if (visitor.luck < 0.05) visitor.headers.accept = 'application/xml';
     },
   },
   token: {

@@ -90,7 +90,11 @@ class Sites {
       this.#cluster.pops.map((pop) => pop.rpc<Result<'advise'>>('advise', { site: id })),
     );
     const proposals = results.flatMap(({ sites }) => sites.flatMap((site) => site.proposals));
-    const parts = [...new Set(proposals.map((proposal) => proposal[form] ?? ''))];
+    const parts = [
+      ...new Set(
+        proposals.map(({ toml }) => (form === 'toml' ? toml.replaceAll('\ntrial = true', '') : toml)),
+      ),
+    ];
     // A key of the site must precede its rules, and may occur only once.
     const keys = Map.groupBy(
       parts.filter((part) => !part.startsWith('[')),

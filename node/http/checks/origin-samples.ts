@@ -1,0 +1,40 @@
+import { PresageError } from '../../../protocol/errors.ts';
+import type { Observed } from '../../../protocol/fingerprint.ts';
+import { isDistress } from '../../../protocol/origin-statuses.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Asked } from '../fills/fill.ts';
+import { Cancellation } from '../messages/cancellation.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import { Recording } from './samples.ts';
+
+export interface Recorded extends Observed {
+  readonly body: Recording;
+}
+
+/**
+ * Fetches a response for a comparison, past the cache. Of one above `limit.bytes`, only the head counts. Returns `undefined`
+ * if the origin fails, is in distress, or takes longer than `limit.ms`, real time.
+ */
+export async function fetchSample(
+  { deps: { origin, clock } }: EdgeContext,
+  { resolved, path, headers: fields, requester }: Asked,
+  limit: { readonly ms: number; readonly bytes: number },
+  signal = new Cancellation(),
+): Promise<Recorded | undefined> {
+  const cancel = clock.after(limit.ms, () => signal.abort(new PresageError('CANCELLED')));
+  try {
+    const how = { method: 'GET', network: requester.network, isDispensable: true, signal };
+    const response = await origin.fetch({ ...underRules(resolved, path, fields), ...how });
+    const { status, headers, length } = response;
+    signal.addEventListener('abort', () => response.body.destroy());
+    const body =
+      (length ?? 0) > limit.bytes ? new Recording() : await Recording.of(response.body, limit.bytes);
+    if (body.hash === undefined) response.body.destroy();
+    return signal.aborted || isDistress(status) ? undefined : { status, headers, length, body };
+  } catch {
+    // The origin client counts failures.
+    return undefined;
+  } finally {
+    cancel();
+  }
+}

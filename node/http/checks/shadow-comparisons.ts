@@ -1,0 +1,138 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Compared } from '../../../protocol/checks/ledger.ts';
+import type { Cause } from '../../../protocol/checks/messages.ts';
+import { partsBetween, type Sample } from '../../../protocol/checks/noise.ts';
+import { type Traits, traitsBetween } from '../../../protocol/checks/traits.ts';
+import { areSame, validatorsAgree } from '../../../protocol/fingerprint.ts';
+import { reuseOf } from '../cache/lookup.ts';
+import type { Source } from '../cache/source.ts';
+import { firstOf } from '../semantics/fields.ts';
+import type { ResponseHead } from '../semantics/variants.ts';
+import { isRefusal, traitsOfRequest } from './samples.ts';
+import type { Judged, Shadow, Shadows } from './shadows.ts';
+import { comparedOf, count, type Tried } from './tried-requests.ts';
+
+/** Maximum numbers of shadows with differences that wait for their explanation, and of the differences of one. */
+const UNEXPLAINED_MAX = { shadows: 512, differences: 8 };
+
+/** What the client of a request has really got. */
+export interface Received extends Judged {
+  readonly source: Source;
+  /** Demand ms. */
+  readonly at: number;
+  /** Whether it was no range or 304, and was read to its end. */
+  readonly isWhole: boolean;
+  readonly waitMs: number;
+  readonly bytes: number;
+}
+
+interface Unexplained extends Pick<Tried, 'records'> {
+  readonly compared: Compared;
+  readonly traits: Traits;
+}
+
+/** Compares the responses that clients get with the shadows that they would have got. */
+export class ShadowComparisons {
+  readonly #shadows: Shadows;
+  readonly #unexplained = new BoundedMap<string, readonly Unexplained[]>(UNEXPLAINED_MAX.shadows);
+
+  constructor(shadows: Shadows) {
+    this.#shadows = shadows;
+  }
+
+  /** Returns false if the live rule would now fetch the response, so that its shadow must be filled. */
+  async withShadow(tried: Tried, received: Received): Promise<boolean> {
+    const { request, resolved } = tried;
+    const reuse = (one: Shadow) => reuseOf(one, request, received.at);
+    // After a 304, the client would get the stored body, even if the origin has another one for it.
+    const isConfirmed = ({ fingerprint }: Shadow) =>
+      fingerprint.status === received.status && validatorsAgree(fingerprint, received.fingerprint) === true;
+    const lasts = (one: Shadow) =>
+      reuse(one) === 'fresh' || (one.stored.lifetimeMs === 0 && isConfirmed(one));
+    const shadow = await this.#shadows.find(resolved, request.lines, lasts);
+    if (!shadow) return false;
+    const wouldHit = reuse(shadow) !== 'revalidate';
+    // A client that is refused now would have got the response a little earlier.
+    const isNearMiss =
+      isRefusal(received.status) && shadow.stored.lifetimeMs > 0 && shadow.stored.status < 400;
+    if (wouldHit && !wasHit(received))
+      count(tried, { savedHits: 1, savedMs: received.waitMs, savedBytes: received.bytes });
+    if (!wouldHit && !isNearMiss && !isConfirmed(shadow)) return false;
+    this.#compare(tried, received, shadow);
+    return isNearMiss || (shadow.validity === 'valid' && lasts(shadow));
+  }
+
+  #compare(tried: Tried, received: Received, shadow: Shadow): void {
+    const { names, replica } = shadow.stored;
+    const { records, request } = tried;
+    const traits = traitsOfRequest(request, names);
+    const compared = compare(tried, received, shadow, traitsBetween(shadow.traits, traits));
+    if (!compared) return;
+    const id = replica.key16 + replica.content;
+    const open = this.#unexplained.get(id) ?? [];
+    if (compared.parts.length === 0) {
+      // After an edit, the stored response would not have come again.
+      for (const one of open) {
+        const isOwn = traitsBetween(one.traits, traits).some((trait) => one.compared.traits.includes(trait));
+        explain(one, one.compared, isOwn ? 'request' : 'random');
+      }
+      this.#unexplained.delete(id);
+    } else if (isRefusal(received.status) || (!received.isShareable && received.status < 400))
+      explain(tried, compared, 'request');
+    else if (wasEdited(shadow.stored, received)) explain(tried, compared, 'time');
+    else if (open.length < UNEXPLAINED_MAX.differences)
+      this.#unexplained.set(id, [...open, { records, ...structuredClone({ compared, traits }) }]);
+  }
+}
+
+export const wasHit = ({ source }: Received): boolean => source.kind === 'hit' || source.kind === 'stale';
+
+/**
+ * Counts and lists how a response differs from the one that the rules would have `served`, without an explanation yet.
+ * Returns `undefined` if the two cannot be compared.
+ */
+export function compare(
+  tried: Tried,
+  received: Received,
+  served: Omit<Sample, 'text'>,
+  traits: readonly string[],
+): Compared | undefined {
+  const compared = comparedOf(tried, partsBetween(served, received), traits);
+  const losesCookie =
+    received.terms.omit.includes('set-cookie') && firstOf(received.headers, 'set-cookie') !== undefined;
+  if (compared.parts.length > 0) enter(tried, compared, 'unknown');
+  else if (losesCookie) enter(tried, { ...compared, parts: ['set-cookie'] }, 'rule');
+  else if (areSame(served.fingerprint, received.fingerprint, 'body')) enter(tried, compared, undefined);
+  else return void enterUncompared(tried);
+  if (wasHit(received)) count(tried, { comparedHits: 1 });
+  return compared;
+}
+
+/** Records a comparison. Without a cause, the responses were equal. */
+export function enter(
+  { records, action, resolved }: Tried,
+  compared: Compared,
+  cause: Cause | undefined,
+): void {
+  for (const record of records) {
+    record.add(compared, cause);
+    record.coverage.compared(compared.target, action ? [action.rule.name] : resolved.ruling.names);
+  }
+}
+
+/** Records that the rules may have given a client another response, and that no comparison tells. */
+export function enterUncompared(tried: Tried): void {
+  count(tried, { uncompared: 1 });
+  for (const { coverage } of tried.records) coverage.missed(comparedOf(tried).target);
+}
+
+export function explain({ records }: Pick<Tried, 'records'>, compared: Compared, cause: Cause): void {
+  for (const record of records) record.explain(compared, cause);
+}
+
+/** Whether Last-Modified shows a change since the fill. That of a generated page is always the present, and shows nothing. */
+function wasEdited(stored: ResponseHead, current: ResponseHead): boolean {
+  const timeOf = ({ headers }: ResponseHead, name: string) => Date.parse(firstOf(headers, name) ?? '');
+  const filledAt = timeOf(stored, 'date');
+  return timeOf(stored, 'last-modified') < filledAt && filledAt <= timeOf(current, 'last-modified');
+}

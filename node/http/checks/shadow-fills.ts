@@ -1,0 +1,176 @@
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { partsBetween } from '../../../protocol/checks/noise.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import type { FetchTicket } from '../../../protocol/replica.ts';
+import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import { ABANDONED } from '../admission/quotas.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import { type Asked, withoutUnkeyed } from '../fills/fill.ts';
+import { clientRequest, detached } from '../fills/requests.ts';
+import { Cancellation } from '../messages/cancellation.ts';
+import { endToEnd } from '../semantics/fields.ts';
+import { whyNotStored } from '../semantics/terms.ts';
+import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import { fetchSample, type Recorded } from './origin-samples.ts';
+import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
+import { compare, enterUncompared, explain, type Received, wasHit } from './shadow-comparisons.ts';
+import type { Judged, Shadows } from './shadows.ts';
+import { comparedOf, count, type Tried } from './tried-requests.ts';
+
+/** Budgets of a PoP: for shadows, for the requests that only a trial sends, and for the bytes that it hashes. */
+const FILL_RATE: Rate = { perSecond: 20, burst: 2_000 };
+const REQUEST_RATE: Rate = { perSecond: 5, burst: 500 };
+const BYTE_RATE: Rate = { perSecond: 2 * HASHED_BYTES_MAX, burst: 64 * HASHED_BYTES_MAX };
+const ACTIVE_MAX = 32;
+const LIMIT = { ms: 30_000, bytes: HASHED_BYTES_MAX };
+/** Time without a further request for a URL whose shared form could not be stored, real ms. */
+const PAUSE_MS = 600_000;
+const PAUSED_MAX = 4_096;
+
+/**
+ * Fills shadows with what the live rule would share: the response to a request without the cookies, parameters and unknown
+ * headers that select no variant. If all clients send `?w=200` and the key omits it, none of their own responses shows that.
+ *
+ * A client's own response is used if its request had nothing to remove. Otherwise the origin gets a second request, but only
+ * after a response that the rule would have stored, and never with credentials. It takes the route of the live rules.
+ */
+export class ShadowFills {
+  readonly bytes = new TokenBucket(BYTE_RATE, 0);
+  readonly #context: EdgeContext;
+  readonly #shadows: Shadows;
+  readonly #fills = new TokenBucket(FILL_RATE, 0);
+  readonly #requests = new TokenBucket(REQUEST_RATE, 0);
+  readonly #active = new Set<Cancellation>();
+  /** By the candidate of a site, so that a corrected trial starts without pauses. Times are monotonic ms. */
+  readonly #paused = new BoundedMap<Key16, { readonly site: object; readonly until: number }>(PAUSED_MAX);
+
+  constructor(context: EdgeContext, shadows: Shadows) {
+    this.#context = context;
+    this.#shadows = shadows;
+  }
+
+  /** Judges a response under the rules in trial, and frees its body. Never rejects. */
+  async judge({ request, resolved }: Tried, response: Recorded, ticket: FetchTicket): Promise<Judged> {
+    const { clock } = this.#context.deps;
+    const { body } = response;
+    this.bytes.spend(clock.monotonic(), Math.min(body.length, HASHED_BYTES_MAX));
+    const headers = withImpliedVary(
+      withRuledVary(asWhole(response), resolved.ruling.settings.key),
+      endToEnd(request.raw),
+    );
+    const head = asWhole({ status: response.status, headers });
+    const terms = this.#context.termsOf(resolved, head, clock.now());
+    const { fingerprint, isShareable } = await sampleOf(response, terms, body, request.removedParameters);
+    body.bytes = undefined;
+    return { ...head, terms, ticket, fingerprint, isShareable };
+  }
+
+  /** Throws `STORE_*`. */
+  async fill(tried: Tried, received: Received): Promise<void> {
+    const { request, resolved, live } = tried;
+    const own = detached(clientRequest(this.#context, { ...live, request, resolved }));
+    const shared = sharedForm(own, received);
+    if (whyNotStored(shared, received.terms)) return unstorable(tried, received, this.#shadows);
+    if (received.isWhole && answers(tried, received, shared)) return this.#store(tried, shared, received);
+    const pause = this.#paused.get(resolved.key16);
+    const now = this.#context.deps.clock.monotonic();
+    if (pause?.site !== resolved.site || pause.until <= now) {
+      const hasCredentials = request.hasAuthorization || request.needsConsent || resolved.signed;
+      if (hasCredentials || !this.#context.options.makesOwnRequests) return enterUncompared(tried);
+      if (await this.#fillShared(tried, received, shared)) return;
+      this.#paused.set(resolved.key16, { site: resolved.site, until: now + PAUSE_MS });
+    }
+    // The live rule would still store a response for the same cookies or unknown headers.
+    if (received.isWhole && !request.isReduced && !whyNotStored(own, received.terms))
+      await this.#store(tried, own, received);
+    else count(tried, { unstorable: 1 });
+  }
+
+  close(): void {
+    for (const signal of this.#active) signal.abort(ABANDONED);
+  }
+
+  /** Returns false if the origin has shown that the live rule could not share the resource. */
+  async #fillShared(tried: Tried, received: Received, shared: Asked): Promise<boolean> {
+    const { request } = tried;
+    const fetched = await this.#fetch(tried, shared);
+    if (!fetched) return true;
+    const lacksCookies = request.allCookies !== '' && shared.lines('cookie').length === 0;
+    const isAnonymous = lacksCookies || unkeyedNames(request.lines, received).length > 0;
+    const isUsable = !isAnonymous || fetched.status < 300 || fetched.status === received.status;
+    const isStored = isUsable && !whyNotStored(shared, fetched.terms);
+    if (isStored) await this.#store(tried, shared, fetched);
+    else if (isAnonymous) {
+      // A client whose cookies were removed in vain gets its own response. But a missing parameter may be the cause.
+      if (request.removedParameters.length > 0) enterUncompared(tried);
+      return false;
+    }
+    const removed = [...traitsOfRequest(request, fetched.terms.names).keys()].filter(
+      (name) => !name.startsWith('header '),
+    );
+    const compared = compare(tried, received, fetched, removed);
+    const control =
+      compared?.parts.length && isStored && !wasHit(received) && (await this.#fetch(tried, shared));
+    if (control) explain(tried, compared, partsBetween(fetched, control).length === 0 ? 'request' : 'random');
+    return isStored;
+  }
+
+  async #fetch(tried: Tried, shared: Asked): Promise<Judged | undefined> {
+    if (this.#active.size >= ACTIVE_MAX || !this.#requests.take(this.#context.deps.clock.monotonic()))
+      return void count(tried, { skipped: 1 });
+    const ticket = this.#shadows.ticket(tried.resolved);
+    const signal = new Cancellation();
+    count(tried, { originRequests: 1 });
+    this.#active.add(signal);
+    const response = await fetchSample(
+      this.#context,
+      { ...shared, resolved: tried.live.resolved },
+      LIMIT,
+      signal,
+    );
+    this.#active.delete(signal);
+    return response ? this.judge(tried, response, ticket) : void enterUncompared(tried);
+  }
+
+  async #store(tried: Tried, { lines }: Asked, response: Judged): Promise<void> {
+    if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(tried, { skipped: 1 });
+    await this.#shadows.store(lines, traitsOfRequest(tried.request, response.terms.names), response);
+  }
+}
+
+/** Returns a request without the cookies and unknown headers that select no variant of a response. */
+function sharedForm(own: Asked, { headers, terms }: Judged): Asked {
+  const common = withoutUnkeyed(own, headers);
+  if (terms.names.includes('cookie') || own.needsConsent) return common;
+  return {
+    ...common,
+    headers: common.headers.filter(([name]) => name !== 'cookie'),
+    lines: (name) => (name === 'cookie' ? [] : common.lines(name)),
+  };
+}
+
+/** Whether a client's response is also that to the `shared` form of its request. */
+function answers({ request, resolved, live }: Tried, received: Received, shared: Asked): boolean {
+  const { stored } = received.source;
+  if (live.resolved.key !== resolved.key) return false;
+  // The live cache has already fetched it for everybody.
+  if (stored && !stored.isParticular && !received.terms.names.includes('cookie')) return true;
+  const keepsCookies = request.allCookies === '' || shared.lines('cookie').length > 0;
+  return keepsCookies && !request.isReduced && unkeyedNames(request.lines, received).length === 0;
+}
+
+/** Counts a response that the rules in trial would not have stored. */
+function unstorable(tried: Tried, received: Received, shadows: Shadows): void {
+  const { request, resolved, records } = tried;
+  const { status, terms } = received;
+  count(tried, { unstorable: 1, refused: Number(isRefusal(status)), lostHits: Number(wasHit(received)) });
+  if (request.hasAuthorization) return;
+  const { target } = comparedOf(tried);
+  const isPrivate = status < 300 && (terms.refusal === 'private' || terms.refusal === 'no-store');
+  if ((isPrivate || isRefusal(status)) && !terms.names.includes('cookie'))
+    for (const { coverage } of records) coverage.withheld(target, shadows.presence(resolved));
+  if (!resolved.ruling.settings.stripCookies) return;
+  // Without its cookies, the client of a private photo may get a blurred one. Only a client without any can rule that out.
+  if (request.allCookies === '') for (const { coverage } of records) coverage.excuse(target);
+  else if (isPrivate) enterUncompared(tried);
+}
