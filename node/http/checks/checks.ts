@@ -33,8 +33,6 @@ export class Checks {
 
   /** Learns from a reply that is about to be sent, and returns the one to send. */
   watched(exchange: Exchange, reply: Reply, startedAt: number): Reply {
-    const { kind, isCollapsed } = reply.source;
-    if (kind === 'miss' && isCollapsed === false) this.spots.filled(exchange);
     return exchange.resolved.site.trial ? this.trials.watched(exchange, reply, startedAt) : reply;
   }
 

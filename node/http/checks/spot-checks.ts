@@ -10,7 +10,7 @@ import { Noise, type Sample } from '../../../protocol/checks/noise.ts';
 import { Schedule } from '../../../protocol/checks/schedule.ts';
 import { traitsBetween, traitsOf } from '../../../protocol/checks/traits.ts';
 import type { Observed } from '../../../protocol/fingerprint.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import type { SiteId } from '../../../protocol/ids.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
@@ -21,8 +21,10 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Asked } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
-import { backgroundRequest, guestFields, isGuestVariant, unchangedRequest } from '../fills/requests.ts';
+import { repeatedRequest, unchangedRequest } from '../fills/requests.ts';
 import { forwarded } from '../proxy/origin-request.ts';
+import { unpackHeaders } from '../semantics/client-headers.ts';
+import { firstOf } from '../semantics/fields.ts';
 import { namesFile } from '../semantics/media-types.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { outlives } from '../semantics/removals.ts';
@@ -45,6 +47,8 @@ const FIRST_HITS = 3;
 const CONTROLS = { perShare: 6, max: 48 };
 /** The headers of a fill that a control repeats although Vary does not name them. */
 const NEGOTIATED = ['accept', 'accept-language'];
+/** The parts of a variant key that a request without a client selects anyway, such as that for no cookies. */
+const ABSENT = /^(?!accept|origin$|user-agent$)[\w-]+\n-\n/gm;
 
 /** A hit that goes to the origin. */
 interface Check {
@@ -79,8 +83,6 @@ export class SpotChecks implements Chooser {
   readonly #schedules = new Map<SiteId, Schedule>();
   readonly #budget = new TokenBucket(POP_RATE, 0);
   readonly #networks = new BoundedMap<string, TokenBucket>(REMEMBERED_MAX);
-  /** The values of `NEGOTIATED` with which clients have filled the cache. */
-  readonly #fillers = new BoundedMap<Key16, string>(REMEMBERED_MAX);
   readonly #plainHits = new WeakMap<StoredResponse, number>();
   readonly #chosen = new WeakMap<EdgeRequest, Check>();
   #active = 0;
@@ -96,14 +98,6 @@ export class SpotChecks implements Chooser {
     (this.#schedules.get(site) ?? this.#schedules.set(site, new Schedule()).get(site))?.earn(hits);
   }
 
-  /** Notes the request whose response is being stored. */
-  filled({ request, resolved }: Admitted): void {
-    this.#fillers.set(
-      resolved.key16,
-      NEGOTIATED.map((name) => request.lines(name)[0]?.slice(0, 256)).join('\n'),
-    );
-  }
-
   forget(site: SiteId): void {
     this.#schedules.delete(site);
   }
@@ -114,12 +108,13 @@ export class SpotChecks implements Chooser {
 
   chooses(admitted: Admitted, stored: StoredResponse, now: number): boolean {
     const { request, resolved, client } = admitted;
-    const { site, key, key16 } = resolved;
-    const { names } = stored;
+    const { site, key } = resolved;
+    const { names, replica } = stored;
     const schedule = this.#schedules.get(site.id);
     if (!schedule || this.#active >= ACTIVE_MAX) return false;
-    const values = this.#fillers.get(key16)?.split('\n') ?? [];
-    const header = (name: string) => (names.includes(name) ? undefined : values[NEGOTIATED.indexOf(name)]);
+    const { key16, clientHeaders = '' } = replica;
+    const ofFill = unpackHeaders(clientHeaders);
+    const header = (name: string) => (names.includes(name) ? undefined : firstOf(ofFill, name));
     const traits = traitsBetween(
       traitsOfRequest(request, names),
       traitsOf({ cookies: [], parameters: [], header }),
@@ -130,13 +125,8 @@ export class SpotChecks implements Chooser {
     const isMinor = namesFile(key) && !/json|[/]xml/.test(stored.contentType ?? '');
     if (!schedule.isDue(kinds, network, isMinor) || !this.#mayAsk(admitted, now)) return false;
     schedule.checked(kinds, isMinor);
-    const ofFill = (name: string) =>
-      NEGOTIATED.includes(name) && !names.includes(name)
-        ? [header(name) ?? ''].filter(Boolean)
-        : request.lines(name);
-    const refill = isGuestVariant(names, request.lines)
-      ? backgroundRequest(this.#context.via, site, resolved, guestFields(ofFill))
-      : undefined;
+    const variant = replica.variant.replace(ABSENT, '');
+    const refill = repeatedRequest(this.#context, site, { key, key16, variant, clientHeaders });
     const control = refill && this.#fromClient(refill, admitted, stored);
     const record = this.#ledger.recordOf({
       site: site.id,
