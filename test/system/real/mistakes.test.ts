@@ -68,7 +68,8 @@ const MISTAKES: Record<string, Mistake> = {
     program: dnf,
     rules: OLD_STATIC,
     paths: ['/repodata/repomd.xml', '/repodata/repomd.xml.asc'],
-    verdict: 'outdated',
+    // The new files were built before the trial, so Last-Modified cannot tell the edit from content by address.
+    verdict: 'not-proven',
     report: /out of date/,
   },
   'wordpress without its session rule': {
