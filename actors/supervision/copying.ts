@@ -1,3 +1,4 @@
+import { prefetchesFromOrigin } from '../../protocol/charter/charter.ts';
 import { tariffAt } from '../../protocol/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/ids.ts';
 import type { CopyKind } from '../../protocol/placement/copies.ts';
@@ -73,6 +74,8 @@ export function copierDeps(
           clientHeaders: request.part?.clientHeaders,
           purpose: PURPOSE_OF[request.kind],
           isLocal,
+          isPeersOnly:
+            request.kind === 'trails' || (request.part !== undefined && !prefetchesFromOrigin(site)),
           isAnnounced: request.kind === 'announcement',
         },
       );
@@ -93,7 +96,7 @@ export const sitePolicyOf = (sites: Sites, location: Location, parts: () => PopP
     const own = { id: self.pop, name: self.name, region: self.region, capacities: capacities() };
     return exclusionOf(own, { site, region: self.region }, charter.current()) === undefined;
   },
-  prefetches: (site) => sites.ofId(site)?.prefetch ?? false,
+  prefetches: (site) => sites.ofId(site)?.prefetch !== false,
   originPriceOf: (site) => sites.ofId(site)?.originPrice ?? 0,
 });
 

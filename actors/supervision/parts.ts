@@ -136,6 +136,8 @@ export interface CopyOptions {
   readonly responded?: (reply: OriginReply) => void;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
+  /** Whether the origin must not be asked, unless a client has joined the copy. */
+  readonly isPeersOnly?: boolean;
   /** Whether only this PoP knows the URL, so that it asks no other PoP to fetch it. */
   readonly isLocal?: boolean | undefined;
 }

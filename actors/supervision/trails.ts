@@ -19,7 +19,7 @@ export function trackerOf({ copier }: References, parts: PopParts): CreateBehavi
     tracks: (id) => {
       const site = resources.sites.ofId(id);
       // A copy that must be verified at the origin would cost it a request.
-      if (!site?.prefetch || site.verify === 'origin') return false;
+      if (!site || site.prefetch === false || site.verify === 'origin') return false;
       return copying.makesOwnRequests && audience.allowsSelf(site);
     },
     has: (key16) => worth.isOrdered(key16) || replicas.catalogue.has(key16),

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
+import { prefetchesFromOrigin } from '../../protocol/charter/charter.ts';
 import { openCharter } from '../../protocol/charter/document.ts';
 import { PresageError } from '../../protocol/errors.ts';
 import { inspectCertificate } from '../../protocol/membership/certificate.ts';
@@ -278,6 +279,7 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       const { charter, terms } = openCharter(fromPem('CHARTER', text, path), cluster.operatorKey, genesis);
       const sites = charter.sites.map(({ secret: _, accessKeys, ...site }) => ({
         ...site,
+        prefetch: prefetchesFromOrigin(site),
         ...(accessKeys && { accessKeys: accessKeys.map(({ id }) => id) }),
       }));
       return { kind: 'charter', ...charter, hash: terms.hash, sites };

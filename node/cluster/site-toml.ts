@@ -72,7 +72,7 @@ const DEFAULTS = {
     }),
     {},
   ),
-  prefetch: v.optional(v.boolean(), true),
+  prefetch: v.exactOptional(v.boolean()),
   watch: v.exactOptional(watchList),
   watchInterval: v.exactOptional(v.pipe(duration, watchIntervalMs)),
 };

@@ -65,7 +65,7 @@ function siteTables({ origin, preset, trial, http, tables }: Config, key: KeyObj
   if (!Array.isArray(sites)) return sites;
   const defaults = {
     shield: 'off',
-    ...(http.prefetch === 'off' && { prefetch: false }),
+    ...(http.prefetch && { prefetch: http.prefetch === 'on' }),
     ...(http.warm === 'off' && { warm: false }),
     ...(http.spotChecks === 'off' && { spotChecks: false }),
     ...(http.httpsRedirect === 'on' && { httpsRedirect: true }),

@@ -116,10 +116,9 @@ export const KEYS = {
     'on',
     'Whether this PoP fetches what no client has requested: copies, prefetches and refreshes. Announcements and audits continue.',
   ),
-  'http.prefetch': key(
+  'http.prefetch': optional(
     KINDS.toggle,
-    'on',
-    'Whether to prefetch the parts of pages and streams. Only without a charter.',
+    'Whether to prefetch the parts of pages and streams. By default, only sites with a preset do. Only without a charter.',
   ),
   'http.warm': key(
     KINDS.toggle,

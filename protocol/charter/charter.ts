@@ -88,8 +88,8 @@ export interface Site {
    * little time, always, or never. With `home`, a miss also prefers any holder to the origin.
    */
   readonly shield: 'auto' | 'home' | 'off';
-  /** Whether PoPs read pages and playlists, and fetch what they refer to before clients request it. */
-  readonly prefetch: boolean;
+  /** `false` ends all copies of what a client will request next. See also `prefetchesFromOrigin`. */
+  readonly prefetch?: boolean | undefined;
   /** Paths, URLs and patterns of the indexes whose new files are copied before clients request them. Never empty. */
   readonly watch?: readonly string[];
   /** Time between two checks of such an index, real ms. */
@@ -159,3 +159,10 @@ export function distanceMs(
 /** Whether a PoP may store a site's content and know its URLs. */
 export const siteAllows = (site: Site, popName: string): boolean =>
   site.allow.includes('*') || site.allow.includes(popName);
+
+/**
+ * Whether PoPs may ask the origin for URLs that only content has named. Such a URL may work once, or its file may be half
+ * written, so this needs the operator's word. Without it, PoPs copy only what another PoP stores.
+ */
+export const prefetchesFromOrigin = ({ prefetch, preset }: Pick<Site, 'prefetch' | 'preset'>): boolean =>
+  prefetch ?? preset !== undefined;

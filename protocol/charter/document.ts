@@ -141,6 +141,8 @@ const SHIELDS = ['home', 'off'] as const;
  * ignore it. As a feature, the default would keep them from reading any new charter.
  */
 const AUTO_SHIELD = 'shield = auto';
+/** Another such entry. The flag for `prefetch` cannot tell, because releases have also set it for an absent key. */
+const STATED_PREFETCH = 'prefetch = true';
 const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 
 /** Signs a charter; see `issueTerms`. Throws `CHARTER_INVALID` if it is inconsistent. */
@@ -236,10 +238,10 @@ function siteRow(s: Site): unknown[] {
     s.originHost ?? null,
     s.secret,
     [dropParameters, Number(sortParameters), Number(ignoreQuery)],
-    s.shield === 'auto' ? [...s.allow, AUTO_SHIELD] : s.allow,
+    s.allow.concat(s.shield === 'auto' ? AUTO_SHIELD : [], s.prefetch ? STATED_PREFETCH : []),
     s.verify ?? null,
     Number(s.private),
-    Number(s.prefetch),
+    Number(s.prefetch !== false),
     Number(s.shield === 'off'),
     CUT_OFFS.indexOf(s.cutOff),
     s.zone ?? null,
@@ -284,11 +286,11 @@ function siteOf(row: v.InferOutput<typeof site>): Site {
     ...(httpsRedirect !== null && { httpsRedirect }),
     secret,
     normalise,
-    allow: allow.filter((name) => name !== AUTO_SHIELD),
+    allow: allow.filter((name) => name !== AUTO_SHIELD && name !== STATED_PREFETCH),
     ...(verify !== null && { verify }),
     private: isPrivate === 1,
     ...(accessKeys.length > 0 && { accessKeys }),
-    prefetch: prefetch === 1,
+    ...((prefetch === 0 || allow.includes(STATED_PREFETCH)) && { prefetch: prefetch === 1 }),
     shield: allow.includes(AUTO_SHIELD) ? 'auto' : SHIELDS[shield],
     cutOff: CUT_OFFS[cutOff],
     ...(zone !== null && { zone }),

@@ -34,7 +34,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   accessKeys:
     'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
   prefetch:
-    'Whether PoPs [copy](../concepts/copies.md) what a client will request next: parts, segments, dependencies, companions and trails',
+    '`true` lets PoPs [prefetch](copies.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they copy that only from each other. `false` ends these copies too, with companions and trails.',
   shield:
     'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [shields](misses.md#shields).',
   cutOff:

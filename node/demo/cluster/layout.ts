@@ -107,6 +107,7 @@ function charterToml({ pops, originPort, epochMs }: LayoutOptions): string {
         origin: `http://127.0.0.1:${originPort}`,
         // After a restart, a PoP must not serve responses whose purge it may have missed.
         cutOff: 'revalidate',
+        prefetch: true,
         zone: ZONE,
       },
     ],

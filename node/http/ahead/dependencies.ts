@@ -1,5 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import { prefetchesFromOrigin, type Site } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { Replica } from '../../../protocol/replica.ts';
@@ -174,7 +174,7 @@ export class Dependencies {
     if (held && reuseOf(held, asked, deps.demand.now()) === 'fresh')
       return this.fetched(resolved, held.stored.replica);
     // The copier leaves alone what is stored, even if it has expired or is in the other format.
-    if (this.#fills.cacheability.isFutile(resolved)) return;
+    if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;
     if (!this.#budgets.take({ site: site.id, kind: 'dependencies' }, deps.clock.monotonic())) return;
     const renewed = await this.#fills.complete(fillFor('renewal', asked, { stored: held?.stored }));
     if (renewed) this.fetched(resolved, renewed);

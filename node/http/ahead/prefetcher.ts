@@ -1,4 +1,5 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { prefetchesFromOrigin } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import type { PartKind } from '../../../protocol/placement/copies.ts';
@@ -92,7 +93,7 @@ export class Prefetcher {
     const { stored: used, isReusable = false } = served.source;
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;
-    if (!site.prefetch || request.method !== 'GET' || request.hasAuthorization) return;
+    if (site.prefetch === false || request.method !== 'GET' || request.hasAuthorization) return;
     // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
     if (!isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
@@ -101,8 +102,9 @@ export class Prefetcher {
     const { headers } = content;
     this.#sizes.requested(key);
     if (isReusable) this.variants.count({ request, resolved }, headers);
+    if (!this.#context.prefetches(site)) return;
     const format = formatOf(path, headers);
-    if (!format && isReusable) this.#scripts.served({ request, resolved });
+    if (!format && isReusable && prefetchesFromOrigin(site)) this.#scripts.served({ request, resolved });
     // Without a lifetime for packages, there is probably none for their tarballs either.
     if (!format && isReusable && isForInstaller({ request, resolved }, headers))
       this.#dependencies.served({ request, resolved }, content);
@@ -115,7 +117,7 @@ export class Prefetcher {
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
-        this.#live.watch(resolved, references.updateMs);
+        if (prefetchesFromOrigin(site)) this.#live.watch(resolved, references.updateMs);
       })
       .catch(this.#failed);
   }
@@ -224,8 +226,12 @@ export class Prefetcher {
         // A query may identify the client.
         isLocal: isLocal || key.includes('?'),
       }));
+    const hasSource = (key16: Key16) => prefetchesFromOrigin(site) || deps.cluster?.peers.isHeld?.(key16);
     const missing = parts.filter(
-      (part) => deps.index.get(part.key16).length === 0 && !this.#cacheability.isFutile(part),
+      (part) =>
+        deps.index.get(part.key16).length === 0 &&
+        hasSource(part.key16) &&
+        !this.#cacheability.isFutile(part),
     );
     if (missing.length > 0) deps.prefetch(missing);
     return missing.map(({ key16 }) => key16);

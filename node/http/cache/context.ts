@@ -1,5 +1,6 @@
 import type { WaitLedger } from '../../../protocol/advice/ledger.ts';
 import { HeldReplica } from '../../../protocol/catalogue/held-replica.ts';
+import { prefetchesFromOrigin } from '../../../protocol/charter/charter.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { type Key16, key16Of, type RegionId } from '../../../protocol/ids.ts';
 import type { Change } from '../../../protocol/invalidation/writes.ts';
@@ -82,6 +83,11 @@ export class EdgeContext {
     };
     this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
     this.standIns = new StandIns(deps, options.staleIfErrorSeconds);
+  }
+
+  /** Whether the parts of a site's pages have a source from which they may be prefetched. */
+  prefetches(site: Resolved['site']): boolean {
+    return prefetchesFromOrigin(site) || (site.prefetch !== false && this.deps.cluster?.hasPeers() === true);
   }
 
   /** Judges an origin response for a resource. `now` is real Unix ms. */

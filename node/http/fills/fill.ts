@@ -132,7 +132,7 @@ export interface FillDetails {
   /** Whether other PoPs have sliced the file. */
   readonly isSliced?: boolean;
   /** Set for copies, for which no client waits. */
-  readonly copying?: Pick<CopyOptions, 'pace' | 'responded' | 'isLocal' | 'isAnnounced'>;
+  readonly copying?: Pick<CopyOptions, 'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced'>;
   /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
   readonly younger?: Younger & { readonly timeoutMs: number };
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */

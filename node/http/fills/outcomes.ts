@@ -317,7 +317,12 @@ export class Outcomes {
     const { headers } = response;
     const { site, path } = exchange.resolved;
     const { signal } = exchange.permit;
-    if (!site.prefetch || !formatOf(path, headers) || this.#recordings >= RECORDINGS_MAX || signal.aborted)
+    if (
+      !this.#context.prefetches(site) ||
+      !formatOf(path, headers) ||
+      this.#recordings >= RECORDINGS_MAX ||
+      signal.aborted
+    )
       return passedReply(this.#context, exchange, response, source);
     const pieces: Buffer[] = [];
     let length = 0;

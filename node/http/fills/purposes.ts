@@ -41,7 +41,7 @@ export const PURPOSES = {
   part: row('if-faster', 200, 'by-size', 'joins'),
   /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
   copy: row('preferred', 200, 'by-size', 'joins', true),
-  /** The file lies ahead on a trail. That is a guess, so the origin is asked only if another request has joined. */
+  /** The file lies ahead on the trail of an earlier visit. */
   trail: row('preferred', 200, 'by-size', 'joins'),
   /** A watched index names a new file. If its URL has its hash, it is fetched even if the origin judges clients. */
   published: row('preferred', 200, 'by-size', 'joins', true),

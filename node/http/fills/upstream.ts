@@ -99,7 +99,7 @@ export class Upstream {
       (request.staleIfError || (request.stored && PURPOSES[request.purpose].status === 'same'))
     )
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
-    if (request.purpose === 'trail' && fill.waiters.abandonIfAlone())
+    if (request.copying?.isPeersOnly && fill.waiters.abandonIfAlone())
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
     fill.patience.start();
     if (use) fill.ticket = this.ticket(request.resolved);
@@ -386,7 +386,7 @@ export class Upstream {
           uncollapsed ||
           // Other PoPs must not wait for a fill that will not pull.
           (isManifest && pullingOf(request) === 'never') ||
-          purpose === 'trail' ||
+          copying?.isPeersOnly ||
           copying?.isLocal ||
           resolved.signed ||
           resolved.key.length > this.#context.limits.key.max ||

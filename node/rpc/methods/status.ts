@@ -43,6 +43,7 @@ import { boolean, choice, count, instant, list, nullable, number, text } from '.
 import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
 import { outageRows, outages } from '../results/outages.ts';
+import { prefetchRows, prefetchUnset, prefetchUnsetOf } from '../results/prefetch.ts';
 import { type UnsharedNeeds, unshared, unsharedLines, unsharedOf } from '../results/unshared.ts';
 import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
@@ -161,6 +162,7 @@ const result = v.object({
     budget: count('`mirror.bandwidth`, bytes per second'),
   }),
   warming,
+  prefetchUnset,
   demand: v.object({
     series: count('Resources with a demand history'),
     historyBytes: count('Memory used by the demand history, bytes'),
@@ -275,6 +277,7 @@ export const status = method({
       httpThreads: threads,
       ...storageOf(daemon, copier),
       warming: warmingOf(warmer),
+      prefetchUnset: prefetchUnsetOf(daemon.operator.charters.current().sites),
       demand: {
         series: forecaster.resources,
         historyBytes: forecaster.historyBytes,
@@ -430,7 +433,7 @@ function agreementOf(
 /** Rows that only `--verbose` shows. */
 const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
 /** Rows that say nothing about a standalone PoP. */
-const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers']);
+const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers', 'prefetch']);
 
 type Row = [name: string, value: Cell];
 
@@ -464,6 +467,7 @@ function identityRows(found: Status): Row[] {
     ...agreementRows(found),
     ['peers', `${peers.connected} of ${peers.known} connected`],
     ...(found.homeWaitMs ? [`"home" adds about ${found.homeWaitMs} ms to a miss`] : []).map(row('shield')),
+    ...prefetchRows(found.prefetchUnset ?? []),
   ];
 }
 

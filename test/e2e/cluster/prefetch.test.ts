@@ -33,7 +33,7 @@ describe('Prefetching', () => {
   beforeAll(async () => {
     await once(origin.listen(0, '127.0.0.1'), 'listening');
     const url = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
-    const site = `[[sites]]\nid = "off"\nhosts = ["off.test"]\norigin = "${url}"\nprefetch = false\n[[sites]]\nid = "private"\nhosts = ["private.test"]\norigin = "${url}"\nprivate = true\naccessKeys = ["k"]`;
+    const site = `prefetch = true\n[[sites]]\nid = "off"\nhosts = ["off.test"]\norigin = "${url}"\nprefetch = false\n[[sites]]\nid = "private"\nhosts = ["private.test"]\norigin = "${url}"\nprefetch = true\nprivate = true\naccessKeys = ["k"]`;
     const cluster = await startCluster(directory, 2, { origin: url, site, epoch: '30s', founders: false });
     [first, second] = cluster.pops as [Daemon, Daemon];
     await cluster.meshed();
@@ -78,14 +78,6 @@ describe('Prefetching', () => {
     expect((await get(first, signed.pathname + signed.search, { host })).status).toBe(200);
     await until('the part is prefetched', () => requested.includes('/secret.png'));
     for (const pop of [first, second]) expect((await get(pop, '/secret.png', { host })).status).toBe(401);
-  });
-
-  it('continues a numbered sequence, and does not store the 404 at its end', async () => {
-    for (const number of [1, 2, 3]) await get(first, `/walk/${number}.ts`);
-    await stored(first, '/walk/', 5);
-    await until('the end is requested', () => requested.includes('/walk/6.ts'));
-    await get(first, '/walk/6.ts');
-    expect(requested.filter((path) => path === '/walk/6.ts')).toHaveLength(2);
   });
 
   it('fetches a new live segment to both PoPs before any client has seen it in the playlist', async () => {

@@ -50,7 +50,6 @@ const charter: Charter = {
       allow: ['*'],
       private: true,
       shield: 'home',
-      prefetch: true,
       cutOff: 'revalidate',
       normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
       accessKeys: [{ id: 'k1', secret: new Uint8Array(32).fill(4) }],

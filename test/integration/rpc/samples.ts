@@ -74,6 +74,7 @@ const status: Result<'status'> = {
     memoryBudget: 64 << 20,
   },
   mirror: { pulledBytes: 4096, unusedBytes: 0, speculativeBytes: 100, inFlight: 1, budget: 50 << 20 },
+  prefetchUnset: ['www'],
   warming: {
     join: { state: 'copying', files: 900, doneFiles: 300, bytes: 9e8, doneBytes: 2e8, clientsAt: T + 60_000 },
     purges: [{ site: 'main', files: 40, doneFiles: 3, bytes: 4e6, doneBytes: 2e5, pausedMs: 8_000 }],

@@ -62,7 +62,12 @@ describe('A copy along a trail that no peer delivers', () => {
     await build(cluster, NEAR, paths);
     cluster.origin.requests = 0;
     cluster.crash(NEAR, OCEAN_MS / 4);
-    const options = { purpose: 'trail', source: 'plan', pace: async () => undefined } as const;
+    const options = {
+      purpose: 'trail',
+      isPeersOnly: true,
+      source: 'plan',
+      pace: async () => undefined,
+    } as const;
     const copying = Promise.allSettled(
       paths
         .map((path) => (STALE_HOST + path) as ResourceKey)

@@ -1,5 +1,8 @@
+import { readFileSync } from 'node:fs';
+import { parse } from 'smol-toml';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import { readSite } from '../../../node/cluster/site-toml.ts';
 import { SCANNERS } from '../../../node/http/formats/formats.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
@@ -153,4 +156,93 @@ it.each([302, 403, 404, 503])('A %i for own requests harms neither clients nor p
   expect(await keepReading([0, 1], 12)).toEqual(['inside']);
   for (const pop of world.pops)
     expect(pop.running!.edge.core.context.deps.cluster?.audits?.signers).toEqual([]);
+});
+
+const PAGE = { type: 'text/html', body: '<img src="/once.png">' };
+const LIVE = { cacheControl: 'max-age=1', body: '#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n1.ts\n' };
+const IMMUTABLE = 'max-age=3600, immutable';
+
+describe('Without permission to prefetch', () => {
+  it.each([
+    ['a picture that works once', '/', PAGE, '/once.png'],
+    ['a segment that is being written', '/a.m3u8', LIVE, '/1.ts'],
+  ])('%s is left to its client, and then copied from that PoP', async (_, path, file, part) => {
+    await start(2, { prefetch: undefined, shield: 'home' });
+    world.files.set(path, file);
+    for (const [pop, next] of [
+      [0, path],
+      [0, part],
+      [1, path],
+    ] as const) {
+      await read(pop, next);
+      await world.pass(2);
+    }
+    expect(await world.get(1, part)).toBe('hit');
+    expect(ownRequests()).toEqual([]);
+  });
+});
+
+it('No segment is guessed from the numbers of earlier ones', async () => {
+  await start(2, { prefetch: true });
+  for (const number of [1, 2, 3, 4]) await read(0, `/part${number}.mp4`);
+  await world.pass(2);
+  expect(ownRequests()).toEqual([]);
+});
+
+describe("The manual's table of own requests", () => {
+  const serve = (path: string, file: { body: string; cacheControl?: string }) => {
+    world.files.set(path, file);
+    return read(0, path);
+  };
+  /** What causes each kind of request. */
+  const CAUSES: Record<string, () => Promise<unknown>> = {
+    refresh: () => serve('/a', { body: 'a', cacheControl: 'max-age=5' }).then(() => keepReading([0], 10)),
+    warming: () => keepReading([0], 5).then(() => world.purge('/a')),
+    copy: () => copy(0, '/a'),
+    async 'removed file'() {
+      await serve('/a.js', { body: 'a', cacheControl: 'max-age=1, immutable' });
+      world.files.set('/a.js', { body: '', status: 404 });
+      world.purge('/a.js', true);
+      await world.pass(2);
+      await read(1, '/a.js');
+    },
+    'common variant': () => read(0, '/a', { 'x-theme': 'dark' }),
+    audit: () => keepReading([0, 1], 1),
+    prefetch: () => serve('/', PAGE),
+    'live playlist': () =>
+      serve('/a.m3u8', { ...LIVE, body: LIVE.body.replace('1.ts', '//other.example/1.ts') }),
+    'lazy script': () =>
+      serve('/a.0123abcd.js', { body: 'import("./b.4567abcd.js")', cacheControl: IMMUTABLE }),
+    index: () => world.pass(60),
+  };
+  /** These need hundreds of hits, or an operator. The tests of checks, signals and releases cause them. */
+  const OTHERS = ['control', 'hint', 'named file'];
+  const manual = readFileSync(new URL('../../../docs/reference/origin-requests.md', import.meta.url), 'utf8');
+  const rows = [
+    ...manual
+      .slice(manual.indexOf('| request | for |'))
+      .split('\n\n')[0]!
+      .matchAll(/^\| \[(.+?)\].*?\|.*?\| (.*?) \|(.*)\|$/gm),
+  ].map(([, name = '', needs = '', off = '']) => ({ name, needs, off }));
+  const siteKeyIn = (cell: string) => /`(\w+ = .*?)`/.exec(cell)?.[1];
+
+  async function isSent(name: string, toml = ''): Promise<boolean> {
+    const written = readSite({ id: 'a', hosts: [HOST], origin: 'http://o', shield: 'home', ...parse(toml) });
+    const { id: _id, origin: _origin, secret: _secret, accessKeys: _keys, ...site } = written;
+    await start(2, { prefetch: undefined, ...site }, undefined, Number(name === 'audit'));
+    await CAUSES[name]!();
+    await world.pass(5);
+    world.stop();
+    return ownRequests().length > 0;
+  }
+
+  it.each(Object.keys(CAUSES))('tells when a %s is requested', async (name) => {
+    expect(rows.map((row) => row.name).sort()).toEqual([...Object.keys(CAUSES), ...OTHERS].sort());
+    const { needs, off } = rows.find((row) => row.name === name)!;
+    const preset = needs.endsWith('or a preset') ? 'preset = "static"\n' : '';
+    expect(await isSent(name), 'by default').toBe(needs === 'nothing');
+    for (const toml of [siteKeyIn(needs), preset])
+      if (toml) expect(await isSent(name, toml), toml).toBe(true);
+    if (siteKeyIn(off)) expect(await isSent(name, preset + siteKeyIn(off)), off).toBe(false);
+  });
 });

@@ -2,6 +2,7 @@ import { createHash, generateKeyPairSync } from 'node:crypto';
 import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
+import { prefetchUnsetOf } from '../../../node/rpc/results/prefetch.ts';
 import type { Charter } from '../../../protocol/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
 import { issueTerms, openTerms } from '../../../protocol/charter/terms.ts';
@@ -49,6 +50,8 @@ secret = "${'ab'.repeat(32)}"
 allow = ["fra1"]
 httpsRedirect = true
 private = true
+prefetch = true
+ownAddress = "192.0.2.7"
 shield = "off"
 cutOff = "revalidate"
 zone = "cdn.example.net"
@@ -83,11 +86,19 @@ describe('Charter document', () => {
     expect(charter.sites[1]).toMatchObject({
       private: false,
       shield: 'auto',
-      prefetch: true,
       cutOff: 'serve-stale',
       allow: ['*'],
     });
     expect(through(charter)).toEqual(charter);
+  });
+  it('tells a stated `prefetch` from an absent one, which `status` names', () => {
+    expect(prefetchUnsetOf(through(read(FULL)).sites)).toEqual(['rest']);
+    expect(through(read(`${FULL}prefetch = false`)).sites[1]?.prefetch).toBe(false);
+  });
+  it('refuses an `ownAddress` that is no address', () => {
+    expect(code(() => read(`${FULL}ownAddress = "10.0.0.0/8"`))).toMatch(
+      /ownAddress = "10.0.0.0\/8": expected an IP/,
+    );
   });
   it('derives a stable, distinct secret for each site without one', () => {
     const site = (id: string) =>

@@ -20,7 +20,6 @@ const SITE = {
   normalise: { dropParameters: ['utm_*'], sortParameters: true, ignoreQuery: false },
   allow: ['fra1'],
   private: true,
-  prefetch: true,
   shield: 'off',
   cutOff: 'revalidate',
   zone: 'cdn.example',
