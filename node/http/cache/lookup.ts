@@ -80,7 +80,7 @@ export function heldAfterFailure(
   lines: RequestLines,
   known: StoredResponse | undefined,
 ): StoredResponse | undefined {
-  if (context.standIns.allows(known)) return known;
+  if (context.standIns.allows(known, lines)) return known;
   const candidates = [new Lookup(context).select(resolved, lines)?.stored, known];
   return candidates.find((one) => one && context.deps.index.validity(one.replica) === 'valid');
 }
@@ -103,7 +103,7 @@ export function reuseOf(
     if (maxAge === INVALID || (maxAge !== undefined && age > maxAge * 1000)) return 'revalidate';
     const minFresh = directives.seconds('min-fresh');
     if (typeof minFresh === 'number' && -staleness < minFresh * 1000) return 'revalidate';
-    if (directives.has('max-stale') && staleness >= 0 && !stored.limits.forbidden && !stored.mayBePersonal) {
+    if (directives.has('max-stale') && staleness >= 0 && !stored.limits.forbidden && stored.lifetimeMs > 0) {
       const limit = directives.seconds('max-stale');
       if (directives.unqualified('max-stale') || (typeof limit === 'number' && staleness <= limit * 1000))
         return 'fresh';

@@ -62,8 +62,6 @@ export class StoredResponse {
   /** See `lifetimeRuleOf`. */
   readonly rule: string | undefined;
   readonly limits: StaleLimits;
-  /** See `Terms.mayBePersonal`. */
-  readonly mayBePersonal: boolean;
   /** Time at which the age of the response was 0. */
   readonly bornAt: number;
   readonly contentType: string | undefined;
@@ -91,8 +89,11 @@ export class StoredResponse {
   prefetchAt = 0;
   #lastClientHeaders: string | undefined;
   #isCompressible: boolean | undefined;
-  /** Whether it was fetched as the rules of `site` would. A request that waits during a change still has the old ones. */
-  readonly #fitsRules: boolean;
+  /**
+   * Whether the rules of `site` would fetch and store it like this. It may stem from an older release, and a request that
+   * waits during a change still has the old rules.
+   */
+  readonly fitsRules: boolean;
 
   constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings, hasTwin = false) {
     this.replica = replica;
@@ -101,13 +102,12 @@ export class StoredResponse {
     this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
     const ruling = rulingOfKey(site, replica.key);
-    this.#fitsRules = ruling.recipe === (replica.recipe ?? '');
     const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic, hasTwin), replica.receivedAt);
+    this.fitsRules = ruling.recipe === (replica.recipe ?? '') && !terms.refusal;
     this.followsTwin = hasTwin && terms.isRuled && ruling.settings.lifetime?.[200] !== 0;
     this.names = terms.names;
     this.lifetimeMs = terms.lifetimeMs;
     this.limits = terms.limits;
-    this.mayBePersonal = terms.mayBePersonal && !this.isParticular;
     this.bornAt = bornAtOf(terms, headers, replica.receivedAt);
     this.rule = lifetimeRuleOf(ruling, terms, this.status);
     this.clearance = firstOf(headers, CLEARED_FIELD);
@@ -128,7 +128,7 @@ export class StoredResponse {
    * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
-    if (!this.#fitsRules || this.doubt === 'personal') return false;
+    if (!this.fitsRules || this.doubt === 'personal') return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
     return this.#matches(lines) && suits(lines, this, this.names) && this.#isClearedFor(lines);
   }
@@ -205,9 +205,7 @@ export const bodyIdOf = (file: SlicedFile | undefined, content: string): string 
   file ? `${file.size} ${file.validator}` : content;
 
 /** The age of a response and the limits on its reuse. */
-export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'> & {
-  readonly mayBePersonal?: boolean;
-};
+export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
 
 /** Returns the value of Age, seconds. */
 export const ageOf = ({ bornAt }: Aged, now: number): number =>

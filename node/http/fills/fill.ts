@@ -18,7 +18,7 @@ import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts'
 import type { OriginRequest } from '../origins/origin.ts';
 import type { Directives } from '../semantics/directives.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import type { NotStored } from '../semantics/terms.ts';
+import { hasUnkeyedCookies, type NotStored } from '../semantics/terms.ts';
 import { unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
@@ -199,6 +199,16 @@ export function withoutUnkeyed(request: Asked, response: Fields): Asked {
     path: unkeyed.has(':path') ? request.resolved.path : request.path,
     headers: request.headers.filter(([name]) => !unkeyed.has(name)),
     lines: (name) => (unkeyed.has(name) || name === FACTS.unknown ? [] : request.lines(name)),
+  };
+}
+
+/** Returns a request without the cookies that would keep its response from the store. */
+export function withoutCookies(request: Asked): Asked {
+  if (request.resolved.ruling.settings.key?.cookies || !hasUnkeyedCookies(request, [])) return request;
+  return {
+    ...request,
+    headers: request.headers.filter(([name]) => name !== 'cookie'),
+    lines: (name) => (name === 'cookie' ? [] : request.lines(name)),
   };
 }
 

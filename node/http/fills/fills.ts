@@ -270,11 +270,9 @@ export class Fills {
   }
 
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): Outcome {
-    const { standIns } = this.#context;
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
-      if (lifetimeMs === 0 && obtained.how !== 'peer') standIns.confirmed(obtained.replica, request);
       if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
       // A peer's replica may be older than the last response.
       else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
@@ -284,8 +282,6 @@ export class Fills {
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
     if (outcome.kind === 'uncacheable') dropIfWithdrawn(this.#context, request, outcome);
-    if (outcome.kind === 'streaming' && outcome.lifetimeMs === 0)
-      void outcome.stored.then((replica) => standIns.confirmed(replica, request));
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
       void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
     return outcome;
@@ -312,7 +308,7 @@ export class Fills {
     const isAwaited = !isSlice && (!request.isBackground || request.isForMember);
     const held =
       hasFailed && isAwaited ? heldAfterFailure(this.#context, resolved, lines, request.stored) : undefined;
-    if (hasFailed && (request.staleIfError || this.#context.standIns.allows(held))) {
+    if (hasFailed && (request.staleIfError || this.#context.standIns.allows(held, lines))) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,

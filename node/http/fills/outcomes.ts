@@ -352,7 +352,7 @@ export class Outcomes {
     const { standIns, pop } = this.#context;
     // A purge, or a response from a peer, may have arrived during the failed request.
     const held = heldAfterFailure(this.#context, exchange.resolved, exchange.request.lines, stale?.stored);
-    if (!held || !standIns.allows(held)) return failureReply(error, pop, why);
+    if (!held || !standIns.allows(held, exchange.request.lines)) return failureReply(error, pop, why);
     const { status } = error.data;
     return this.standInReply(held, error.code, typeof status === 'number' ? status : undefined);
   }

@@ -1,5 +1,5 @@
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { isFailure } from '../../../protocol/origin-statuses.ts';
+import { isFailure, isServerError } from '../../../protocol/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
@@ -25,8 +25,8 @@ const UNDERSTOOD = new Set([
 ]);
 /** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
-/** Statuses that judge one request or client. Many origins give them the lifetime of all their responses. */
-const OF_REQUEST = new Set([406, 407, 408, 411, 412, 413, 415, 416, 417, 425, 428, 429, 431, 511]);
+/** The errors that speak of a resource. Any other may be due to one request, whatever lifetime the origin gives it. */
+const MISSING = new Set([404, 410]);
 /** Longest lifetime of what stands in for a file: a page, a server error, or the removed file itself, ms. It may exist at any moment. */
 const FALLBACK_MS = 60_000;
 
@@ -65,18 +65,12 @@ export interface Terms {
   /** Whether the lifetime comes from a rule. It then counts from the fetch, whatever Age says. */
   readonly isRuled: boolean;
   readonly limits: StaleLimits;
-  /** Whether nothing allows its reuse without the origin, so that it may depend on the cookies of its request. */
-  readonly mayBePersonal: boolean;
-  /** Whether the origin confirms each use: by a revalidation, or for a slice by the validator of its file. */
-  readonly isAlwaysConfirmed: boolean;
   /** The names in Vary. */
   readonly names: readonly string[];
   /** Fields that are only for the client that caused the response. */
   readonly omit: readonly string[];
   /** Whether the response may be stored if its request had Authorization (RFC 9111 §3.5). */
   readonly allowsAuthorization: boolean;
-  /** Whether the response sets a cookie, and no setting says that it may be shared all the same. */
-  readonly mayRenewSession: boolean;
   /** Why the response cannot be stored, whatever its request was. */
   readonly refusal: NotStored | undefined;
 }
@@ -103,39 +97,41 @@ export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms 
   const ignoresCookie = ignore.includes('set-cookie');
   const explicit = ignoresLifetime ? undefined : explicitLifetime(policy, headers, now);
   const isNoCache = !ignoresLifetime && directives.unqualified('no-cache');
-  const ruledMs = explicit === undefined && !isNoCache ? rule.lifetime?.[status] : undefined;
+  const ofRule = rule.lifetime?.[status];
+  const ruledMs = explicit === undefined && !isNoCache ? ofRule : undefined;
   let lifetimeMs =
     ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
   if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
     lifetimeMs = FALLBACK_MS;
+  const hasLifetime = lifetimeMs > 0 && !isNoCache;
   const longestMs = longestLifetime(rule, response, ruledMs !== undefined);
   lifetimeMs = Math.min(lifetimeMs, longestMs);
   const spareSeconds = (longestMs - lifetimeMs) / 1000;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
   // `max-age` is written for browsers, and is no consent to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
-  const setsCookie = !ignoresCookie && has(headers, 'set-cookie');
-  const isSession = setsCookie && !isPublic && !named.includes('set-cookie');
-  const canRevalidate = hasValidator(headers) && ((explicit ?? ruledMs) !== undefined || status === 200);
+  const isSession = has(headers, 'set-cookie') && !ignoresCookie;
+  const sharesSession = rule.sharesCookies && (isPublic || named.includes('set-cookie'));
+  const isOfRequest = status >= 400 && !MISSING.has(status) && !isServerError(status);
+  const stated = staleLimits(directives, ignoresLifetime);
+  const isUsableStale = stated.whileRevalidate > 0 || (stated.ifError ?? 0) > 0;
+  // A validator alone is no permission, because two people's responses may have the same one.
+  const isKept = hasValidator(headers) ? hasLifetime || ofRule === 0 : hasLifetime && lifetimeMs > 0;
   let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
-  if (OF_REQUEST.has(status) && rule.lifetime?.[status] === undefined) refusal ??= 'status';
+  if (isOfRequest && ofRule === undefined) refusal ??= 'status';
   if (names === '*') refusal ??= 'vary';
-  if (isSession) refusal ??= 'set-cookie';
-  if (lifetimeMs === 0 && !canRevalidate) refusal ??= 'freshness';
+  if (isSession && !sharesSession) refusal ??= 'set-cookie';
+  // A slice lives as long as the head of its file.
+  if (!isKept && !isUsableStale && !sliceOf(rule.key ?? '')) refusal ??= 'freshness';
   const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError);
-  const mayBePersonal = lifetimeMs === 0 && ruledMs === undefined && !directives.has('stale-if-error');
   return {
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,
     isRuled: ruledMs !== undefined,
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
-    mayBePersonal,
-    isAlwaysConfirmed:
-      (mayBePersonal && limits.whileRevalidate === 0) || sliceOf(rule.key ?? '') !== undefined,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
     allowsAuthorization: isPublic || directives.has('must-revalidate'),
-    mayRenewSession: setsCookie && !rule.sharesCookies,
     refusal,
   };
 }
@@ -158,11 +154,8 @@ export function whyNotStored(request: StoringRequest, terms: Terms): NotStored |
   if (terms.refusal) return terms.refusal;
   if (request.directives.has('no-store')) return 'no-store';
   if (request.hasAuthorization && !terms.allowsAuthorization) return 'authorization';
-  // Middleware that guards a page renews the session of a member, and leaves the `s-maxage` of the page as it is.
-  const isMember = terms.mayRenewSession && (request.hasAuthorization || request.lines('cookie').length > 0);
-  if (isMember) return 'set-cookie';
   if (request.isRestored) return 'unchanged';
-  return !terms.isAlwaysConfirmed && hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
+  return hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
 }
 
 /** Whether a reason not to store a response would not hold for the request of a guest. */

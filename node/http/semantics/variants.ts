@@ -10,11 +10,16 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  * - `unknown`: `name: value` for each forwarded header that is not known to be harmless, and for an unusual target
  * - `spelling`: the target, if it is a usual spelling of the key but not the canonical one
  * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
+ * - `presetCookies`: the cookies that a preset removes, unless they are known to be for analytics
  */
-export const FACTS = { unknown: ':unknown', spelling: ':spelling', crossOrigin: ':cross-origin' } as const;
+export const FACTS = { unknown: ':unknown', spelling: ':spelling', crossOrigin: ':cross-origin', presetCookies: ':preset-cookies' } as const;
 
-/** Statuses with which an origin turns guests away. A client with cookies may be a member. */
-const TURNING_AWAY = new Set([302, 303, 307, 401, 403]);
+/** Statuses with which an origin turns anonymous clients away, or hides a resource from them. */
+const TURNING_AWAY = new Set([302, 303, 307, 401, 403, 404]);
+
+/** Whether a client has cookies that select no variant under these names in Vary, and that the operator has not dismissed. */
+export const hasPersonalCookies = (lines: RequestLines, names: readonly string[]): boolean =>
+  (!names.includes('cookie') && lines('cookie').length > 0) || lines(FACTS.presetCookies).length > 0;
 
 /** The head of a complete response. */
 export interface ResponseHead {
@@ -41,11 +46,12 @@ export function variantFor(
  * headers. An error or a redirect may be due to their absence.
  */
 export function suits(lines: RequestLines, response: ResponseHead, names: readonly string[]): boolean {
-  if (TURNING_AWAY.has(response.status) && !names.includes('cookie') && lines('cookie').length > 0)
-    return false;
-  // Origins also hide from guests that a resource exists.
-  const isRefusal = TURNING_AWAY.has(response.status) || response.status === 404;
-  if (isRefusal && !names.includes('authorization') && lines('authorization').length > 0) return false;
+  if (TURNING_AWAY.has(response.status)) {
+    if (hasPersonalCookies(lines, names)) return false;
+    if (!names.includes('authorization') && lines('authorization').length > 0) return false;
+  }
+  // The origin says that cookies matter, and that goes before a preset.
+  if (names.includes('cookie') && lines(FACTS.presetCookies).length > 0) return false;
   if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
 }

@@ -337,7 +337,7 @@ function cutSlice(download: Download, range: ByteRange, { ticket, waiters }: Fil
 
 function asSlice(response: OriginResponse): OriginResponse {
   const headers = response.headers.filter(([name]) => !OF_HEAD.test(name));
-  // The key names the version, so any constant is a strong validator. Without one, a slice would need a lifetime.
+  // The key names the version, so any constant is a strong validator. Older PoPs store no slice without one.
   if (firstOf(headers, 'etag') === undefined) headers.push(['etag', '"slice"']);
   return { ...response, status: 200, headers };
 }

@@ -15,7 +15,7 @@ import { forwardRead } from '../../proxy/reads.ts';
 import { firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
-import { withoutUnkeyed } from '../fill.ts';
+import { withoutCookies, withoutUnkeyed } from '../fill.ts';
 import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import type { Growth } from '../growth.ts';
@@ -211,7 +211,8 @@ export class Slices {
         query: hasQuery,
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
-    const wanted = isOwn ? asked : withoutUnkeyed(asked, head.fields);
+    // Like the head, or one user's slice could enter a public file with the same validator.
+    const wanted = withoutCookies(isOwn ? asked : withoutUnkeyed(asked, head.fields));
     const reading = fillFor(request.range ? 'client' : 'download', wanted, {
       skipsPeers: isOwn || asked.uncollapsed,
     });
