@@ -111,8 +111,8 @@ export function servePeers(
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
     isDoubted(replica) {
-      const { doubt, followsTwin } = edge.parse(replica);
-      return doubt !== undefined || followsTwin;
+      const { isUnconfirmed, fitsRules, followsTwin } = edge.parse(replica);
+      return isUnconfirmed || !fitsRules || followsTwin;
     },
     isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
   });

@@ -24,7 +24,7 @@ import { Checks } from './checks/checks.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
-import { DoubtedResponses } from './fills/doubted-responses.ts';
+import { Confirmations } from './fills/confirmations.ts';
 import { Fills } from './fills/fills.ts';
 import { Misses } from './fills/misses.ts';
 import { Slices } from './fills/slices/slices.ts';
@@ -128,7 +128,7 @@ export class Edge {
       authorizer: new Authorizer(context),
       proxy: new OriginProxy(context, resolver, fills),
       cache,
-      doubted: new DoubtedResponses(context, cache),
+      confirmations: new Confirmations(context, cache),
       misses,
       slices: new Slices(context, cache, fills, misses.growth),
       delivery: new Delivery({

@@ -8,7 +8,7 @@ import type { Checks } from './checks/checks.ts';
 import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';
 import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
-import type { DoubtedResponses } from './fills/doubted-responses.ts';
+import type { Confirmations } from './fills/confirmations.ts';
 import type { Misses } from './fills/misses.ts';
 import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
@@ -28,7 +28,7 @@ export interface Parts {
   readonly authorizer: Authorizer;
   readonly cache: Cache;
   readonly checks: Checks;
-  readonly doubted: DoubtedResponses;
+  readonly confirmations: Confirmations;
   readonly misses: Misses;
   readonly slices: Slices;
   readonly delivery: Delivery;
@@ -89,7 +89,7 @@ function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
 }
 
 function choose(parts: Parts, exchange: OpenExchange): Soon<Reply> {
-  const { proxy, authorizer, cache, doubted } = parts;
+  const { proxy, authorizer, cache, confirmations } = parts;
   if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
   const limited = exchange.request.rate && replyAboveRate(exchange.request.rate);
   if (limited) return limited;
@@ -99,7 +99,7 @@ function choose(parts: Parts, exchange: OpenExchange): Soon<Reply> {
     if (passed) return passed;
     // 4. Look up.
     const found = after(cache.lookUp(exchange), (first) =>
-      first.stale?.stored.doubt ? doubted.resolve(exchange, first.stale) : first,
+      first.stale?.stored.isUnconfirmed ? confirmations.resolve(exchange, first.stale) : first,
     );
     return after(found, (certain) => fetchIfNeeded(parts, exchange, certain));
   });

@@ -2,8 +2,11 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { until } from '../e2e/daemon.ts';
 
-/** The origin serves version 1 while a release is recorded, and version 2 to the tests. */
+/** The origin serves version 1 while a release is recorded. In the tests, the feed and the purged files have version 2. */
 export type Version = 1 | 2;
+
+/** A header that no recorded response has. */
+export const REFETCHED = 'x-refetched';
 
 /** Sizes by the last segment of the path, one for each way to store a body. Fixtures depend on them. */
 const SIZES: Readonly<Record<string, number>> = { empty: 0, large: 70_000, sliced: 9 << 20 };
@@ -23,14 +26,16 @@ const feedOf = (version: Version): string => {
 };
 
 /** Starts the origin on the port that a signed charter names. Returns the function that closes it. */
-export async function openOrigin(port: number, version: Version): Promise<() => void> {
+export async function openOrigin(port: number, changed: readonly string[] = []): Promise<() => void> {
   const server = createServer(({ url = '', headers }, response) => {
     const [path = ''] = url.split('?');
+    const version = changed.includes(path) ? 2 : 1;
     if (path === '/feed.xml') return void response.end(feedOf(version));
     const language = nameOf(path) === 'varied' ? String(headers['accept-language']) : '';
     const body = bodyOf(path, version, language);
     const etag = `"${version}${language}"`;
     response.setHeader('etag', etag);
+    if (changed.length > 0) response.setHeader(REFETCHED, 'yes');
     if (!path.startsWith('/plain/')) response.setHeader('cache-control', 'public, max-age=2000000000');
     response.setHeader('content-type', 'application/octet-stream');
     response.setHeader('accept-ranges', 'bytes');

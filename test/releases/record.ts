@@ -91,7 +91,7 @@ async function record(release: string, work: string): Promise<void> {
   await recordFormats(program, result);
   const surface = new Surface();
   addDeclared(surface, program);
-  const closeOrigin = await openOrigin(port, 1);
+  const closeOrigin = await openOrigin(port);
   const authority = (await hasFeatures(program)) ? await openAuthority(work, port) : undefined;
   const state = await recordState(program, directory, port, surface, authority).finally(() => {
     closeOrigin();

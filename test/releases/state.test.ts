@@ -7,7 +7,7 @@ import { type Daemon, http, scratch } from '../e2e/daemon.ts';
 import { execute } from '../package.ts';
 import { certificateAt, proofOf, watchedAt } from './features.ts';
 import { pathOf, RELEASES, readFixture } from './fixtures.ts';
-import { bodyOf, openOrigin, type Version } from './origin.ts';
+import { bodyOf, openOrigin, REFETCHED, type Version } from './origin.ts';
 import { jsonOf, TODAY } from './program.ts';
 import {
   decideTogether,
@@ -61,13 +61,14 @@ describe.each(RELEASES)('What %s stored', (release) => {
       );
       return {
         version: response.status === 200 && version ? version : `status ${response.status}`,
-        hit: isHit(response),
+        hit: isHit(response) && !(REFETCHED in response.headers),
       };
     }
 
     beforeAll(async () => {
       rpcToken = readFileSync(join(directory, 'standalone/rpc.token'), 'utf8');
-      closeOrigin = await openOrigin(state.port, 2);
+      const purged = state.pops.fra1.purged.map(({ url }) => new URL(url).pathname);
+      closeOrigin = await openOrigin(state.port, ['/feed.xml', ...purged]);
       const { out: help } = await TODAY.run(['start', '--help']);
       const start = async (name: PopName) => {
         // History, announcements and short-lived records expire, so the PoPs start a minute after they stopped.

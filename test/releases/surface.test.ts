@@ -42,7 +42,7 @@ describe('The surface of this checkout', () => {
     const port = await freePort();
     const operator = join(directory, 'operator');
     const { out: help } = await TODAY.run(['start', '--help']);
-    const closeOrigin = await openOrigin(port, 2);
+    const closeOrigin = await openOrigin(port);
     const pop = await TODAY.start(join(directory, 'data'), flagsOf('standalone', directory, port, help));
     try {
       await addCommands(today, TODAY, operator, await createOperator(TODAY, operator, port));

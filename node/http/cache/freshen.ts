@@ -33,7 +33,7 @@ export async function freshen(
   { ticket, response, requestedAt, receivedAt }: Fetched,
 ): Promise<Freshened | undefined> {
   const update = storedFields(response, []);
-  if (!confirms(update, stored.headers, response.receivedAt)) return undefined;
+  if (stored.isUnconfirmed || !confirms(update, stored.headers, response.receivedAt)) return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
   const headers = freshenedFields(kept, update);
   const terms = context.termsOf(resolved, { status: stored.status, headers }, response.receivedAt);

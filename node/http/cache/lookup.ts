@@ -52,7 +52,7 @@ export class Lookup {
         if (stored.variance?.id !== candidate.variance.id || !stored.fresh(now) || !stored.selectedBy(lines))
           continue;
         // Missing slices must be requested under the URL of their head.
-        if (stored.file || stored.doubt || deps.index.validity(replica) !== 'valid') continue;
+        if (stored.file || stored.isUnconfirmed || deps.index.validity(replica) !== 'valid') continue;
         if (deps.index.validity({ ...replica, key, key16 }) === 'valid') return { stored, validity: 'valid' };
       }
     }

@@ -23,7 +23,7 @@ export class StandIns {
 
   /** Whether a response may be served now if the origin fails: to the request with these `lines`, or to any. */
   allows(stored: StoredResponse | undefined, lines?: RequestLines): boolean {
-    if (!stored || stored.doubt === 'page' || this.#deps.index.validity(stored.replica) !== 'valid')
+    if (!stored || stored.isUnconfirmed || this.#deps.index.validity(stored.replica) !== 'valid')
       return false;
     // An old error is no better than the present one.
     if (isFailure(stored.status)) return false;

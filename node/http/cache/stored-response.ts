@@ -5,14 +5,15 @@ import {
   isParticular,
   type NamedPop,
   type Replica,
+  SHARING_RULES,
 } from '../../../protocol/replica.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
+import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
-import { fileOfHead, type SlicedFile } from '../../../protocol/slices.ts';
+import { fileOfHead, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { isCompressible } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
-import { type Doubt, doubtOf } from '../semantics/doubts.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
@@ -75,8 +76,8 @@ export class StoredResponse {
   readonly fields: Fields;
   /** See `isReusable`. */
   readonly isReusable: boolean;
-  /** Set if an older release has stored the response, and it may be personal. */
-  readonly doubt: Doubt | undefined;
+  /** Whether an older release has stored it, and it must not be used yet; see `Confirmations`. */
+  readonly isUnconfirmed: boolean;
   /** Whether it has no lifetime because of a twin. Threads and peers do not know that, so they must not get it. */
   readonly followsTwin: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
@@ -120,7 +121,9 @@ export class StoredResponse {
     const isOmitted = ([name]: Fields[number]) => terms.omit.includes(name);
     this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
     this.isReusable = isReusable(terms, replica.variant, this.fields);
-    this.doubt = doubtOf(replica, terms, (this.file ?? replica).size);
+    // A slice is reached only through its head. The other origins judge each client anyway, or know none.
+    const isExempt = sliceOf(replica.key) || ruling.settings.authorize || actsInOwnName(ruling.settings);
+    this.isUnconfirmed = replica.rules < SHARING_RULES && !isExempt;
   }
 
   /**
@@ -128,7 +131,7 @@ export class StoredResponse {
    * in the client's preferred language, which the origin would also choose.
    */
   selectedBy(lines: RequestLines): boolean {
-    if (!this.fitsRules || this.doubt === 'personal') return false;
+    if (!this.fitsRules) return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
     return this.#matches(lines) && suits(lines, this, this.names) && this.#isClearedFor(lines);
   }

@@ -185,7 +185,7 @@ export class Outcomes {
     }
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
     const isConfirmed = validity === 'valid' || (how !== 'peer' && index.isTrusted(replica));
-    if (!isConfirmed || (how === 'peer' && (!stored.fresh(now) || stored.doubt === 'page'))) return false;
+    if (!isConfirmed || (how === 'peer' && (!stored.fresh(now) || stored.isUnconfirmed))) return false;
     // A response without a lifetime may be personal, so a 304 holds only for the request that has got it. A client that
     // demands a revalidation may also have joined a refresh that did not reach the origin.
     const needsOwn =

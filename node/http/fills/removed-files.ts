@@ -122,7 +122,7 @@ export class RemovedFiles {
     const { index, demand } = this.#context.deps;
     const { replica, headers } = stored;
     // Without a lifetime, the origin wants to judge each request.
-    if (stored.lifetimeMs === 0 || stored.doubt || !isFile(resolved, stored)) return false;
+    if (stored.lifetimeMs === 0 || stored.isUnconfirmed || !isFile(resolved, stored)) return false;
     if (!index.isTrusted(replica) || index.validity(replica) === 'gone') return false;
     const now = demand.now();
     const date = firstOf(headers, REMOVED_FIELD);

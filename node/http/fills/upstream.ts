@@ -89,7 +89,8 @@ export class Upstream {
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
       // The client's request must go to the origin anyway, so it also serves as the audit.
       else isAudit = cluster?.audits?.selects(found.replica.site, stored.lifetimeMs) ?? false;
-      if (stored.fresh(demand.now())) return { ...found, kind: 'stored', how: 'peer' };
+      if (stored.fresh(demand.now()) && !stored.isUnconfirmed)
+        return { ...found, kind: 'stored', how: 'peer' };
       // A stale replica must be stored before it can be revalidated.
       const replica = await found.stored;
       if (replica && !isAudit) return { ...arrived(replica), kind: 'stored', how: 'peer' };
@@ -169,7 +170,8 @@ export class Upstream {
         if (!found || !index.isTrusted(found.replica)) return undefined;
         const stored = this.#context.stored(found.replica, request.resolved.site);
         const suits =
-          sliceOf(request.resolved.key) || (stored.fresh(demand.now()) && stored.selectedBy(request.lines));
+          sliceOf(request.resolved.key) ||
+          (stored.fresh(demand.now()) && !stored.isUnconfirmed && stored.selectedBy(request.lines));
         if (!suits) return found.stored.then(() => undefined);
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
         return { ...found, kind: 'stored', how: 'peer' };
@@ -187,7 +189,7 @@ export class Upstream {
     // Unknown headers must not change a common response through a 304.
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     // After a rollback, a 304 would leave a file marked as removed.
-    let stored = isUnkeyed || (held && isRemoved(held.headers)) ? undefined : held;
+    let stored = isUnkeyed || held?.isUnconfirmed || (held && isRemoved(held.headers)) ? undefined : held;
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest =
         (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
