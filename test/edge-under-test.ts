@@ -16,6 +16,7 @@ import type { Clock, DemandClock } from '../protocol/ports/clock.ts';
 import { seededRandom } from '../protocol/ports/random.ts';
 import { MemoryIndex } from './memory-index.ts';
 import { CountingMetrics, silentLog } from './step-clock.ts';
+import { virtualMarkers } from './virtual-markers.ts';
 
 export const realClock: Clock = {
   now: () => Date.now(),
@@ -113,6 +114,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
       site: (host) => (site.hosts.includes('*') || site.hosts.includes(host) ? site : undefined),
       cluster: setting.fill && { hasPeers: () => true, peers: setting.fill({ index, blobs }) },
       origin,
+      markers: virtualMarkers(),
       fetchTimes: new FetchTimes(),
       demand,
       clock: realClock,

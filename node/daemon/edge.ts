@@ -19,7 +19,7 @@ import { IndexUses } from '../http/watching/uses.ts';
 import { demandOfEdge } from '../ingest/demand.ts';
 import type { Fetchers } from '../replication/fetchers.ts';
 import type { Puller } from '../replication/puller.ts';
-
+import { Markers } from '../storage/markers.ts';
 import type { PopBase } from './pop-base.ts';
 
 /** Time for which a response must stay fresh to be served without being stored, demand ms. Only a stored one can be revalidated. */
@@ -64,6 +64,7 @@ export function createEdge(
   const edge: Edge = new Edge(edgeOptions(config, name), {
     index,
     blobs,
+    markers: new Markers(store.database, config.storage),
     origin,
     demand,
     clock,

@@ -235,7 +235,6 @@ export class Edge {
   /** Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be copied for an hour. */
   rulesChanged(site: SiteId): void {
     this.fills.cacheability.forget(site);
-    this.fills.guests.forget(site);
     this.core.context.partials.forget(site);
   }
 }

@@ -42,6 +42,7 @@ export const PARTS = {
   releases: 1,
   releasePages: 1,
   releaseFindings: 1,
+  markers: 1,
   replicaRecords: 2,
   segments: 1,
   segmentIndexes: 1,

@@ -23,6 +23,7 @@ export const TABLES = {
   releases: 50,
   releasePages: 51,
   releaseFindings: 52,
+  markers: 55,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,

@@ -59,7 +59,7 @@ export interface Ruling {
   readonly limiters: readonly CompiledRule[];
   /**
    * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
-   * response suits everyone, so cookies and credentials must not shape a shared one.
+   * response suits everyone, so credentials must not shape a shared one.
    */
   readonly overruledBy: CompiledRule | undefined;
   /** The path for the origin, without a query, if `rewrite` applies. */

@@ -55,7 +55,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
 
 const SETTING: Meanings<typeof SETTINGS> = {
   lifetime:
-    'How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` revalidates each time.',
+    'How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` stores a response with a validator, also with `no-cache` or `max-age=0`, and revalidates each use.',
   maxLifetime:
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
   stripCookies:

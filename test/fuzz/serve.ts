@@ -10,6 +10,7 @@ import type { Replica } from '../../protocol/replica.ts';
 import { MemoryIndex } from '../memory-index.ts';
 import { START } from '../property/decision/cluster.ts';
 import { CountingMetrics, StepClock, silentLog } from '../step-clock.ts';
+import { virtualMarkers } from '../virtual-markers.ts';
 import { mustHold } from './target.ts';
 
 const KEY = 'shop.example/a' as ResourceKey;
@@ -47,6 +48,7 @@ const edge = new Edge(
       },
       close: async () => undefined,
     },
+    markers: virtualMarkers(),
     fetchTimes: new FetchTimes(),
     demand: { speed: 1, now: () => START, at: (ms) => ms },
     prefetch: () => undefined,

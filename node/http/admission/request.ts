@@ -3,10 +3,11 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
+import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
 import { isNamed } from '../../../protocol/sites/conditions.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
-import type { Ruling } from '../../../protocol/sites/ruling.ts';
+import { deciderOf, type Ruling } from '../../../protocol/sites/ruling.ts';
 import { addressText, senderAddress } from '../../platform/address.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';
@@ -201,6 +202,11 @@ export class EdgeRequest {
     );
   }
 
+  /** Whether the origin could miss what the rules have removed. A bucket or registry knows only Presage, not its clients. */
+  get mustRestore(): boolean {
+    return this.isReduced && !this.needsConsent && !actsInOwnName(this.resolved?.ruling.settings ?? {});
+  }
+
   /** The Cookie header as it came, in one line. */
   get allCookies(): string {
     const raw = this.#withAllCookies ?? this.raw;
@@ -293,6 +299,8 @@ export class EdgeRequest {
       case FACTS.crossOrigin:
         this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
         return this.#crossOrigin;
+      case FACTS.presetCookies:
+        return this.#presetCookies();
       default:
         return this.#received(name);
     }
@@ -304,21 +312,27 @@ export class EdgeRequest {
     return this.needsConsent && resolved && !resolved.site.private ? resolved.spelled : this.path;
   }
 
+  #presetCookies(): readonly string[] {
+    const { resolved } = this;
+    const rule = resolved && deciderOf(resolved.ruling, 'key', 'cookies');
+    if (!rule || !resolved.site.preset?.rules.includes(rule.written) || !this.mustRestore) return NO_LINES;
+    return this.removedCookies.filter((name) => !isAnalyticsCookie(name));
+  }
+
   #unknownLines(): readonly string[] {
     const { resolved, isVerbatim, needsConsent } = this;
     const path = this.#spelling;
-    // An origin that a rule overrules has not promised that its response suits clients with other cookies.
-    const distrustsCookies = resolved?.ruling.overruledBy && !resolved.ruling.settings.key?.cookies;
-    const harmless = this.#harmless(resolved?.ruling.settings.harmlessHeaders);
+    const { harmlessHeaders: listed, key, stripCookies } = resolved?.ruling.settings ?? {};
+    const harmless = this.#harmless(listed);
     const isUnknown = (name: string, value: string) =>
-      ((distrustsCookies && name === 'cookie') ||
-        (isSuspicious(name, value, harmless) && !(needsConsent && SIGNING_FIELDS.test(name)))) &&
+      isSuspicious(name, value, harmless) &&
+      !(needsConsent && SIGNING_FIELDS.test(name)) &&
       (name === 'via' || !isDropped(name, isVerbatim));
     const lines = endToEnd(this.raw, isUnknown).map(([name, value]) => `${name}: ${value}`);
     if (resolved && path !== resolved.path && !isUsualSpelling(path, resolved.path))
       lines.push(`:path: ${path}`);
-    // No request of Presage can stand in for this one, so its cookies must select its response.
-    const addsCookies = lines.length > 0 && !needsConsent && !resolved?.ruling.settings.key?.cookies;
+    // Such a request keeps its cookies, so they must select its response.
+    const addsCookies = lines.length > 0 && !needsConsent && !key?.cookies && !stripCookies;
     if (!addsCookies) return lines;
     const cookies = this.#received('cookie').filter((value) => !isUnknown('cookie', value));
     return [...lines, ...cookies.map((value) => `cookie: ${value}`)];

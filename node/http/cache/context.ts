@@ -15,6 +15,7 @@ import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { hostName, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { Memory } from '../../platform/memory.ts';
+import type { Markers } from '../../storage/markers.ts';
 import type { QuotaOptions } from '../admission/quotas.ts';
 import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { ResolverDeps } from '../admission/resolver.ts';
@@ -229,6 +230,7 @@ export type EdgeSettings = Omit<EdgeOptions, keyof typeof EDGE_DEFAULTS> & Parti
 export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
+  readonly markers: Markers;
   /** If absent, all misses go to the origin. */
   readonly cluster?: EdgeCluster | undefined;
   readonly origin: OriginClient;

@@ -11,7 +11,7 @@ import { OWN_NETWORK } from '../origins/origin.ts';
 import { clientHeadersOf } from '../semantics/client-headers.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { needsGuest, whyNotStored } from '../semantics/terms.ts';
+import { isWithheld, whyNotStored } from '../semantics/terms.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
 import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
 import { fillFor, isOwnRequest } from './fill-request.ts';
@@ -156,6 +156,6 @@ export class Auditor {
 }
 
 function provesUncacheable(outcome: Outcome): boolean {
-  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload' || needsGuest(outcome.why)) return false;
+  if (outcome.kind !== 'uncacheable' || outcome.why === 'overload' || isWithheld(outcome.why)) return false;
   return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
 }

@@ -15,7 +15,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import { codingOf } from '../semantics/fields.ts';
 import { outlives } from '../semantics/removals.ts';
 import type { Asked } from './fill.ts';
-import { backgroundRequest, fieldsSelecting } from './requests.ts';
+import { repeatedRequest } from './requests.ts';
 import { rangeField } from './slices/origin-ranges.ts';
 
 // Releases up to 0.3.0 stored what the origin gave to the PoP's own address, and responses that came with a cookie. Their
@@ -51,13 +51,14 @@ export class Confirmations {
   async resolve(exchange: Exchange, stale: Selected): Promise<Found> {
     const { request, resolved } = exchange;
     const { stored } = stale;
-    const { replica } = stored;
     const isFresh = reuseOf(stale, request, this.#context.deps.demand.now()) === 'fresh';
-    const fields = fieldsSelecting(replica.variant);
-    const asked = isFresh && fields && backgroundRequest(this.#context.via, resolved.site, replica, fields);
+    const { key, key16, variant } = stored.replica;
+    const { clientHeaders } = request;
+    const asked =
+      isFresh && repeatedRequest(this.#context, resolved.site, { key, key16, variant, clientHeaders });
     // The client's own request then replaces the response.
     if (!asked) return { why: 'stale', stale };
-    const name = replica.key16 + replica.variant;
+    const name = key16 + variant;
     if (!this.#asked.has(name))
       this.#asked.set(
         name,

@@ -19,25 +19,31 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
     directives: asked.directives,
     isBackground: asked.isBackground,
     isRestored: asked.isRestored,
-    isForMember: asked.isForMember,
     uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
     stored: undefined,
     staleIfError: false,
     source: 'client',
     skipsPeers: false,
     interim: undefined,
+    stripped: undefined,
+    isAfterRefusal: false,
     ...details,
   };
 }
 
 /** Whether a client's request concerns neither other clients, nor other PoPs, nor a stored response. */
-export const isSolitary = ({
-  purpose,
-  uncollapsed,
-  skipsPeers,
-  stored,
-  needsConsent,
-}: FillRequest): boolean => purpose === 'client' && uncollapsed && skipsPeers && !stored && !needsConsent;
+export function isSolitary(request: FillRequest): boolean {
+  const { purpose, uncollapsed, skipsPeers, stored, staleIfError, needsConsent, stripped } = request;
+  return (
+    purpose === 'client' &&
+    uncollapsed &&
+    skipsPeers &&
+    !stored &&
+    !staleIfError &&
+    !needsConsent &&
+    !stripped
+  );
+}
 
 /** Returns how a fill uses other PoPs, or `undefined` if it does not. */
 export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undefined {

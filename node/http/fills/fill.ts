@@ -10,6 +10,7 @@ import {
   UNKEYED_FIELD,
 } from '../../../protocol/replica.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
+import type { Marker } from '../../storage/markers.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Younger } from '../cache/cluster.ts';
@@ -99,7 +100,7 @@ export interface Asked {
   readonly path: string;
   readonly requester: Requester;
   readonly lines: RequestLines;
-  /** Fields for the origin, without conditions and ranges. */
+  /** Fields for the origin, without ranges. They have conditions only if the response will hardly be stored. */
   readonly headers: Fields;
   readonly hasAuthorization: boolean;
   /** See `EdgeRequest.needsConsent`. */
@@ -111,9 +112,18 @@ export interface Asked {
   readonly uncollapsed: boolean;
   /** See `StoringRequest.isRestored`. */
   readonly isRestored?: boolean | undefined;
-  /** Whether Presage asks as a guest, while a client with cookies waits. */
-  readonly isForMember?: boolean | undefined;
 }
+
+/** Describes a client's request that goes without its cookies; see `stripping.ts`. */
+export interface Stripped {
+  /** See `hasPersonalCookies`. */
+  readonly isPersonal: boolean;
+  /** The response that it must get, unless the URL has been shared before or a rule vouches for it. */
+  readonly expected?: Marker['withheld'][number];
+}
+
+/** Why the response to a stripped request is of no use: it cannot be shared, differs from the marker, or says nothing. */
+export type Discarded = 'refused' | 'different' | 'inconclusive';
 
 /** The circumstances of one fill, which its purpose cannot know. */
 export interface FillDetails {
@@ -125,6 +135,9 @@ export interface FillDetails {
   /** Whether other PoPs have been asked in vain, or cannot have a suitable response. */
   readonly skipsPeers: boolean;
   readonly interim: OriginRequest['interim'];
+  readonly stripped: Stripped | undefined;
+  /** Whether the origin has just refused the same request without its cookies. */
+  readonly isAfterRefusal: boolean;
   /** The client's own range and conditions, while the response may turn out to be its only one. */
   readonly ownRange?: Fields;
   /** See the options of `PeerFill.fill`. */
@@ -162,7 +175,14 @@ export type Outcome =
   /** The response is arriving from the origin and can be read while it is stored. */
   | Streaming
   /** The response cannot be stored. The leader may proxy it; collapsed requests must fetch their own. */
-  | (Fetched & { readonly kind: 'uncacheable'; readonly why: Uncacheable })
+  | (Fetched & {
+      readonly kind: 'uncacheable';
+      readonly why: Uncacheable;
+      /** See `Stripping.observe`. */
+      ended?(bytes: number | undefined): void;
+    })
+  /** The leader must repeat its request as it came. */
+  | { readonly kind: 'discarded'; readonly why: Discarded }
   | { readonly kind: 'failed'; readonly error: PresageError };
 
 /** A result that leaves nothing to store. */

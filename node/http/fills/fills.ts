@@ -8,12 +8,18 @@ import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
-import { after } from '../../platform/eventual.ts';
+import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
-import { type Fetched, isReusable, lifetimeRuleOf, storedFields } from '../cache/stored-response.ts';
+import {
+  type Fetched,
+  isReusable,
+  lifetimeRuleOf,
+  type StoredResponse,
+  storedFields,
+} from '../cache/stored-response.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { bodiless } from '../messages/messages.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
@@ -28,7 +34,6 @@ import { endOf } from './endless.ts';
 import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
 import { fillFor, isOwnRequest, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
-import { Guests } from './guests.ts';
 import { Manifests } from './manifests.ts';
 import { Patience } from './patience.ts';
 import { Pauses } from './pauses.ts';
@@ -36,6 +41,7 @@ import { PURPOSES } from './purposes.ts';
 import { RemovedFiles } from './removed-files.ts';
 import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
+import { Stripping } from './stripping.ts';
 import { type Obtained, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 import { dropIfWithdrawn } from './withdrawals.ts';
@@ -53,7 +59,7 @@ export class Fills {
   readonly cacheability: Cacheability;
   readonly manifests: Manifests;
   readonly pauses: Pauses;
-  readonly guests: Guests;
+  readonly stripping: Stripping;
   readonly removed: RemovedFiles;
   readonly #commonVariants: CommonVariants;
   readonly #context: EdgeContext;
@@ -70,7 +76,7 @@ export class Fills {
     this.#context = context;
     this.slicer = new Slicer(context);
     this.cacheability = new Cacheability(context.deps.clock);
-    this.guests = new Guests(context, this.cacheability);
+    this.stripping = new Stripping(context, this.cacheability);
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
@@ -116,7 +122,7 @@ export class Fills {
     const ticket = this.#upstream.ticket(request.resolved);
     const fill = this.#begin(request, ticket, async (begun) => {
       const obtained = this.removed.inPlaceOf(await this.#upstream.obtain(begun, request), begun, request);
-      return after(obtained, (result) => this.#conclude(begun, request, result));
+      return after(obtained, (result) => this.#judge(begun, request, result));
     });
     if (!request.copying) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
@@ -139,9 +145,10 @@ export class Fills {
       requester.signal?.removeEventListener('abort', cancel);
       const why = whyNotStored(request, this.#context.termsOf(resolved, response, response.receivedAt));
       if (why) {
-        if (this.guests.withholds(request, response)) this.cacheability.explain(resolved.key16, why);
-        else this.#notStorable(request, response.status, why);
-        return { kind: 'uncacheable', why, ticket, response, requestedAt, receivedAt };
+        const withheld = this.stripping.observe(request, response);
+        if (withheld) this.cacheability.explain(resolved.key16, why);
+        else if (!isUpToDate(response)) this.#notStorable(request, response.status, why);
+        return { kind: 'uncacheable', why, ticket, response, requestedAt, receivedAt, ...withheld };
       }
       const fill = this.#begin(request, ticket, async (begun) =>
         this.#conclude(begun, request, await this.#upstream.adopt(begun, request, fetched)),
@@ -262,11 +269,46 @@ export class Fills {
   }
 
   /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
-  #expectedMs({ resolved, stored, isBackground, isForMember }: FillRequest): number {
+  #expectedMs({ resolved, stored, isBackground, stripped }: FillRequest): number {
     const isFixed = sliceOf(resolved.key) || namedHashOf(resolved.key);
-    const isPlanned = isForMember ? this.guests.hasSeenEnd(resolved.key16) : isBackground;
-    const isShareable = isPlanned || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
+    const isShareable = isBackground || stripped?.expected || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
+  }
+
+  #judge(fill: Fill, request: FillRequest, obtained: Obtained): Soon<Outcome> {
+    const { stripped } = request;
+    if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
+    const { response } = obtained.fetched;
+    if (this.#servesStale(request, response.status)) return this.#conclude(fill, request, obtained);
+    return this.stripping.judge(request, stripped, response).then((judged) => {
+      if (typeof judged !== 'string')
+        return this.#conclude(fill, request, {
+          ...obtained,
+          fetched: { ...obtained.fetched, response: judged },
+        });
+      this.withdraw(fill);
+      this.cacheability.explain(fill.key16, 'cookie');
+      if (judged === 'refused') dropIfWithdrawn(this.#context, request, response.status);
+      return { kind: 'discarded', why: judged };
+    });
+  }
+
+  /** Returns the stored response for a client whose fill has got an error. */
+  #heldAfter(
+    { resolved, lines, stored, isBackground }: FillRequest,
+    status: number,
+  ): StoredResponse | undefined {
+    const isAwaited = !sliceOf(resolved.key) && !isBackground;
+    return isFailure(status) && isAwaited
+      ? heldAfterFailure(this.#context, resolved, lines, stored)
+      : undefined;
+  }
+
+  #servesStale(request: FillRequest, status: number): boolean {
+    if (!isFailure(status)) return false;
+    return (
+      request.staleIfError || this.#context.standIns.allows(this.#heldAfter(request, status), request.lines)
+    );
   }
 
   #conclude(fill: Fill, request: FillRequest, obtained: Obtained): Outcome {
@@ -281,7 +323,8 @@ export class Fills {
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
     const outcome = this.#evaluate(fill, request, obtained.fetched);
-    if (outcome.kind === 'uncacheable') dropIfWithdrawn(this.#context, request, outcome);
+    if (outcome.kind === 'uncacheable' && outcome.why !== 'overload')
+      dropIfWithdrawn(this.#context, request, outcome.response.status);
     if (outcome.kind === 'streaming' && isParticular(outcome.variant))
       void outcome.stored.then((replica) => replica && this.#commonVariants.consider(request, replica));
     return outcome;
@@ -304,28 +347,27 @@ export class Fills {
     const { key16 } = resolved;
     const { cacheability } = this;
     const isSlice = sliceOf(resolved.key) !== undefined;
-    const hasFailed = isFailure(status);
-    const isAwaited = !isSlice && (!request.isBackground || request.isForMember);
-    const held =
-      hasFailed && isAwaited ? heldAfterFailure(this.#context, resolved, lines, request.stored) : undefined;
-    if (hasFailed && (request.staleIfError || this.#context.standIns.allows(held, lines))) {
+    if (this.#servesStale(request, status)) {
       response.body.destroy();
       const error = new PresageError('ORIGIN_UNREACHABLE', `the origin responded with status ${status}`, {
         status,
       });
       return { kind: 'failed', error };
     }
-    const uncacheable = (why: Uncacheable): Outcome => {
+    const uncacheable = (why: Uncacheable): Unfilled => {
       cacheability.explain(key16, why);
       return { kind: 'uncacheable', why, ...fetched };
     };
     // A cacheable error must not replace a response that a higher limit would still let this PoP serve.
+    const held = this.#heldAfter(request, status);
     if (held && !isFailure(held.status)) return uncacheable('status');
-    if (!isSlice && this.guests.withholds(request, response)) {
+    const withheld = !isSlice && this.stripping.observe(request, response);
+    if (withheld) {
       // The waiting requests now take another way, and must not find this fill again.
       this.withdraw(fill);
-      return uncacheable(request.isRestored ? 'unchanged' : 'cookie');
+      return { ...uncacheable(request.isRestored ? 'unchanged' : 'cookie'), ...withheld };
     }
+    if (isUpToDate(response)) return { ...fetched, kind: 'uncacheable', why: 'partial' };
     const wasEndless = cacheability.whyUncacheable(key16) === 'event-stream';
     cacheability.explain(key16, undefined);
     // The origin wants a credential, which no request without a client has.
@@ -390,5 +432,8 @@ export class Fills {
     });
   }
 }
+
+/** Whether the origin has confirmed the client's own copy. That says nothing about what may be stored. */
+const isUpToDate = ({ status }: Fetched['response']): boolean => status === 304;
 
 const groupOf = (key16: Key16): number => hash32(key16) % CHANGE_GROUPS;

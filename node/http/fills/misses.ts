@@ -17,27 +17,19 @@ import { endToEnd } from '../semantics/fields.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
-import { needsGuest } from '../semantics/terms.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
-import { Fill, type FillRequest } from './fill.ts';
+import { Fill, type FillRequest, withoutCookies } from './fill.ts';
 import { fillFor, isSolitary } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
-import { mustRestore, type Way } from './guests.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
-import { clientRequest, detached, guestRequest, unchangedRequest } from './requests.ts';
+import { clientRequest, detached, unchangedRequest } from './requests.ts';
+import type { Way } from './stripping.ts';
 
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
 const VIDEO_PATH = /\.(?:mp4|m4v|mov|webm|mkv|ogv)$/i;
-
-const REQUESTS = {
-  keyed: clientRequest,
-  unchanged: unchangedRequest,
-  alone: unchangedRequest,
-  guest: guestRequest,
-};
 
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
@@ -80,7 +72,9 @@ export class Misses {
 
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
-    const asked = REQUESTS[this.#wayOf(exchange, stale.stored)](this.#context, exchange);
+    // The client has got the response for requests without cookies, so that is the one to renew.
+    const own = clientRequest(this.#context, exchange);
+    const asked = stale.stored.names.includes('cookie') ? own : withoutCookies(own);
     const details = { stored: stale.stored, staleIfError: this.#context.standIns.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
     await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
@@ -100,7 +94,11 @@ export class Misses {
     const { site, ruling } = exchange.resolved;
     const origins = originsOf(site, ruling.settings);
     const { deps, standIns } = this.#context;
-    if (deps.origin.conditionOf?.(origins) !== 'hanging' || !standIns.allows(stale.stored)) return undefined;
+    if (
+      deps.origin.conditionOf?.(origins) !== 'hanging' ||
+      !standIns.allows(stale.stored, exchange.request.lines)
+    )
+      return undefined;
     const [id = ''] = origins;
     if (!this.#tested.has(id)) {
       this.#tested.add(id);
@@ -111,25 +109,25 @@ export class Misses {
 
   /** Proxies a request that cannot fill the store. A HEAD gets the stale response if the origin fails. */
   #forward(exchange: Exchange, why: Forwarded, stored: StoredResponse | undefined): Soon<Reply> {
-    if (!stored && mustRestore(exchange.request)) exchange.request.restore();
+    if (!stored && exchange.request.mustRestore) exchange.request.restore();
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
     const { standIns } = this.#context;
     const { pauses } = this.#fills;
     const { key16 } = exchange.resolved;
-    if (pauses.has(key16) && standIns.allows(stored))
+    if (pauses.has(key16) && standIns.allows(stored, exchange.request.lines))
       return this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', 429);
     return new Promise<Reply>((resolve) => resolve(forward())).then(
       (reply) => {
         if (!exchange.request.hasAuthorization)
           pauses.observe(key16, { status: reply.status, headers: reply.fields });
-        return isFailure(reply.status) && standIns.allows(stored)
+        return isFailure(reply.status) && standIns.allows(stored, exchange.request.lines)
           ? this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
           : reply;
       },
       (error) => {
         const { code } = coded(error);
-        if (!code.startsWith('ORIGIN_') || !standIns.allows(stored)) throw error;
+        if (!code.startsWith('ORIGIN_') || !standIns.allows(stored, exchange.request.lines)) throw error;
         return this.#outcomes.standInReply(stored, code);
       },
     );
@@ -139,7 +137,6 @@ export class Misses {
   #try(miss: Miss): Soon<Reply> {
     const until = (reply: Reply | undefined): Soon<Reply> => {
       if (!reply) return after(this.#attempt(miss), until);
-      if (needsGuest(reply.source.detail)) this.#probe(miss.exchange);
       if (!reply.fallback) return reply;
       const { stored } = reply.source;
       return orElse(reply, () => {
@@ -149,13 +146,6 @@ export class Misses {
       });
     };
     return after(miss.attempts === 0 ? this.#awaitEnding(miss) : undefined, until);
-  }
-
-  #probe(exchange: Exchange): void {
-    if (!this.#fills.guests.wantsProbe(exchange)) return;
-    const asked = detached(guestRequest(this.#context, exchange));
-    // The origin client counts failures.
-    this.#fills.complete(fillFor('revalidation', asked)).catch(() => undefined);
   }
 
   /** Waits for a complete response that is being stored, if no fill could be shared. It may also provide a validator. */
@@ -179,7 +169,7 @@ export class Misses {
   /** Starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
   #attempt(miss: Miss): Soon<Reply | undefined> {
     const { exchange, why } = miss;
-    const { request, resolved, permit } = exchange;
+    const { request, resolved } = exchange;
     // The last attempt may have brought a stale response from a peer.
     const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
     if (meanwhile) return meanwhile;
@@ -188,8 +178,14 @@ export class Misses {
     if ((isPassed && isNarrowed && !miss.stale) || miss.attempts >= ATTEMPTS_MAX)
       return this.#forward(exchange, why, undefined);
     miss.attempts += 1;
-    const wanted = this.#fillFor(miss, isPassed);
-    const delay = miss.isDelayed || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
+    return after(this.#wayOf(miss), (way) => this.#send(miss, this.#fillFor(miss, way, isPassed)));
+  }
+
+  #send(miss: Miss, wanted: FillRequest): Soon<Reply | undefined> {
+    const { exchange } = miss;
+    const { permit } = exchange;
+    const delay =
+      miss.isDelayed || miss.discarded || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
     if (permit.signal.aborted) throw permit.signal.reason;
     if (miss.overdue || !isSolitary(wanted))
@@ -211,23 +207,34 @@ export class Misses {
     return orElse(found.reply, () => this.fetch(exchange, { why: found.why }, true));
   }
 
-  #wayOf(exchange: Exchange, stale: StoredResponse | undefined): Way {
-    return this.#fills.guests.wayOf(exchange, stale, this.#fills.varyNamesOf(exchange.resolved.key16));
+  #wayOf({ exchange, stale, discarded, uncollapsed, isPastEnd }: Miss): Soon<Way> {
+    if (discarded) return 'unchanged';
+    const way = this.#fills.stripping.wayOf(
+      exchange,
+      stale?.stored,
+      this.#fills.varyNamesOf(exchange.resolved.key16),
+    );
+    return uncollapsed || isPastEnd ? after(way, (usual) => (usual === 'keyed' ? usual : 'alone')) : way;
   }
 
-  #fillFor(miss: Miss, isPassed: boolean): FillRequest {
-    const { exchange, stale } = miss;
+  #fillFor(miss: Miss, way: Way, isPassed: boolean): FillRequest {
+    const { exchange } = miss;
     const { request, resolved } = exchange;
     const { cacheability } = this.#fills;
-    const usual = this.#wayOf(exchange, stale?.stored);
-    const way = usual === 'guest' && (miss.uncollapsed || miss.isPastEnd) ? 'alone' : usual;
-    const asked = REQUESTS[way](this.#context, exchange);
+    const stripped = typeof way === 'object' ? way : undefined;
+    const isUnchanged = way === 'unchanged' || way === 'alone';
+    const whole = (isUnchanged ? unchangedRequest : clientRequest)(this.#context, exchange);
+    const asked = stripped ? withoutCookies(whole) : whole;
+    // A 304 does not prove that this client would get the body that another one has got.
+    const mayDiffer =
+      isUnchanged || stripped?.expected || (request.hasAuthorization && miss.stale?.stored.lifetimeMs === 0);
+    const stale = mayDiffer ? undefined : miss.stale;
     const isShared = !asked.uncollapsed;
     const unsliced = this.#outcomes.unsliced.get(resolved.key16);
     const growingSize = this.growth.growingSize(resolved.key16);
     // A file that keeps growing would be fetched whole again and again.
     const takesWhole = unsliced === 'fetch' && isShared && (growingSize ?? 0) <= SLICE_BYTES;
-    const isFirstRange = request.range !== undefined && !stale && !takesWhole;
+    const isFirstRange = request.range !== undefined && !stale && (!takesWhole || isUnchanged);
     // Skip peers if this exact URL was just uncacheable. They may have a copy from before.
     const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
     const isAlone =
@@ -235,17 +242,36 @@ export class Misses {
       miss.uncollapsed ||
       cacheability.skipsCollapsing(asked) ||
       (isFirstRange && unsliced === 'pass');
-    const own = isAlone && way !== 'guest' ? { ...asked, uncollapsed: true } : asked;
+    const own = isAlone ? { ...asked, uncollapsed: true } : asked;
     const details = {
       stored: stale?.stored,
-      staleIfError: this.#context.standIns.allows(stale?.stored),
-      skipsPeers: !miss.askPeers || !isShared || !!stale || miss.uncollapsed || !!growingSize || isWithdrawn,
+      staleIfError: this.#context.standIns.allows(miss.stale?.stored, request.lines),
+      skipsPeers:
+        !miss.askPeers ||
+        !isShared ||
+        !!miss.stale ||
+        !!miss.discarded ||
+        miss.uncollapsed ||
+        !!growingSize ||
+        isWithdrawn,
       interim: exchange.interim,
+      stripped,
+      isAfterRefusal: miss.discarded === 'refused',
     };
     if (request.method === 'HEAD') return fillFor('resolution', own, details);
-    if (!isFirstRange && !miss.isPastEnd) return fillFor('client', own, details);
-    if (way === 'guest') return fillFor('range', own, details);
-    const ownRange = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
+    const isNarrowed = request.conditional || request.range !== undefined;
+    const ownRange = isNarrowed ? endToEnd(request.raw).filter(([name]) => NARROWING.has(name)) : [];
+    if (!isFirstRange && !miss.isPastEnd) {
+      // Conditions are removed only to get a response for the store. A poll may use them as its position.
+      const isForStore = !isUnchanged && (stale || stripped || !cacheability.wasNotReusable(resolved.key16));
+      if (isForStore || !request.conditional || request.range !== undefined)
+        return fillFor('client', own, details);
+      return fillFor(
+        'client',
+        { ...own, headers: [...own.headers, ...ownRange], uncollapsed: true },
+        details,
+      );
+    }
     if (miss.isPastEnd) {
       const stored =
         !request.conditional && stale && showsEachChange(stale.stored) ? stale.stored : undefined;
@@ -256,7 +282,7 @@ export class Misses {
       cacheability.whyUncacheable(resolved.key16) || !cacheability.resemblesShareable(resolved);
     // With the open range of a player, the origin would fill all buffers for it.
     const opensVideo =
-      way === 'keyed' && opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
+      !isUnchanged && opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
     return fillFor('range', own, opensVideo ? details : { ...details, ownRange });
   }
 }

@@ -2,27 +2,30 @@ import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import { coded, type ErrorCode } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { bytesOf } from '../../../protocol/ports/extents.ts';
-import { commonVariant } from '../../../protocol/replica.ts';
+import { commonVariant, isParticular } from '../../../protocol/replica.ts';
 import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
-import type { Reply, Sent } from '../cache/reply.ts';
+import { NO_BODY, type Reply, type Sent } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
 import { formatOf } from '../formats/formats.ts';
 import { TEXT_BYTES_MAX } from '../formats/text.ts';
+import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { forwardRead, passRange } from '../proxy/reads.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
-import { needsGuest } from '../semantics/terms.ts';
-import { variantFor } from '../semantics/variants.ts';
+import { NARROWING } from '../semantics/request-fields.ts';
+import { isWithheld } from '../semantics/terms.ts';
+import { evaluate, revalidationFields } from '../semantics/validators.ts';
+import { suits, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
-import type { Fill, FillRequest, Outcome, Streaming, Unfilled } from './fill.ts';
+import type { Discarded, Fill, FillRequest, Outcome, Streaming, Unfilled } from './fill.ts';
 import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
@@ -59,6 +62,9 @@ export interface Miss {
   uncollapsed: boolean;
   /** The fill for which the request has waited too long. */
   overdue?: Fill | undefined;
+  /** Set once the origin has got the request without its cookies, in vain. */
+  discarded?: Discarded;
+  marker?: Source['marker'];
 }
 
 /** A fill and its state at the time when a request started or joined it. */
@@ -107,13 +113,19 @@ export class Outcomes {
       miss.overdue = fill;
       return undefined;
     }
+    if (leader && wanted.stripped?.expected) miss.marker = comparisonIn(outcome);
     switch (outcome.kind) {
+      case 'discarded':
+        if (leader) miss.discarded = outcome.why;
+        // Only the client's own response can tell whether the stored one still suits it.
+        if (outcome.why !== 'inconclusive') miss.stale = undefined;
+        return undefined;
       case 'stored':
         return this.#ofStored(miss, joined, outcome);
       case 'streaming':
         return this.#ofStreaming(miss, joined, outcome);
       case 'uncacheable':
-        return leader ? this.#ofUncacheable(miss, wanted, outcome) : undefined;
+        return leader ? this.replyWithoutFill(miss, wanted, outcome) : undefined;
       case 'failed':
         // Some origins refuse a request by closing the connection. After a timeout, the client has waited long enough.
         if (!leader && fill.isOwnRequest && outcome.error.code !== 'ORIGIN_TIMEOUT') return undefined;
@@ -121,11 +133,24 @@ export class Outcomes {
     }
   }
 
-  /** Like `replyOf`, for a request whose response has needed no fill. */
+  /** Like `replyOf`, for the leader of a fetch that leaves nothing to store. */
   replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Soon<Reply | undefined> {
-    return outcome.kind === 'failed'
-      ? this.#ofFailure(miss, outcome)
-      : this.#ofUncacheable(miss, wanted, outcome);
+    if (outcome.kind === 'failed') return this.#ofFailure(miss, outcome);
+    const passed = this.#ofUncacheable(miss, wanted, outcome);
+    if (!outcome.ended) return passed;
+    return after(
+      passed,
+      (reply) =>
+        reply && {
+          ...reply,
+          ended: (sent) => {
+            reply.ended?.(sent);
+            outcome.ended?.(
+              sent.isComplete && sent.status === outcome.response.status ? sent.bytes : undefined,
+            );
+          },
+        },
+    );
   }
 
   /** Takes the response that a request has stopped waiting for, if it comes before its own and suits it. */
@@ -154,7 +179,7 @@ export class Outcomes {
     const source = { why: miss.why, isCollapsed: !joined.leader, ...OBTAINED[how] };
     return {
       ...this.#cache.storedReply(stored, source, now),
-      personal: isOwn(joined) ? personal : undefined,
+      personal: joined.leader && !joined.wanted.stripped ? personal : undefined,
       ended: (sent) => retainAfterRange(miss, joined, sent),
     };
   }
@@ -180,7 +205,7 @@ export class Outcomes {
       // The fill lasts until that replica is stored, and the next attempt must not join it again.
       if (how === 'peer') this.#fills.withdraw(fill);
       // Another response may have replaced the one that the origin has just confirmed for this request.
-      const isConfirmedForIt = isSelected && isOwn(joined) && how !== 'peer';
+      const isConfirmedForIt = isSelected && joined.leader && how !== 'peer';
       return isConfirmedForIt && !fill.invalidated && !index.purgedSince(fill.ticket, replica.tags);
     }
     // While purges may be missing, even a replica that the origin has just confirmed counts as stale.
@@ -191,7 +216,7 @@ export class Outcomes {
     const needsOwn =
       how === 'peer'
         ? miss.why === 'request' && reuseOf(miss.stale, request, now) !== 'fresh'
-        : !isOwn(joined) && stored.lifetimeMs === 0;
+        : !joined.leader && stored.lifetimeMs === 0;
     miss.uncollapsed ||= needsOwn;
     return !needsOwn;
   }
@@ -200,7 +225,7 @@ export class Outcomes {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
-    if (!isOwn(joined) && !this.#mayShare(miss, joined, streaming)) return undefined;
+    if (!leader && !this.#mayShare(miss, joined, streaming)) return undefined;
     // The client leaves before the body, for which the fill was started.
     if (exchange.request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
@@ -217,7 +242,7 @@ export class Outcomes {
     const { status, headers, body, length, file, isReusable, rule } = streaming;
     return {
       status,
-      fields: isOwn(joined) ? streaming.received : headers,
+      fields: leader ? streaming.received : headers,
       body: {
         size: length,
         whole: file ? undefined : body.whole(length),
@@ -226,7 +251,16 @@ export class Outcomes {
       },
       source: whole
         ? { kind: 'hit', detail: 'storing', isReusable }
-        : { kind: 'miss', why, originStatus: status, isStored: true, isCollapsed: !leader, isReusable, rule },
+        : {
+            kind: 'miss',
+            why,
+            originStatus: status,
+            isStored: true,
+            isCollapsed: !leader,
+            isReusable,
+            rule,
+            marker: miss.marker,
+          },
       age: leader ? undefined : ageOf(streaming, deps.demand.now()),
       file,
       fallback: async (error) => {
@@ -257,6 +291,10 @@ export class Outcomes {
       miss.uncollapsed ||= variantOf(streaming.names, request.lines) === commonVariant(streaming.variant);
       return false;
     }
+    if (!isParticular(streaming.variant) && !suits(request.lines, head, streaming.names)) {
+      miss.uncollapsed = true;
+      return false;
+    }
     if (!streaming.body.joinable || now - streaming.bornAt >= streaming.lifetimeMs) {
       this.#fills.withdraw(fill);
       return false;
@@ -270,15 +308,9 @@ export class Outcomes {
     const { exchange } = miss;
     const { response } = outcome;
     const { key16 } = exchange.resolved;
-    const source = { why: miss.why, originStatus: response.status, detail: outcome.why };
-    const size = needsGuest(outcome.why) ? undefined : rangeIn(response)?.size;
+    const source = { why: miss.why, originStatus: response.status, detail: outcome.why, marker: miss.marker };
+    const size = isWithheld(outcome.why) ? undefined : rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
-    if (wanted.isForMember) {
-      response.body.destroy();
-      if (fits) this.unsliced.set(key16, 'fetch');
-      miss.uncollapsed = true;
-      return undefined;
-    }
     if (wanted.isRestored) exchange.request.restore();
     if (wanted.ownRange) {
       if (fits && this.#fills.slicer.isStorable(wanted, response)) this.unsliced.set(key16, 'fetch');
@@ -296,7 +328,11 @@ export class Outcomes {
       response.body.destroy();
       return undefined;
     }
-    return this.#passAndRecord(exchange, response, source);
+    if (!isUnmodified(exchange.request, wanted, response))
+      return this.#passAndRecord(exchange, response, source);
+    discard(response);
+    const fields = response.headers.filter(([name]) => name !== 'content-length');
+    return { status: 304, fields, body: NO_BODY, source: { kind: 'pass', ...source } };
   }
 
   /** Continues after the origin has sent no usable head. The whole file is fetched only if the client wants all of it. */
@@ -358,8 +394,22 @@ export class Outcomes {
   }
 }
 
-/** Whether the origin has answered this very request. */
-const isOwn = ({ leader, wanted }: Joined): boolean => leader && !wanted.isForMember;
+/** Returns how the comparison with a marker has ended, if the origin's response allowed one. */
+function comparisonIn(outcome: Outcome): Source['marker'] {
+  if (outcome.kind === 'discarded') return outcome.why === 'inconclusive' ? undefined : 'differed';
+  return outcome.kind === 'streaming' ? 'matched' : undefined;
+}
+
+/** Whether the origin would have sent a 304, had it got the conditions of the client. */
+const isUnmodified = (
+  { conditional, conditions }: EdgeRequest,
+  sent: FillRequest,
+  { status, headers, receivedAt }: OriginResponse,
+): boolean =>
+  conditional &&
+  !sent.headers.some(([name]) => NARROWING.has(name)) &&
+  revalidationFields(headers).length > 0 &&
+  evaluate(conditions, status, headers, receivedAt) === 'not-modified';
 
 /** Lets a fill continue after its client has got a range, because further ones will probably follow. */
 function retainAfterRange({ exchange }: Miss, { fill, wanted }: Joined, { status }: Sent): void {

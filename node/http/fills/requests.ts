@@ -14,7 +14,7 @@ import { Directives } from '../semantics/directives.ts';
 import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fields.ts';
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
-import { COMMON_ENCODINGS, canonicalEncodings, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
+import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
 import type { Asked } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
@@ -83,26 +83,6 @@ export function unchangedRequest(context: EdgeContext, exchange: Exchange): Aske
     isRestored: true,
   };
 }
-
-/** The headers of a client that a made-up request may repeat, because they identify nobody. */
-const GUEST_FIELDS = ['accept', 'accept-encoding', 'accept-language', 'origin', SCHEME_FIELD];
-
-/** Whether `guestFields` select the same variant as the request, under these names in Vary. */
-export const isGuestVariant = (names: readonly string[], lines: RequestLines): boolean =>
-  names.every((name) => GUEST_FIELDS.includes(name) || (name !== 'user-agent' && lines(name).length === 0));
-
-export const guestFields = (lines: RequestLines): Fields =>
-  GUEST_FIELDS.filter((name) => lines(name).length > 0).map((name) => [
-    name,
-    name === 'accept-encoding' ? canonicalEncodings(lines(name)) || 'identity' : lines(name).join(', '),
-  ]);
-
-/** Returns a made-up request for the response that a client would get without its cookies. */
-export const guestRequest = ({ via }: EdgeContext, { request, resolved, permit }: Exchange): Asked => ({
-  ...backgroundRequest(via, resolved.site, resolved, guestFields(request.lines)),
-  requester: permit,
-  isForMember: true,
-});
 
 /** Returns a request without the signal of its client, so that its fill outlives the client. */
 export const detached = (asked: Asked, network = asked.requester.network): Asked => ({

@@ -2,7 +2,7 @@ import { sliceOf } from '../../../protocol/slices.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { hasUnkeyedCookies } from '../semantics/terms.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
-import type { FillRequest, Outcome } from './fill.ts';
+import type { FillRequest } from './fill.ts';
 import { isOwnRequest } from './fill-request.ts';
 
 /** Statuses that tell what has become of a resource. Others concern one request, or the state of the origin. */
@@ -12,18 +12,14 @@ const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 403, 404, 41
  * Drops an expired response if the origin now sends one that cannot replace it. Otherwise a page that was deleted or made
  * private would still be served while it is revalidated, and would return whenever the origin fails.
  */
-export function dropIfWithdrawn(
-  context: EdgeContext,
-  request: FillRequest,
-  { response, why }: Extract<Outcome, { kind: 'uncacheable' }>,
-): void {
+export function dropIfWithdrawn(context: EdgeContext, request: FillRequest, status: number): void {
   const { stored, resolved, lines, hasAuthorization, needsConsent, isRestored } = request;
   const { index, demand } = context.deps;
-  if (!stored || !CONCLUSIVE.has(response.status) || stored.fresh(demand.now())) return;
-  if (why === 'overload' || request.directives.has('no-store') || sliceOf(resolved.key)) return;
+  if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
+  if (request.directives.has('no-store') || sliceOf(resolved.key)) return;
   // An origin may refuse the requests that Presage makes up, and still serve clients.
-  if (isOwnRequest(request) && !request.isForMember) return;
-  // What a member gets says nothing about the response for guests.
+  if (isOwnRequest(request)) return;
+  // What a signed-in client gets says nothing about the response for others.
   if (hasAuthorization || needsConsent || isRestored || hasUnkeyedCookies(request, stored.names)) return;
   if (!stored.isParticular && unkeyedNames(lines, stored).length > 0) return;
   // If the write fails, the replica is still removed from memory.

@@ -158,8 +158,8 @@ export function whyNotStored(request: StoringRequest, terms: Terms): NotStored |
   return hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
 }
 
-/** Whether a reason not to store a response would not hold for the request of a guest. */
-export const needsGuest = (why: string | undefined): boolean => why === 'cookie' || why === 'unchanged';
+/** Whether only the cookies or parameters of its request keep a response from the store. */
+export const isWithheld = (why: string | undefined): boolean => why === 'cookie' || why === 'unchanged';
 
 /** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
 export const hasUnkeyedCookies = (

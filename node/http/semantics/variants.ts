@@ -12,7 +12,12 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
  * - `presetCookies`: the cookies that a preset removes, unless they are known to be for analytics
  */
-export const FACTS = { unknown: ':unknown', spelling: ':spelling', crossOrigin: ':cross-origin', presetCookies: ':preset-cookies' } as const;
+export const FACTS = {
+  unknown: ':unknown',
+  spelling: ':spelling',
+  crossOrigin: ':cross-origin',
+  presetCookies: ':preset-cookies',
+} as const;
 
 /** Statuses with which an origin turns anonymous clients away, or hides a resource from them. */
 const TURNING_AWAY = new Set([302, 303, 307, 401, 403, 404]);

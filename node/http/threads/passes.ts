@@ -18,7 +18,7 @@ import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { originRequest } from '../proxy/origin-request.ts';
 import { passedReply } from '../proxy/pass.ts';
 import { isEventStream } from '../semantics/media-types.ts';
-import { needsGuest, termsOf, whyNotStored } from '../semantics/terms.ts';
+import { isWithheld, termsOf, whyNotStored } from '../semantics/terms.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 
 /** Time after a failure of an origin for which the main thread gets all requests, because it judges origins, real ms. */
@@ -90,7 +90,7 @@ export class Passes {
     const { site, ruling, key, key16 } = resolved;
     const rule = ruleOf(site, ruling, key, this.#context.options.heuristic);
     const detail = whyNotStored(request, termsOf(response, rule, receivedAt));
-    const mayBeShared = detail === undefined || needsGuest(detail);
+    const mayBeShared = detail === undefined || isWithheld(detail);
     if (mayBeShared || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
     const keyed = { ...response, headers: withRuledVary(response, ruling.settings.key) };
     return passedReply(this.#context, exchange, keyed, { why: 'uri-miss', originStatus: status, detail });

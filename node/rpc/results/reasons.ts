@@ -27,7 +27,8 @@ const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
   freshness:
     'the response has no freshness. Give the site a preset or a rule with `lifetime`, or let the origin send Cache-Control with max-age',
   'set-cookie': 'the response sets a cookie',
-  cookie: 'the request had cookies, and no request without them has got the same response yet',
+  cookie:
+    'the request had cookies, and no request without them has got the same response yet. If cookies do not matter for this path, set `stripCookies = true`',
   unchanged:
     'the request kept the cookies or parameters that the rules remove, because the URL was not known to be shareable',
   authorization: "the request has Authorization, and the origin's Cache-Control does not say public",

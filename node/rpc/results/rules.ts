@@ -101,7 +101,10 @@ function verdictOf(
   if (action || !isRead) return 'passed to the origin';
   if (!overruledBy) return "cached as the origin's headers allow";
   if (isSigned) return "cached as the origin's headers allow, because the URL has a token or signature";
-  const cookies = settings.key?.cookies ? '' : '; the response to a request with cookies is not shared';
+  const cookies =
+    settings.key?.cookies || settings.stripCookies
+      ? ''
+      : '; the response to a request with cookies is not shared';
   return `cached as the rules and the origin's headers allow${cookies}`;
 }
 

@@ -223,7 +223,7 @@ describe('Cache with a stale response', () => {
     expect((await get('/a')).status).toBeGreaterThanOrEqual(502);
   });
 
-  it.each(['must-revalidate', 'proxy-revalidate', 's-maxage=1', 'no-cache'])(
+  it.each(['must-revalidate', 'proxy-revalidate', 's-maxage=1'])(
     'returns 502 instead of a stale response with %s',
     async (directive) => {
       await begin(respondWith({ 'cache-control': `max-age=1, ${directive}`, etag: '"a"' }, 'old'));

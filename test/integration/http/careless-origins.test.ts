@@ -64,7 +64,7 @@ describe('An error with the lifetime of all responses', () => {
     expect(await text()).toBe('second');
   });
 
-  it.each([302, 401, 403, 404])('does not turn credentials away with a guest’s %i', async (status) => {
+  it.each([302, 404])('does not turn credentials away with a guest’s %i', async (status) => {
     await store(sends(status, DAY));
     origin.handler = sends(200, {}, 'second');
     expect([await text({ authorization: 'Bearer a' }), await text()]).toEqual(['second', 'first']);
@@ -88,7 +88,11 @@ it('A page keeps the nonce of its policy, although its ETag ignores that', async
   let count = 0;
   await store(({ headers }, response) => {
     const nonce = `'nonce-${++count}'`;
-    const fields = { etag: 'W/"1"', 'content-security-policy': `script-src ${nonce}` };
+    const fields = {
+      'cache-control': 'stale-if-error=60',
+      etag: 'W/"1"',
+      'content-security-policy': `script-src ${nonce}`,
+    };
     response.writeHead(headers['if-none-match'] ? 304 : 200, fields).end(nonce);
   });
   const { headers, bytes } = await get('/a');

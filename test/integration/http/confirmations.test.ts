@@ -66,7 +66,9 @@ describe('A response that an older release stored', () => {
     const german = { 'accept-language': 'de' };
     const all = [...(await Promise.all([visit(german), visit({ ...german, cookie: 'a=1' })])), await visit()];
     expect(all.map((one) => one === `200 ${body}`)).toEqual([true, true, true]);
-    expect(origin.seen).toMatchObject([{ headers: { range: 'bytes=0-32767' } }]);
+    expect(origin.seen).toMatchObject([
+      { headers: { range: 'bytes=0-32767', ...german, 'x-forwarded-for': '198.51.100.1' } },
+    ]);
   });
 
   it('is kept, but not served, while the origin fails', async () => {

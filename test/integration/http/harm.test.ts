@@ -134,23 +134,26 @@ describe('Once', () => {
 });
 
 describe('Own', () => {
-  it('gives a page without a lifetime only to the request for which a 304 has confirmed it', async () => {
+  it('gives a page with a lifetime of zero only to the request for which a 304 has confirmed it', async () => {
     const held = Promise.withResolvers<void>();
-    await begin(async ({ headers }, response) => {
-      const etag = `"${headers.cookie}"`;
-      if (headers['if-none-match'] !== etag)
-        return void response.writeHead(200, { etag }).end(headers.cookie);
-      await held.promise;
-      response.writeHead(304, { etag }).end();
-    });
-    await get('/me', 'Cookie: ann');
+    await begin(
+      async ({ headers }, response) => {
+        const etag = `"${headers.referer}"`;
+        if (headers['if-none-match'] !== etag)
+          return void response.writeHead(200, { etag }).end(headers.referer);
+        await held.promise;
+        response.writeHead(304, { etag }).end();
+      },
+      { site: { rules: [{ name: 'all', lifetime: '0s' }] } },
+    );
+    await get('/me', 'Referer: ann');
     await stored(1);
     // As after a restart, the PoP no longer knows that requests for the page must not collapse.
     under.edge.rulesChanged(under.site.id);
-    const ann = get('/me', 'Cookie: ann');
+    const ann = get('/me', 'Referer: ann');
     await expect.poll(() => origin.seen).toHaveLength(2);
     const load = vi.spyOn(under.index, 'load');
-    const bob = get('/me', 'Cookie: bob');
+    const bob = get('/me', 'Referer: bob');
     await expect.poll(() => load.mock.calls).not.toEqual([]);
     held.resolve();
     expect(await ann).toMatch(/fwd-status=304.*\r\nann$/s);
@@ -261,7 +264,7 @@ describe('Own', () => {
           };
           response.writeHead(headers['if-none-match'] ? 304 : 200, fields).end();
         },
-        { site: { shareCookies } },
+        { site: shareCookies ? { shareCookies } : { rules: [{ name: 'all', ignore: ['set-cookie'] }] } },
       );
       for (const id of ['id=1', 'id=2']) {
         expect(await get('/a')).toContain(id);
@@ -278,8 +281,8 @@ describe('Own', () => {
       options: { heuristic: { fraction: 0.1, maxSeconds: 600 } },
     });
     for (const target of ['/a?X-Amz-Signature=1', '/a?b=1']) await get(target);
-    await stored(2);
-    expect(await get('/a?X-Amz-Signature=1')).toContain('fwd=stale');
+    await stored(1);
+    expect(await get('/a?X-Amz-Signature=1')).toContain('detail=freshness');
     expect(await get('/a?b=1')).toContain('; hit');
   });
 

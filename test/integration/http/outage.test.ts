@@ -66,14 +66,14 @@ describe.each(FAILURES)('While the origin %s', (_how, failure) => {
     expect([statusCode, headers['cache-status']]).toEqual([200, expect.stringContaining('fwd=stale')]);
   });
 
-  it('a page without a lifetime is served only if a guest has got it', async () => {
+  it('a page without a lifetime is not served', async () => {
     await start(sends(200, { etag: '"1"' }));
     setLimit('2d');
-    await store('/account', { cookie: 'user=ann' });
-    await store('/about');
+    await get('/account', { cookie: 'user=ann' });
+    await get('/about');
     origin.handler = failure;
     expect(await visit('/account')).toBeGreaterThan(500);
-    expect(await visit('/about')).toBe(200);
+    expect(await visit('/about')).toBeGreaterThan(500);
   });
 
   /** A peer that is slower than the origin, and whose response has expired a minute ago. */

@@ -210,9 +210,10 @@ describe('Personal pages under rules', () => {
   it('differ by the cookies and headers of the key, and by no others', async () => {
     await begin(`${MINUTE}\nkey = { cookies = ["lang", "t*"], headers = ["Accept"] }`, sends());
     expect((await send('/', { cookie: 'user=eve; lang=de' })).body).toBe('for user=eve; lang=de');
-    const first = await send('/', { cookie: 'theme=a; user=ann; lang=de' });
+    const first = await send('/', { cookie: 'theme=a; lang=de' });
     expect(first).toMatchObject({ body: 'for lang=de; theme=a', headers: { vary: 'accept, cookie' } });
     expect((await send('/', { cookie: 'lang=de; theme=a; user=bob' })).cache).toContain('; hit');
+    await send('/');
     expect((await send('/', { cookie: 'user=bob' })).body).toBe('for guests');
     await send('/', { accept: 'text/plain' });
     expect(origin.seen).toHaveLength(4);

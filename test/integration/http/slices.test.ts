@@ -140,7 +140,7 @@ describe('Sliced files', () => {
     ['chunked encoding', { 'content-length': undefined }],
     ['only Last-Modified', { etag: undefined, 'last-modified': new Date(0).toUTCString() }],
   ])('revalidates only the head of a file with %s', async (_, fields) => {
-    await begin();
+    await begin({ site: { rules: [{ name: 'all', lifetime: '0s' }] } });
     origin.fields = fields;
     await expectRange(MIB, MIB + 9);
     await stored(1);

@@ -62,17 +62,6 @@ describe('A request from which rules remove something', () => {
       expect(await text('/b/form', 'reset=1')).toBe('/b/form reset=1');
   });
 
-  it('fills the cache as a guest after an unchanged request has shown nothing personal', async () => {
-    await begin(echo((_, url) => (url === '/a/login' ? { 'set-cookie': 'seen=1' } : {})));
-    await text('/a/login');
-    expect([await text('/news', 'seen=1'), await text('/news', 'seen=1')]).toEqual([
-      '/news seen=1',
-      '/news guest',
-    ]);
-    await stored();
-    expect(await text('/news', 'seen=2')).toBe('/news guest');
-  });
-
   it('keeps a cookie of the origin for guarded files', async () => {
     await begin(({ method, headers: { cookie } }, response) => {
       if (method === 'POST') response.writeHead(200, { 'set-cookie': 'session=1' }).end();

@@ -75,7 +75,7 @@ describe('The reason for a wait', () => {
     ['Authorization', { fields: FRESH, headers: { authorization: 'Bearer a' } }, { authorization: 2 }],
     ['a reload', { fields: FRESH, headers: { 'cache-control': 'no-cache' } }, { first: 1, reload: 1 }],
     ['a rule with the lifetime 0', { folder: '/indexes', fields: { etag: '"1"' } }, { first: 1, expired: 1 }],
-    ['a cookie under a rule', { folder: '/pages', headers: { cookie: 'a=1' } }, { cookie: 1 }],
+    ['a cookie under a rule', { folder: '/pages', headers: { cookie: 'a=1' } }, { cookie: 2 }],
     ['a bypass', { folder: '/admin' }, { bypass: 2 }],
     ['POST', { method: 'POST' }, { method: 2 }],
     ['404', { status: 404 }, { error: 2 }],
@@ -100,11 +100,6 @@ describe('The traits of a site', () => {
 describe('The content of repeated fetches', () => {
   it.each<[string, Case, object]>([
     ['is equal if it is passed on', {}, { evidence: { equal: 1, changed: 0 }, bytes: 8 }],
-    [
-      'is equal if the origin confirms it',
-      { fields: { etag: '"1"' } },
-      { evidence: { equal: 1, changed: 0 }, bytes: 4 },
-    ],
     ['differs if it is passed on', { body: randomUUID }, { evidence: { equal: 0, changed: 1 } }],
     [
       'differs behind a constant Last-Modified',

@@ -8,6 +8,7 @@ import type { RegionId } from '../../../protocol/ids.ts';
 import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { prefix, SITE, secretOf, tag, url } from '../../unit/invalidation/pops.ts';
+import { virtualMarkers } from '../../virtual-markers.ts';
 import { type Handler, startOrigin } from '../http/origin.ts';
 import { realClock, recorder, until } from '../network/cluster.ts';
 import { openPop, type Pop, quiet, withDirectory } from './pop.ts';
@@ -48,6 +49,7 @@ async function withEdge(handler: Handler, run: (bench: Bench) => Promise<void>):
         log: quiet,
         metrics,
         site: () => site,
+        markers: virtualMarkers(),
         fetchTimes: new FetchTimes(),
         observe: () => undefined,
         prefetch: () => undefined,

@@ -23,6 +23,7 @@ import { audienceOf } from '../../audience.ts';
 import { HOSTILE_METADATA, type Metadata } from '../../hostile-metadata.ts';
 import { signedWith } from '../../signatures.ts';
 import { keyOf, resource, SITE, secretOf } from '../../unit/invalidation/pops.ts';
+import { virtualMarkers } from '../../virtual-markers.ts';
 import { ONE } from '../http/certificates.ts';
 import { startOrigin } from '../http/origin.ts';
 import { openPop, quiet, withDirectory } from '../invalidation/pop.ts';
@@ -140,6 +141,7 @@ beforeAll(async () => {
         origin,
         site: () => site,
         observe: () => undefined,
+        markers: virtualMarkers(),
         cluster: {
           hasPeers: () => true,
           peers: new PeerSources({

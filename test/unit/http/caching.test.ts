@@ -184,6 +184,16 @@ describe('storability', () => {
     ['private', control('private, max-age=60'), {}],
     ['freshness', [], {}],
     ['freshness', control('max-age=0'), {}],
+    ['freshness', [['etag', '"a"']], {}],
+    ['freshness', [...control('no-cache, max-age=60'), ['etag', '"a"']], {}],
+    ['freshness', control('stale-if-error=0'), {}],
+    ['freshness', control('must-revalidate, stale-while-revalidate=60'), {}],
+    ['freshness', control('no-cache, stale-if-error=60'), {}],
+    ...[400, 401, 403, 405, 414, 421, 451, 501, 599].map((status) => [
+      'status',
+      control('max-age=60'),
+      { status },
+    ]),
     ['vary', [...control('max-age=60'), ['vary', 'a, *']], {}],
     ['partial', control('max-age=60'), { status: 206 }],
     ['must-understand', control('max-age=60, must-understand'), { status: 599 }],
@@ -203,13 +213,11 @@ describe('storability', () => {
   it.each([
     [60, control('max-age=60'), {}],
     [60, control('max-age=60, no-store, must-understand'), {}],
-    [60, control('max-age=60'), { status: 599 }],
     [60, control('max-age=60, public'), { hasAuthorization: true }],
     [60, control('s-maxage=60'), { hasAuthorization: true }],
     [60, control('max-age=60, must-revalidate'), { hasAuthorization: true }],
     [60, [...control('s-maxage=60'), ['set-cookie', 'a=b']], {}],
-    [0, [['etag', '"a"']], {}],
-    [0, [...control('no-cache, max-age=60'), ['etag', '"a"']], {}],
+    [0, control('max-age=0, stale-if-error=60'), {}],
   ] as [number, Fields, object][])('stores for %i s', (seconds, headers, change) =>
     expect(judge(headers, change)).toMatchObject({ store: true, lifetime: seconds }),
   );

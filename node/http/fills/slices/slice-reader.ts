@@ -277,6 +277,7 @@ export class SliceReader {
   async #contentOf(outcome: Outcome, isLeader: boolean): Promise<OpenSlice['content']> {
     if (outcome.kind === 'stored') return outcome.replica;
     if (outcome.kind === 'streaming') return outcome.body;
+    if (outcome.kind === 'discarded') throw new PresageError('INTERNAL', 'a slice has no marker');
     // The headers of another client may have provoked the response.
     if (!isLeader && (outcome.kind === 'uncacheable' || outcome.error.code === 'ORIGIN_CHANGED'))
       throw new PresageError('CONTENT_MISSING', 'the response for a slice cannot be shared');

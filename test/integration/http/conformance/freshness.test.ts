@@ -105,7 +105,7 @@ describe.each(ROADS)('Through $name', (road) => {
         [200, {}, 0, NO],
         [200, { 'last-modified': date(-1_000), 'cache-control': 'no-cache' }, 0, NO],
         [404, { 'last-modified': date(-1_000) }, 90, YES],
-        [501, { 'last-modified': date(-1_000) }, 90, YES],
+        [501, { 'last-modified': date(-1_000) }, 90, NO],
         [403, { 'last-modified': date(-1_000) }, 0, NO],
         [503, { 'last-modified': date(-1_000) }, 0, NO],
         [599, { 'last-modified': date(-1_000) }, 0, NO],

@@ -31,13 +31,12 @@ describe.each(ROADS)('Through $name', (road) => {
     });
 
     it.each(['no-cache', 'no-cache, max-age=100', 'max-age=100, No-Cache', 'max-age=0'])(
-      'revalidates on every request for a response with %s',
+      'neither stores nor revalidates a response with %s',
       async (control) => {
         const path = edge.path();
         await edge.first(path, { fields: { etag: '"a"', 'cache-control': control } });
-        edge.give(path, { status: 304, fields: { etag: '"a"' } });
-        for (let n = 0; n < 2; n++)
-          expect(await edge.ask(path)).toMatchObject({ status: 200, forwarded: { 'if-none-match': '"a"' } });
+        expect((await edge.ask(path)).forwarded).not.toHaveProperty('if-none-match');
+        expect(edge.held(path)).toEqual([]);
       },
     );
 

@@ -1,0 +1,268 @@
+import { hash } from 'node:crypto';
+import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { coded } from '../../../protocol/errors.ts';
+import { headFingerprint, matchesHead } from '../../../protocol/fingerprint.ts';
+import type { Key16 } from '../../../protocol/ids.ts';
+import { isDistress } from '../../../protocol/origin-statuses.ts';
+import { withoutQuery } from '../../../protocol/sites/ruling.ts';
+import type { Soon } from '../../platform/eventual.ts';
+import type { Marker } from '../../storage/markers.ts';
+import type { Resolved, ResolvedRequest } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import { WholeBody } from '../messages/origin-body.ts';
+import { discard } from '../origins/bodies.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { firstOf } from '../semantics/fields.ts';
+import { statedRangeIn } from '../semantics/ranges.ts';
+import { hasUnkeyedCookies, isWithheld, type Terms, whyNotStored } from '../semantics/terms.ts';
+import { FACTS, hasPersonalCookies, unknownPartOf } from '../semantics/variants.ts';
+import { type RequestLines, variantOf } from '../semantics/vary.ts';
+import { type Cacheability, patternOf } from './cacheability.ts';
+import type { Discarded, FillRequest, Stripped } from './fill.ts';
+
+// How clients with cookies fill the cache. A login check often stands in front of a file that calls itself public, so the
+// response to a request with cookies is never stored. But on most sites, nearly every visitor has an analytics cookie.
+//
+// Alice requests /logo.png, and her request goes as it came. The response looks shareable, so it leaves a marker with its
+// status, ETag and length. Bob's request is then stripped of its cookies. If that response matches the marker, it is stored
+// for all. Otherwise it is discarded, and Bob's request follows as it came. `stripCookies` skips Alice's step.
+//
+// - Only the operator, or a response for the same URL, lets a request be stripped. Similar URLs can only prevent it.
+// - A stripped request keeps the address and the other headers of its client, so it has no more rights than that client.
+// - A client gets the response to its stripped request only if anyone could have got that as a hit.
+
+/** Time for which requests keep their cookies, real ms: for a URL that needs them, and for a folder that has several. */
+const PAUSE_MS = { url: 60_000, folder: 600_000 };
+/** Refusals in a row that pause a folder. Each is an entry in the origin's log, where it may look like a failed login. */
+const REFUSALS_MAX = 3;
+const FOLDERS_MAX = 16_384;
+/** Maximum number of variants in a marker, and total length of its names. */
+const VARIANTS_MAX = 4;
+const NAMES_LENGTH_MAX = 512;
+/** Size up to which a body without Content-Length is read before it is compared, bytes. Beyond it, only an ETag can match. */
+const MEASURED_MAX = 2 * 1024 * 1024;
+/** Statuses that result from the conditions or the range of a request. */
+const NARROWED = new Set([304, 412, 416]);
+const EMPTY: Marker = { names: [], withheld: [], isMatched: false, pausedUntil: 0 };
+
+/**
+ * How a miss reaches the origin, unless it is `Stripped`.
+ * - `keyed`: as the rules shape it. The client gets that response in any case.
+ * - `unchanged`: as it came. Other requests wait for the marker that it may leave.
+ * - `alone`: like `unchanged`, when there is nothing to wait for.
+ */
+export type Way = 'keyed' | 'unchanged' | 'alone' | Stripped;
+
+/** Decides which requests lose their cookies, and judges their responses. */
+export class Stripping {
+  readonly #context: EdgeContext;
+  readonly #cacheability: Cacheability;
+  /** Times are monotonic ms. */
+  readonly #folders = new BoundedMap<number, { refusals: number; pausedUntil: number }>(FOLDERS_MAX);
+  /** The markers that wait for the end of a body. */
+  readonly #pending = new Map<Key16, Promise<void>>();
+
+  constructor(context: EdgeContext, cacheability: Cacheability) {
+    this.#context = context;
+    this.#cacheability = cacheability;
+  }
+
+  /** `varyNames` are those of the last response that was stored for the resource. */
+  wayOf(
+    requested: ResolvedRequest,
+    stale: StoredResponse | undefined,
+    varyNames: readonly string[],
+  ): Soon<Way> {
+    const { request, resolved } = requested;
+    if (!request.mustRestore && !hasUnkeyedCookies(request, keyedNames(resolved, []))) return 'keyed';
+    const why = this.#cacheability.whyUncacheable(resolved.key16);
+    if (why && !isWithheld(why)) return 'unchanged';
+    const read = () => this.#context.deps.markers.get(nameOf(resolved));
+    return (this.#pending.get(resolved.key16)?.then(read) ?? read()).then((marker) =>
+      this.#choose(
+        requested,
+        stale,
+        marker,
+        stale?.names ?? (marker?.withheld.length ? marker.names : varyNames),
+      ),
+    );
+  }
+
+  #choose(
+    { request, resolved }: ResolvedRequest,
+    stale: StoredResponse | undefined,
+    marker: Marker | undefined,
+    names: readonly string[],
+  ): Way {
+    const { clock } = this.#context.deps;
+    const { lines, mustRestore } = request;
+    const { withheld, isMatched, pausedUntil } = marker ?? EMPTY;
+    const isPersonal = hasPersonalCookies(lines, keyedNames(resolved, names));
+    // A signed link may work only once.
+    const isAllowed = resolved.ruling.settings.stripCookies === true && !resolved.signed;
+    const hasCookies = isPersonal || request.removedCookies.length > 0;
+    if (!hasCookies && (!mustRestore || stale || isMatched || withheld.length > 0)) return 'keyed';
+
+    const hasCredentials =
+      request.hasAuthorization || (isPersonal && !isAllowed && lines(FACTS.unknown).length > 0);
+    const cookiesMatter = clock.now() < pausedUntil || (isPersonal && names.includes('cookie'));
+    if (hasCredentials || cookiesMatter || request.directives.has('no-store')) return 'alone';
+    const wasHit = stale !== undefined && stale.lifetimeMs > 0 && stale.status < 300 && !stale.isUnconfirmed;
+    if (isMatched || wasHit) return { isPersonal };
+    if (clock.monotonic() < (this.#folders.get(folderOf(resolved))?.pausedUntil ?? 0)) return 'alone';
+    if (isAllowed && !marker) return { isPersonal };
+    const variant = variantHashOf(marker?.names ?? [], lines);
+    const expected = withheld.find((one) => one.variant === variant && one.status < 300);
+    return expected ? { isPersonal, expected } : 'unchanged';
+  }
+
+  /** Returns the response to a stripped request, if its client may get it. Throws `ORIGIN_*` if its body fails. */
+  async judge(
+    request: FillRequest,
+    { isPersonal, expected }: Stripped,
+    received: OriginResponse,
+  ): Promise<OriginResponse | Discarded> {
+    const { resolved } = request;
+    const terms = this.#termsOf(request, received);
+    const headers = received.headers.filter(([name]) => name !== 'set-cookie');
+    const startsSession =
+      firstOf(received.headers, 'set-cookie') !== undefined &&
+      !resolved.ruling.settings.ignore?.includes('set-cookie');
+    const variesByCookie = isPersonal && terms.names.includes('cookie');
+    const isUsable =
+      received.status < 300 && !whyNotStored(request, terms) && !startsSession && !variesByCookie;
+    const response = isUsable && expected ? await measured(received, expected.length) : received;
+    if (isUsable && response && (!expected || matchesHead(expected.fingerprint, response))) {
+      const folder = this.#folders.get(folderOf(resolved));
+      if (folder) folder.refusals = 0;
+      if (expected) this.#update(resolved, () => ({ ...EMPTY, isMatched: true }));
+      return { ...response, headers };
+    }
+    discard(received);
+    if (NARROWED.has(received.status)) return 'inconclusive';
+    const isConclusive = !isDistress(received.status);
+    this.#reset(resolved, isConclusive && expected !== undefined);
+    return isUsable ? 'different' : isConclusive ? 'refused' : 'inconclusive';
+  }
+
+  /**
+   * Learns from the response to a request as it came. Returns `undefined` unless only the cookies or parameters of that
+   * request keep it from the store. `ended` then needs the size of the body, if all of it arrives.
+   */
+  observe(
+    request: FillRequest,
+    response: OriginResponse,
+  ): { ended?(bytes: number | undefined): void } | undefined {
+    const { resolved, lines, isRestored, isAfterRefusal } = request;
+    // A file that is missing for everyone says nothing about cookies, and any client could name three of those.
+    if (isAfterRefusal && (response.status < 300 || response.status === 304)) this.#refused(resolved);
+    if ((!isRestored && lines('cookie').length === 0) || isDistress(response.status)) return undefined;
+    const terms = this.#termsOf(request, response);
+    if (!isWithheld(whyNotStored(request, terms))) return undefined;
+    const { names } = terms;
+    const isOwnVariant = names.includes('cookie') && hasPersonalCookies(lines, names);
+    if (isOwnVariant || String(names).length > NAMES_LENGTH_MAX) return {};
+    const mark = (length: number) => {
+      const fingerprint = headFingerprint({ ...response, length });
+      const variant = variantHashOf(names, lines);
+      this.#update(resolved, (marker) => {
+        const isKnown = marker.withheld.some(
+          (one) => one.variant === variant && one.fingerprint === fingerprint,
+        );
+        if (isKnown || marker.isMatched) return marker;
+        const others = marker.withheld.filter((one) => one.variant !== variant).slice(1 - VARIANTS_MAX);
+        // A substring would keep the whole head in memory.
+        return {
+          ...marker,
+          names: structuredClone(names),
+          withheld: [...others, { variant, status: response.status, length, fingerprint }],
+        };
+      });
+    };
+    const length = lengthOf(response);
+    if (length !== undefined) mark(length);
+    return length !== undefined || response.status === 206
+      ? {}
+      : { ended: this.#awaitEnd(resolved.key16, !request.uncollapsed, mark) };
+  }
+
+  /** Lets further requests wait a while for a marker, so that a crowd still costs only two fetches. */
+  #awaitEnd(
+    key16: Key16,
+    isAwaited: boolean,
+    mark: (length: number) => void,
+  ): (bytes: number | undefined) => void {
+    const { deps, options } = this.#context;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const release = () => {
+      if (this.#pending.get(key16) === promise) this.#pending.delete(key16);
+      resolve();
+    };
+    const cancel = deps.clock.after(options.collapseTimeoutMs, release);
+    if (isAwaited) this.#pending.set(key16, promise);
+    return (bytes) => {
+      if (bytes !== undefined) mark(bytes);
+      cancel();
+      release();
+    };
+  }
+
+  #refused(resolved: Resolved): void {
+    this.#reset(resolved, true);
+    const { refusals = 0, pausedUntil = 0 } = this.#folders.get(folderOf(resolved)) ?? {};
+    const paused = { refusals: 0, pausedUntil: this.#context.deps.clock.monotonic() + PAUSE_MS.folder };
+    this.#folders.set(
+      folderOf(resolved),
+      refusals + 1 < REFUSALS_MAX ? { refusals: refusals + 1, pausedUntil } : paused,
+    );
+  }
+
+  /** The URL then needs a new match, even under `stripCookies`. One that is never shareable is never stripped again. */
+  #reset(resolved: Resolved, pauses: boolean): void {
+    const until = pauses ? this.#context.deps.clock.now() + PAUSE_MS.url : 0;
+    this.#update(resolved, ({ pausedUntil }) => ({ ...EMPTY, pausedUntil: Math.max(pausedUntil, until) }));
+  }
+
+  #update(resolved: Resolved, change: (marker: Marker) => Marker): void {
+    this.#context.deps.markers.update(nameOf(resolved), (marker = EMPTY) => change(marker));
+  }
+
+  #termsOf({ resolved }: FillRequest, { status, headers, receivedAt }: OriginResponse): Terms {
+    return this.#context.termsOf(resolved, { status: status === 206 ? 200 : status, headers }, receivedAt);
+  }
+}
+
+/** A marker holds only for the rules under which it was made. */
+const nameOf = ({ key16, ruling }: Resolved): string =>
+  `${key16} ${ruling.recipe} ${ruling.settings.stripCookies === true}`;
+
+const folderOf = ({ key }: Resolved): number => patternOf(withoutQuery(key));
+
+/** The cookies that `key.cookies` leaves in a request select its variant, whatever the origin says. */
+const keyedNames = ({ ruling }: Resolved, names: readonly string[]): readonly string[] =>
+  ruling.settings.key?.cookies ? ['cookie'] : names;
+
+const variantHashOf = (names: readonly string[], lines: RequestLines): string =>
+  hash('sha256', variantOf(names, lines) + unknownPartOf(lines), 'base64').slice(0, 12);
+
+/** Returns the size of the whole body, if it is known before that is read. */
+const lengthOf = (response: OriginResponse): number | undefined =>
+  response.status === 206 ? statedRangeIn(response)?.size : (response.length ?? response.body.whole?.length);
+
+/** Gives a chunked response its length. Returns `undefined` as soon as it exceeds the `expected` one. */
+async function measured(response: OriginResponse, expected: number): Promise<OriginResponse | undefined> {
+  if (response.length !== undefined || response.status === 206 || expected > MEASURED_MAX) return response;
+  const pieces: Buffer[] = [];
+  let length = 0;
+  try {
+    for await (const piece of response.body) {
+      pieces.push(piece);
+      length += piece.length;
+      if (length > expected) return undefined;
+    }
+  } catch (error) {
+    throw coded(error, 'ORIGIN_UNREACHABLE');
+  }
+  return { ...response, length, body: new WholeBody(Buffer.concat(pieces)) };
+}
