@@ -47,7 +47,7 @@ export interface CatalogueOptions {
   readonly budgetBytes: number;
   /** Memory for loaded replicas. */
   readonly memoryBytes: number;
-  readonly entries: Pick<Entries, 'bytes' | 'capacity' | 'countOf' | 'random'>;
+  readonly entries: Pick<Entries, 'capacity' | 'countOf' | 'random'>;
   /** Whether purges are reconciled with the peers. */
   readonly reconciled: () => boolean;
   /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
@@ -619,7 +619,10 @@ export class Catalogue {
     return true;
   }
 
-  /** Whether a large replica can be stored without an eviction. */
+  /**
+   * Whether a large replica can be stored without evicting another one. Entries do not count, or a store that is full of
+   * them would evict every blob. Both have competed by worth in `ReplicaStore.freeSpace`, before the blob was written.
+   */
   #fits(id: VariantId, content: BlobHash, size: number): boolean {
     const { budgetBytes, entries } = this.#options;
     const { references } = this;
@@ -628,7 +631,7 @@ export class Catalogue {
     if (references.count(content) > 0) return true;
     const previous = references.get(id);
     const replaced = previous && references.count(previous.content) === 1 ? previous.size : 0;
-    return references.blobBytes + entries.bytes - replaced + size <= budgetBytes;
+    return references.blobBytes - replaced + size <= budgetBytes;
   }
 
   #evict(victim: BlobReference, demandNow: number, draft: Draft): void {

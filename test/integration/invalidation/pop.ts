@@ -54,6 +54,8 @@ export interface PopOptions {
   readonly site?: Site;
   readonly cutOff?: 'serve-stale' | 'revalidate';
   readonly budgetBytes?: number;
+  /** The part of the budget that is for replicas. Default: all of it. */
+  readonly contentBytes?: number;
   /** Called with purges that have just taken effect. */
   readonly applied?: (purges: readonly PurgeNotice[]) => void;
 }
@@ -125,7 +127,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   );
   const index = await ReplicaStore.open(
     {
-      budgetBytes: options.budgetBytes ?? 10_000_000,
+      budgetBytes: options.contentBytes ?? options.budgetBytes ?? 10_000_000,
       memoryBytes: 1_000_000,
       scrubRate: 1_000_000,
       trackedResources: 1_024,

@@ -164,6 +164,26 @@ describe('ReplicaStore with large responses', () => {
     });
   });
 
+  it('keeps popular ones after small responses have filled the budget', async () => {
+    await withDirectory(async (directory) => {
+      const options = { directory, network: standaloneNetwork, alone: true, metrics: recorder() };
+      const pop = await openPop(0, { ...options, contentBytes: 8_000_000 });
+      const textOf = (bytes: number) => randomBytes(bytes).toString('base64');
+      for (let n = 0; n < 250; n += 1) await pop.fetchedSmall(resource(`a.example/${n}`), textOf(45_000));
+      const large = Array.from({ length: 10 }, (_, n) => resource(`a.example/large/${n}`));
+      const seen = { region: 'eu' as RegionId, bytes: 1, size: 100_000, clientPrefix: 1, shareable: true };
+      pop.replicas.catalogue.worth.request(
+        large.map((one) => ({ ...seen, ...one, at: Date.now(), count: 100 })),
+      );
+      for (const one of large) {
+        await pop.fetched(one, textOf(75_000));
+        expect(pop.replicas.usage().diskBytes).toBeLessThanOrEqual(10_000_000);
+      }
+      expect(large.map(pop.validity)).toEqual(large.map(() => 'valid'));
+      await pop.close();
+    });
+  });
+
   it('bounds memory and disk if many long URLs share one blob', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);

@@ -44,6 +44,7 @@ export interface BlobWorld {
   readonly memoryBytes: number;
   readonly maxObjectBytes: number;
   readonly freeSpace: (bytes: number) => Promise<void>;
+  readonly usedElsewhere?: () => number;
   readonly lost: (hash: BlobHash) => void;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
@@ -312,8 +313,8 @@ export class OpenBlobs implements Blobs {
 
   /** Reserves space for `bytes`, evicting if necessary, and waits for the duration of a write. */
   async #disk(bytes: number): Promise<void> {
-    const { budgetBytes, freeSpace, refuses, clock, random, conditions } = this.#world;
-    const over = () => this.usage().diskBytes + bytes - budgetBytes;
+    const { budgetBytes, freeSpace, usedElsewhere, refuses, clock, random, conditions } = this.#world;
+    const over = () => this.usage().diskBytes + (usedElsewhere?.() ?? 0) + bytes - budgetBytes;
     if (over() > 0) await freeSpace(over());
     if (over() > 0 || refuses?.()) throw new PresageError('STORE_FULL');
     const { minMs, maxMs } = conditions();

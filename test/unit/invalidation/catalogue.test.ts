@@ -51,7 +51,6 @@ class Fixture {
       budgetBytes,
       memoryBytes: 1_000_000,
       entries: {
-        bytes: 0,
         capacity: 1_000,
         countOf: (key16) => (this.stored.has(key16) ? 1 : 0),
         random: () => undefined,
