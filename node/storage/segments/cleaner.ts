@@ -47,9 +47,9 @@ export class Cleaner {
     this.#table = table;
   }
 
-  /** Starts to clean if less than two segments are free: one for new entries, and one for those that are kept. */
+  /** Starts to clean if the log is too long. */
   start(): void {
-    if (this.#excess >= 0 && !this.#cleaning) this.#run(() => this.#clean());
+    if (this.#isTooLong && !this.#cleaning) this.#run(() => this.#clean());
   }
 
   /** Resolves when a new entry fits into the budget. */
@@ -94,6 +94,11 @@ export class Cleaner {
     return this.#table.bytes < LIVE_SHARE_MIN * this.#log.bytes;
   }
 
+  /** Whether positions run out, or less than two segments are free: one for new entries, and one for those that are kept. */
+  get #isTooLong(): boolean {
+    return this.#excess >= 0 || this.#log.isCrowded;
+  }
+
   /** Whether new entries have to wait for the cleaner. */
   get #isFull(): boolean {
     return this.#excess > this.#log.segmentBytes;
@@ -116,7 +121,7 @@ export class Cleaner {
   }
 
   async #clean(): Promise<void> {
-    while (this.#excess >= 0 || this.#log.isCrowded) {
+    while (this.#isTooLong) {
       const { oldest } = this.#log;
       if (oldest && this.#isSparse) {
         await this.#cleanSegment(oldest, KEEP_ALL, this.#isFull ? KEPT_SHARE : 1);
@@ -127,7 +132,8 @@ export class Cleaner {
         await this.#cleanSegment(oldest, SPARE, this.#isFull ? KEPT_SHARE : 1);
         continue;
       }
-      if (await this.#options.policy.evictElsewhere(low)) continue;
+      // Evicting a blob frees bytes, but no positions.
+      if (this.#excess >= 0 && (await this.#options.policy.evictElsewhere(low))) continue;
       if (!oldest) return;
       const freed = await this.#cleanSegment(oldest, median, this.#isFull ? KEPT_SHARE : 1);
       // Stop if nothing is freed, or a log of marked entries would be copied forever.
@@ -160,7 +166,7 @@ export class Cleaner {
     // The copies must be durable before the originals are deleted, unless only that frees space for them.
     await this.#flush(true);
     await this.#log.remove(segment);
-    return keptBytes < segment.units * UNIT;
+    return keptBytes === 0 || keptBytes < segment.units * UNIT;
   }
 
   /** Returns false if the disk is full. */

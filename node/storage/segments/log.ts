@@ -12,6 +12,8 @@ const POSITION_UNITS = 2 ** 20;
 const SEGMENT_NUMBERS = 4_095;
 /** Number of segments above which the cleaner removes the oldest, even within the budget. */
 const SEGMENTS_MAX = 4_000;
+/** Number of segments from which only the cleaner may add entries. */
+const SEGMENTS_LIMIT = 4_090;
 /** Longest segment, bytes. */
 export const SEGMENT_BYTES_MAX = POSITION_UNITS * UNIT;
 /** Time after which a written entry survives a power failure, and after which a failed write is repeated, ms. */
@@ -53,8 +55,15 @@ export class SegmentLog {
   /** `segmentBytes`: length at which a segment is full. */
   static async open(options: SegmentLogOptions, segmentBytes: number): Promise<SegmentLog> {
     const files = await options.disk.files();
-    const names = [...files.keys()].filter((name) => name.endsWith('.log')).sort();
-    const numbers = names.map((name) => Number.parseInt(name, 10));
+    const names = [...files.keys()].sort();
+    const found = names.filter((name) => name.endsWith('.log')).map(numberOf);
+    const next = (found.at(-1) ?? 0) + 1;
+    // Earlier versions left segments behind whose positions a newer one has taken.
+    const numbers = found.filter((number) => next - number < SEGMENT_NUMBERS);
+    // This also removes an index without its log, which a later segment of that number would take for its own.
+    for (const name of names)
+      if (/^\d+\.(?:log|index)$/.test(name) && !numbers.includes(numberOf(name)))
+        await options.disk.remove(name).catch(() => undefined);
     const segments = await Promise.all(numbers.map((number) => Segment.open(number, options.disk, files)));
     return new SegmentLog(options, segmentBytes, segments);
   }
@@ -80,7 +89,17 @@ export class SegmentLog {
 
   /** Whether segment numbers are about to run out. */
   get isCrowded(): boolean {
-    return this.#segments.size > SEGMENTS_MAX;
+    return this.#span > SEGMENTS_MAX;
+  }
+
+  /** Whether further entries could make the head take the positions of the oldest segment. */
+  get isExhausted(): boolean {
+    return this.#span >= SEGMENTS_LIMIT;
+  }
+
+  get #span(): number {
+    const [oldest = this.#head] = this.#segments.values();
+    return this.#head.number - oldest.number + 1;
   }
 
   /** Appends an encoded entry and returns its position. `size` is 0 for a deletion. */
@@ -195,5 +214,6 @@ export class SegmentLog {
   }
 }
 
+const numberOf = (name: string): number => Number.parseInt(name, 10);
 const slotOf = ({ number }: Segment): number => (number % SEGMENT_NUMBERS) + 1;
 export const positionOf = (segment: Segment, unit: number): number => slotOf(segment) * POSITION_UNITS + unit;

@@ -169,6 +169,10 @@ export class SegmentStore implements Entries {
     if (record.length > MAX_RECORD_BYTES || body.length > MAX_BODY_BYTES)
       throw new PresageError('CONTENT_TOO_LARGE', 'a response does not fit into a segment');
     this.#log.refuseIfFailed();
+    if (this.#log.isExhausted) {
+      if (!this.#isLoading) this.#cleaner.start();
+      throw new PresageError('STORE_FULL', 'small responses are not stored until old segments are cleaned');
+    }
     const { encoding, bytes } = this.#codec.encode(body, isEncrypted);
     if (this.#table.isFull && this.#table.find(hashOf(key)) === 0) this.#cleaner.evictFromTable();
     this.#append({ kind: ENTRY, encoding: encoding | (isMarked ? MARKED : 0), key, record, body: bytes });

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { beforeEach, describe, expect, it } from 'vitest';
+import { logName } from '../../../node/storage/segments/segment.ts';
 import { SegmentStore, type SegmentStoreOptions } from '../../../node/storage/segments/store.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Disk } from '../../../protocol/ports/disk.ts';
@@ -42,7 +43,7 @@ const openDisk = (): Disk =>
 
 async function open(options: Partial<SegmentStoreOptions> = {}): Promise<SegmentStore> {
   const store = await SegmentStore.open({
-    disk: openDisk(),
+    disk: options.disk ?? openDisk(),
     clock,
     log: silentLog,
     metrics,
@@ -172,6 +173,25 @@ describe('SegmentStore', () => {
     expect(await store.evictBelow(0)).toBe(true);
     expect([store.count, evicted]).toEqual([40, []]);
     await store.close();
+  });
+
+  it.each([
+    { segments: 3_990, kept: ['record body'] },
+    { segments: 4_094, kept: ['record body'] },
+    { segments: 4_200, kept: [] },
+  ])('cleans a log of $segments segments within its budget', async ({ segments, kept }) => {
+    const before = await open();
+    for (let n = 0; n < 3; n += 1) await before.put(PAGE, text('record'), text('body'));
+    await before.close();
+    const disk = openDisk();
+    for (let number = 2; number <= segments; number += 1) await disk.open(logName(number));
+    const logs = async () => [...(await disk.files()).keys()].filter((name) => name.endsWith('.log'));
+    const store = await open({ disk, budgetBytes: 8 << 20 });
+    await expect.poll(async () => (await logs()).length).toBeLessThanOrEqual(4_000);
+    for (let n = 0; n < 40; n += 1) await store.put(IMAGE, text('again'), randomBytes(60_000));
+    expect(textsOf(await store.get(PAGE))).toEqual(kept);
+    await store.close();
+    expect(await logs()).toHaveLength(4_000);
   });
 
   it('never has more entries than its table has room for', async () => {
