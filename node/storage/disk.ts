@@ -1,8 +1,9 @@
+import { fstatSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
 import { readIfCached } from '../platform/page-cache.ts';
-import { diskError, writeExactly } from './blobs/files.ts';
+import { diskError, withFolder, writeExactly } from './blobs/files.ts';
 
 /** Opens a directory, creating it if necessary. */
 export async function openDirectory(path: string): Promise<Disk> {
@@ -39,13 +40,14 @@ class Directory implements Disk {
 
   remove(name: string): Promise<void> {
     return inDirectory(this.#path, async () => {
-      await rm(join(this.#path, name), { force: true });
-      await this.#sync();
+      const path = join(this.#path, name);
+      await rm(path, { force: true });
+      await withFolder(path, () => this.#sync());
     });
   }
 
   async #create(path: string): Promise<FileHandle> {
-    const file = await open(path, 'w+');
+    const file = await withFolder(path, () => open(path, 'w+'));
     await this.#sync();
     return file;
   }
@@ -68,6 +70,15 @@ class File implements DiskFile {
   constructor(path: string, file: FileHandle) {
     this.#path = path;
     this.#file = file;
+  }
+
+  isDeleted(): boolean {
+    try {
+      return fstatSync(this.#file.fd).nlink === 0;
+    } catch {
+      // The next write reports the failure of the disk.
+      return false;
+    }
   }
 
   readNow(bytes: Uint8Array, position: number): boolean {

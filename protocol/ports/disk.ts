@@ -13,6 +13,8 @@ export interface DiskFile {
   read(bytes: Uint8Array, position: number): Promise<number>;
   /** Fills `bytes` if that needs no waiting, and returns whether it has. */
   readNow?(bytes: Uint8Array, position: number): boolean;
+  /** Whether another program has deleted the file. It can still be read and written until it is closed. */
+  isDeleted?(): boolean;
   /** A failed write may leave some of its bytes. */
   write(bytes: Uint8Array, position: number): Promise<void>;
   /** Resolves after fsync. */

@@ -12,7 +12,7 @@ import {
 import { Extent } from '../../../protocol/ports/extents.ts';
 import { OpenFile, stampOf } from '../../platform/open-file.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
-import { diskError, readExactly, writeExactly } from './files.ts';
+import { diskError, readExactly, withFolder, writeExactly } from './files.ts';
 import {
   chunkCount,
   chunkPosition,
@@ -90,7 +90,9 @@ export class ChunkAssembler implements BlobAssembler {
       await host.space.reserve(Math.max(0, reserved - alreadyCounted));
       if (alreadyCounted > reserved) host.space.release(alreadyCounted - reserved);
       counted = reserved;
-      const file = await open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600);
+      const file = await withFolder(host.path, () =>
+        open(host.path, constants.O_RDWR | constants.O_CREAT, 0o600),
+      );
       const present = alreadyCounted > 0 || encrypted ? (await file.stat()).size : 0;
       const cipher = host.cipherOf && (await cipherOf(file, present, host.cipherOf));
       const assembler = new ChunkAssembler(host, manifest, file, cipher, reserved);

@@ -1,4 +1,4 @@
-import { constants, type Dirent } from 'node:fs';
+import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/errors.ts';
@@ -16,6 +16,27 @@ export function diskError(error: unknown, what: string): PresageError {
   const full = code === 'ENOSPC' || code === 'EDQUOT';
   return new PresageError(full ? 'STORE_FULL' : 'STORE_IO', `${what}: ${String(error)}`, { code }, error);
 }
+
+/**
+ * Runs `create`, which makes the file `path`, and first restores its folders if that needs them. An operator may delete
+ * any folder of the store while the PoP runs, as is usual with the cache of nginx.
+ */
+export async function withFolder<T>(path: string, create: () => Promise<T>): Promise<T> {
+  try {
+    return await create();
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    return create();
+  }
+}
+
+/** Lists a folder. One that does not exist is empty. */
+const namesIn = (folder: string): Promise<string[]> =>
+  readdir(folder).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === 'ENOENT') return [];
+    throw error;
+  });
 
 /**
  * The directory of the blobs. File names alone are enough to rebuild the index.
@@ -49,10 +70,7 @@ export class BlobFiles {
 
   /** The file of a complete blob, if there is one. */
   async find(hash: BlobHash): Promise<BlobName | undefined> {
-    const names = await readdir(join(this.#root, hash.slice(0, 2))).catch((error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT') return [];
-      throw error;
-    });
+    const names = await namesIn(join(this.#root, hash.slice(0, 2)));
     return names.flatMap((name) => (name.startsWith(hash) ? (parseName(name) ?? []) : [])).at(-1);
   }
 
@@ -78,10 +96,10 @@ export class BlobFiles {
   /** Empties `temp/` and deletes partial blobs older than `maxAgeMs`. Returns the disk usage of the remaining ones. */
   async sweep(now: number, maxAgeMs: number): Promise<Map<BlobHash, number>> {
     const kept = new Map<BlobHash, number>();
-    for (const entry of await this.#entries('temp')) await rm(this.temp(entry.name), { force: true });
+    for (const entry of await this.#entries('temp')) await rm(this.temp(entry), { force: true });
     for (const entry of await this.#entries('partial')) {
-      const path = join(this.#root, 'partial', entry.name);
-      const parsed = parseName(entry.name);
+      const path = join(this.#root, 'partial', entry);
+      const parsed = parseName(entry);
       const info = await stat(path).catch(() => undefined);
       if (!info) continue;
       if (!parsed || now - info.mtimeMs > maxAgeMs) await rm(path, { force: true });
@@ -100,11 +118,7 @@ export class BlobFiles {
   /** Renames a complete file to its final path. A file that a power failure tears fails its hashes when it is read. */
   async commit(from: string, name: BlobName): Promise<void> {
     const path = this.path(name);
-    await rename(from, path).catch(async (error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOENT') throw error;
-      await mkdir(dirname(path), { recursive: true });
-      await rename(from, path);
-    });
+    await withFolder(path, () => rename(from, path));
   }
 
   /** Makes the name of a committed file durable. */
@@ -125,21 +139,22 @@ export class BlobFiles {
   async removePartial(hash: BlobHash, kept?: BlobName): Promise<void> {
     const keep = kept && fileName(kept);
     for (const entry of await this.#entries('partial'))
-      if (entry.name.startsWith(hash) && entry.name !== keep)
-        await rm(join(this.#root, 'partial', entry.name), { force: true });
+      if (entry.startsWith(hash) && entry !== keep)
+        await rm(join(this.#root, 'partial', entry), { force: true });
   }
 
   /** Moves a damaged file to `quarantine/`, which keeps at most `QUARANTINE_MAX` files. */
   async quarantine(name: BlobName): Promise<void> {
     const area = join(this.#root, 'quarantine');
-    await rename(this.path(name), join(area, name.hash)).catch(() => undefined);
+    const path = join(area, name.hash);
+    await withFolder(path, () => rename(this.path(name), path)).catch(() => undefined);
     const names = await readdir(area).catch(() => []);
     for (const name of names.slice(0, Math.max(0, names.length - QUARANTINE_MAX)))
       await rm(join(area, name), { force: true });
   }
 
-  async #entries(area: string): Promise<Dirent[]> {
-    return await readdir(join(this.#root, area), { withFileTypes: true });
+  #entries(area: string): Promise<string[]> {
+    return namesIn(join(this.#root, area));
   }
 }
 

@@ -114,9 +114,8 @@ export class BlobPartials {
   /** Shrinks the reservation of an aborted blob to its actual disk usage. */
   async #measure(hash: BlobHash, path: string, reserved: number): Promise<void> {
     const left = await stat(path).catch(() => undefined);
-    if (!left) return;
-    const bytes = left.blocks * 512;
+    const bytes = (left?.blocks ?? 0) * 512;
     this.#space.release(reserved - bytes);
-    this.#idle.set(hash, bytes);
+    if (left) this.#idle.set(hash, bytes);
   }
 }

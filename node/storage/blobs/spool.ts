@@ -15,7 +15,7 @@ import {
 import { Extent, type FileStamp } from '../../../protocol/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
-import { diskError } from './files.ts';
+import { diskError, withFolder } from './files.ts';
 import { encodeFrame, type Frame, fileBytes, HEADER_BYTES } from './format.ts';
 import type { BlobSpace } from './space.ts';
 
@@ -205,7 +205,8 @@ export class Spool implements BlobWriter {
   }
 
   async #open(): Promise<OpenFile> {
-    const fd = await openFile(this.#host.path, 'wx+', 0o600);
+    const { path } = this.#host;
+    const fd = await withFolder(path, () => openFile(path, 'wx+', 0o600));
     this.#file = new OpenFile(fd, {
       load: (position, length) => this.#load(fd, position - HEADER_BYTES, length),
       close: () => close(fd, () => undefined),

@@ -104,7 +104,10 @@ export class SegmentLog {
 
   /** Appends an encoded entry and returns its position. `size` is 0 for a deletion. */
   append(entry: Buffer, hash: KeyHash, size: number): number {
-    if (this.#head.units > 0 && this.#head.units + entry.length / UNIT > this.#segmentUnits) {
+    const { units, unwrittenBytes } = this.#head;
+    const isFull = units > 0 && units + entry.length / UNIT > this.#segmentUnits;
+    // Only the first entry of a batch pays for the system call.
+    if (isFull || (unwrittenBytes === 0 && this.#head.isDeleted)) {
       this.#head = this.#begin(this.#head.number + 1);
       this.#unfinished.push(this.#head);
     }

@@ -63,6 +63,11 @@ export class Segment {
     return this.units * UNIT + (this.#rows?.bytes ?? this.#indexBytes);
   }
 
+  /** Whether another program has deleted the file, so that further entries would not survive a restart. */
+  get isDeleted(): boolean {
+    return this.#file?.isDeleted?.() ?? false;
+  }
+
   /** Returns the unit at which the entry starts. `size` is 0 for a deletion. */
   append(entry: Buffer, hash: KeyHash, size: number): number {
     const unit = this.units;

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
@@ -56,6 +56,20 @@ describe('ReplicaStore', () => {
       );
     },
   );
+
+  it('keeps over a restart what it has stored after its segments were deleted', async () => {
+    await withDirectory(async (directory) => {
+      const before = await open(directory);
+      await before.fetchedSmall(page, 'text');
+      await rm(join(directory, 'responses'), { recursive: true });
+      await before.fetchedSmall(image, 'picture');
+      await before.close();
+      const after = await open(directory);
+      expect(await textsOf(after, image.key16)).toEqual(['picture']);
+      expect(await readdir(join(directory, 'responses'))).toEqual(['0000000002.index', '0000000002.log']);
+      await after.close();
+    });
+  });
 
   it('keeps small responses on disk when it evicts them from memory', async () => {
     await withDirectory(async (directory) => {

@@ -50,6 +50,16 @@ describe('Blob store', () => {
     await file.close();
   };
 
+  it('frees the space of a partial blob whose folder was deleted, and begins it again', async () => {
+    const blobs = await start();
+    const manifest = manifestOf(randomBytes(CHUNK_BYTES + 1));
+    const first = await blobs.resume(manifest);
+    await rm(directory, { recursive: true });
+    await first.abort();
+    expect(blobs.usage().diskBytes).toBe(0);
+    expect((await blobs.resume(manifest)).missing()).toEqual([0, 1]);
+  });
+
   it('has a blob when a second write of it returns, even if the first one is evicted meanwhile', async () => {
     const blobs = await start();
     for (let round = 0; round < 10; round += 1) {
