@@ -100,7 +100,9 @@ describe('systemd unit', () => {
         `ExecStart=${program}`,
       ),
     );
-    expect((await execute('systemd-analyze', ['verify', unit])).stderr).not.toContain('presage');
+    const { stderr } = await execute('systemd-analyze', ['verify', unit]);
+    // An older systemd ignores this system call, with a warning.
+    expect(stderr.replace(/.*\bcachestat\b.*/, '')).not.toContain('presage');
     await execute('systemd-analyze', ['security', '--offline=true', '--threshold=22', unit]);
   });
 });
