@@ -109,7 +109,7 @@ describe.each(ROADS)('Through $name', (road) => {
         [403, { 'last-modified': date(-1_000) }, 0, NO],
         [503, { 'last-modified': date(-1_000) }, 0, NO],
         [599, { 'last-modified': date(-1_000) }, 0, NO],
-        [599, { 'last-modified': date(-1_000), 'cache-control': 'public' }, 90, YES],
+        [299, { 'last-modified': date(-1_000), 'cache-control': 'public' }, 90, YES],
       ];
       for (const [at, [status, fields, seconds, expected]] of cases.entries()) {
         await guessing.first(`/${at}`, { status, fields }, seconds);
