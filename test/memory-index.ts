@@ -1,3 +1,4 @@
+import { freshen } from '../protocol/catalogue/change.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../protocol/ids.ts';
 import {
   type FetchedResponse,
@@ -98,7 +99,13 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     receivedAt: number,
   ): Promise<Replica | undefined> {
     if (this.purgedSince(ticket) || !this.get(replica.key16).includes(replica)) return undefined;
-    return this.#put({ ...replica, headers, requestedAt, receivedAt, rules: SHARING_RULES });
+    return this.#put({
+      ...replica,
+      headers: freshen(replica.headers, headers),
+      requestedAt,
+      receivedAt,
+      rules: SHARING_RULES,
+    });
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {

@@ -7,6 +7,7 @@ import { rows, siteId, text } from '../wire/schemas.ts';
 import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { secretName } from './origin-settings.ts';
+import { packPresets, unpackPresets } from './preset-encoding.ts';
 import { presetSchema, RULES_LENGTH_MAX, rulesSchema, triedSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
@@ -172,11 +173,13 @@ const FEATURES: readonly CharterFeature[] = [
 export const CHARTER_FEATURES: readonly string[] = [...FEATURES.map(({ name }) => name), LARGE, DELEGATED];
 
 /** Encodes the features that a charter uses. */
-export const featureRows = (charter: Charter): FeatureRow[] =>
-  FEATURES.flatMap((feature) => {
-    const encoded = feature.encode(charter);
+export function featureRows(charter: Charter): FeatureRow[] {
+  const packed = packPresets(charter);
+  return FEATURES.flatMap((feature) => {
+    const encoded = feature.encode(packed);
     return encoded ? [[feature.name, encoded] as const] : [];
   });
+}
 
 /** Returns the names of the features that a charter uses. */
 export const featuresOf = (charter: Charter): string[] => featureRows(charter).map(([name]) => name);
@@ -192,8 +195,9 @@ export function withFeatures(base: Charter, listed: readonly FeatureRow[]): Char
       `version ${base.version} of the charter uses ${unknown.join(', ')}, which this release cannot read`,
     );
   }
-  return FEATURES.reduce((charter, feature) => {
+  const packed = FEATURES.reduce((charter, feature) => {
     const part = encoded.get(feature.name);
     return part ? feature.apply(charter, part) : charter;
   }, base);
+  return unpackPresets(packed);
 }

@@ -61,7 +61,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   stripCookies:
     '`true` says that cookies do not matter for these paths, so already the first request [goes without them](origin-requests.md#requests-with-cookies). Those in `key.cookies` stay.',
   keepRemoved:
-    'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with a version in their name.',
+    'How long a file is [served after the origin has lost it](../guides/deploys.md). By default `"1d"` for scripts, style sheets and fonts with `Cache-Control: immutable`.',
   staleIfError:
     'How long an expired response is served [while the origin fails](http.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
   ignore:

@@ -96,6 +96,8 @@ export class LazyScripts {
     const { site } = resolved;
     const replica = await this.#obtain(file);
     if (!replica || !SCRIPT.test(resolved.key) || isRemoved(replica.headers)) return;
+    // The files of one build are kept alike.
+    if (keepMsOf(resolved.ruling.settings, resolved.key, replica.headers) === 0) return;
     const coding = firstOf(replica.headers, 'content-encoding');
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
       const key = keyOf(new URL(url), resolved);

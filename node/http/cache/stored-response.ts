@@ -31,7 +31,7 @@ export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
  */
 export function ruleOf(
   site: SiteSettings,
-  { settings }: Ruling,
+  { settings, sources }: Ruling,
   key: string,
   heuristic: Heuristic | undefined,
   hasTwin = false,
@@ -41,7 +41,9 @@ export function ruleOf(
   if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
     return { key, heuristic: undefined, sharesCookies, maxLifetime };
   const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
-  return { key, heuristic, sharesCookies, lifetime, ignore, staleIfError, maxLifetime };
+  const ignoring = ignore && deciderOf({ sources }, 'ignore');
+  const isPresetIgnoring = ignoring !== undefined && site.preset?.rules.includes(ignoring.written) === true;
+  return { key, heuristic, sharesCookies, lifetime, ignore, isPresetIgnoring, staleIfError, maxLifetime };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */

@@ -119,8 +119,10 @@ export class Misses {
       return this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', 429);
     return new Promise<Reply>((resolve) => resolve(forward())).then(
       (reply) => {
-        if (!exchange.request.hasAuthorization)
-          pauses.observe(key16, { status: reply.status, headers: reply.fields });
+        pauses.observe(exchange.resolved, exchange.request.lines, {
+          status: reply.status,
+          headers: reply.fields,
+        });
         return isFailure(reply.status) && standIns.allows(stored, exchange.request.lines)
           ? this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
           : reply;

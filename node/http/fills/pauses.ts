@@ -1,17 +1,22 @@
 import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import type { Settings } from '../../../protocol/charter/rule-settings.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
+import { actsInOwnName } from '../../../protocol/sites/origins.ts';
+import type { Resolved } from '../admission/request.ts';
 import { retryDelayMs } from '../semantics/date.ts';
 import { firstOf } from '../semantics/fields.ts';
-import type { ResponseHead } from '../semantics/variants.ts';
+import { CREDENTIALS } from '../semantics/request-fields.ts';
+import { FACTS, type ResponseHead } from '../semantics/variants.ts';
+import type { RequestLines } from '../semantics/vary.ts';
 
 /** Longest pause, real ms: the period of Docker Hub's limit. */
 const PAUSE_MAX_MS = 6 * 3_600_000;
 const PAUSES_MAX = 65_536;
 
 /**
- * The stored resources that are not revalidated until the Retry-After of a 429. A pause covers one resource, because the
- * origin's limit may be that of one client, who must not be able to make a whole site stale.
+ * The stored resources that are not revalidated until the Retry-After of a 429, such as the tags of a registry whose limit of
+ * pulls is reached. An origin that can tell clients apart causes no pause, because its limit may be that of one client.
  */
 export class Pauses {
   readonly #clock: Clock;
@@ -23,13 +28,23 @@ export class Pauses {
   }
 
   /** Starts a pause if the response asks for one, and ends it after a success. */
-  observe(key16: Key16, { status, headers }: ResponseHead): void {
+  observe({ key16, ruling }: Resolved, lines: RequestLines, { status, headers }: ResponseHead): void {
     if (status < 400) this.#until.delete(key16);
-    const delayMs = status === 429 && retryDelayMs(firstOf(headers, 'retry-after'), this.#clock.now());
+    const delayMs =
+      status === 429 &&
+      knowsOnlyPresage(ruling.settings, lines) &&
+      retryDelayMs(firstOf(headers, 'retry-after'), this.#clock.now());
     if (delayMs) this.#until.set(key16, this.#clock.monotonic() + Math.min(delayMs, PAUSE_MAX_MS));
   }
 
   has(key16: Key16): boolean {
     return this.#clock.monotonic() < (this.#until.get(key16) ?? 0);
   }
+}
+
+/** Whether the origin gets the login of this PoP, or else nothing that identifies the client. */
+function knowsOnlyPresage(settings: Settings, lines: RequestLines): boolean {
+  if (actsInOwnName(settings)) return true;
+  const { clientAddress = true } = settings;
+  return clientAddress !== true && [...CREDENTIALS, FACTS.unknown].every((name) => lines(name).length === 0);
 }

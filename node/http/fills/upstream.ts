@@ -194,8 +194,7 @@ export class Upstream {
       const fetched: FetchedManifest =
         (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
       const { response } = fetched;
-      // The limit of one user says nothing about the others.
-      if (!request.hasAuthorization) this.#pauses.observe(fill.key16, response);
+      this.#pauses.observe(request.resolved, request.lines, response);
       if (fetched.isUnpulled) {
         if (request.purpose === 'resolution') return { kind: 'replaced', fetched };
         throw new PresageError('CONTENT_UNCACHEABLE');

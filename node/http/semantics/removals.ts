@@ -7,7 +7,7 @@ import type { ResponseHead } from './variants.ts';
 
 /** Field of a stored file that the origin no longer has: the date at which a PoP first noticed that. */
 export const REMOVED_FIELD = 'presage-removed';
-/** Default of `keepRemoved` for the code of pages, ms. */
+/** Default of `keepRemoved` for the immutable code of pages, ms. */
 const KEEP_MS = 86_400_000;
 
 /** What an open page needs to work. Pictures and documents are left out, because people delete those on purpose. */
@@ -16,7 +16,7 @@ const CODE = /\.(?:m?js|css|wasm|woff2?)$/;
 const BUNDLED = /\/(?:_next\/static|_nuxt|_astro|_app\/immutable)\/|\/assets\/[^/]+-[\w-]{8}\.\w+$/;
 const HASHED = /(?:[/.-][\da-f]{8,64}|[.-](?=[a-z_-]{0,7}[A-Z\d])[\w-]{8})(?:\.(?:chunk|bundle|min))?\.\w+$/;
 
-/** Whether a key names a script, style sheet or font, and has a hash in its path. */
+/** Whether a key names a script, style sheet or font, and seems to have a hash in its path. A word can look like one. */
 export function isVersionedCode(key: string): boolean {
   const path = withoutQuery(key);
   return CODE.test(path) && (BUNDLED.test(path) || HASHED.test(path));
@@ -27,7 +27,7 @@ export function keepMsOf({ keepRemoved }: Settings, key: string, headers?: Field
   if (keepRemoved !== undefined) return keepRemoved;
   if (!CODE.test(withoutQuery(key))) return 0;
   const isImmutable = !headers || new Directives(linesOf(headers, 'cache-control')).has('immutable');
-  return isImmutable || isVersionedCode(key) ? KEEP_MS : 0;
+  return isImmutable ? KEEP_MS : 0;
 }
 
 /** Whether a response says that the origin lacks a file. A bucket that may not be listed says so with 403. */

@@ -13,6 +13,7 @@ import {
 } from './freshness.ts';
 import { hasEvents, isFallback } from './media-types.ts';
 import { policyOf } from './policy.ts';
+import { withinPresetLimits } from './preset-limits.ts';
 import { isRemoved } from './removals.ts';
 import { hasValidator } from './validators.ts';
 import { FACTS, type ResponseHead } from './variants.ts';
@@ -50,6 +51,8 @@ export interface Rule {
   readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
   readonly ignore?: Settings['ignore'];
+  /** Whether `ignore` comes from a preset. */
+  readonly isPresetIgnoring?: boolean;
   readonly staleIfError?: Settings['staleIfError'];
   readonly maxLifetime?: Settings['maxLifetime'];
   readonly heuristic: Heuristic | undefined;
@@ -87,7 +90,8 @@ export interface StoringRequest {
 }
 
 /** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
-export function termsOf(response: ResponseHead, rule: Rule, now: number): Terms {
+export function termsOf(response: ResponseHead, given: Rule, now: number): Terms {
+  const rule = given.isPresetIgnoring ? withinPresetLimits(given, response, now) : given;
   const { status, headers } = response;
   const policy = policyOf(headers);
   const { directives } = policy;

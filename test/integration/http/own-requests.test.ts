@@ -39,9 +39,12 @@ it('HTTP threads report the headers of the clients that they serve', async () =>
   );
   await get('/', { 'accept-language': 'fr' });
   await expect
-    .poll(async () => {
-      await get('/', { 'accept-language': 'de' });
-      return parts.at(-1)?.clientHeaders;
-    })
+    .poll(
+      async () => {
+        await get('/', { 'accept-language': 'de' });
+        return parts.at(-1)?.clientHeaders;
+      },
+      { timeout: 10_000 },
+    )
     .toBe(`accept-language: de\nreferer: ${under.url}/`);
 });

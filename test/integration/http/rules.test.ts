@@ -322,6 +322,7 @@ describe('Requests under rules', () => {
   it('are not made up for URLs that never use the cache', async () => {
     await begin(
       `${MINUTE}
+      prefetch = true
       key.query = ["v", "live"]
       rules = [{ query = ["live"], bypass = true }, { path = ["/gone*"], respond = 410 }]`,
       (_, response) => {

@@ -3,6 +3,7 @@ import type { Site } from '../../../protocol/charter/charter.ts';
 import { Publisher } from './world.ts';
 
 const VIEW = '/assets/view-B3xk_9aQ.js';
+const KEPT = { rules: [{ name: 'assets', path: ['/assets/*'], keepRemoved: '1d' }] };
 const GZIP = { headers: ['accept-encoding', 'gzip'] };
 
 let world: Publisher;
@@ -15,7 +16,7 @@ async function read(pop: number, path = VIEW, request = {}): Promise<string | nu
 
 /** Only the first PoP stores the file. */
 async function start(site: Partial<Site> = {}, body = 'view'): Promise<void> {
-  world = await Publisher.start(3, { warm: false, ...site }, { [VIEW]: { body } });
+  world = await Publisher.start(3, { warm: false, ...KEPT, ...site }, { [VIEW]: { body } });
   await read(0);
 }
 
@@ -85,7 +86,7 @@ describe('A script that a deploy has removed', () => {
     expect(await read(0)).toBe('view');
   });
 
-  it('is kept only if it is versioned code with a lifetime, or if a rule says so', async () => {
+  it('is kept only if it is immutable code with a lifetime, or if a rule says so', async () => {
     await start({
       rules: [
         { name: 'on', path: ['/on/*'], keepRemoved: '1h' },
@@ -93,7 +94,7 @@ describe('A script that a deploy has removed', () => {
       ],
     });
     for (const [path, cacheControl, expected] of [
-      ['/app.js', 'max-age=600', 404],
+      ['/app.0123abcd.js', 'max-age=600', 404],
       ['/app.js?v=2', 'max-age=600, immutable', 'file'],
       ['/0123456789abcdef.jpg', 'max-age=600, immutable', 404],
       ['/main.0123abcd.css', 'no-cache', 404],
@@ -113,7 +114,7 @@ describe('A script that a deploy has removed', () => {
       const [main, inner] = ['/assets/index-Aa1Bb2Cc.js', '/assets/inner-Dd3Ee4Ff.css'];
       world = await Publisher.start(
         3,
-        { prefetch },
+        { prefetch, ...KEPT },
         {
           [main]: { body: 'import(`./view-B3xk_9aQ.js`); "./plain.js"; "//other.example/a.0123abcd.js"' },
           [VIEW]: { body: '["assets/inner-Dd3Ee4Ff.css", "./index-Aa1Bb2Cc.js"]' },

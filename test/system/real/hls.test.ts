@@ -33,7 +33,7 @@ describe.runIf(installed('ffmpeg', 'nginx'))('HLS from stock nginx on three PoPs
     await watchFilm(visitor);
     await watchFilm(visitor);
     expect(await site.advisedPresets()).toEqual(['hls']);
-    await site.adopt('hls');
+    await site.adopt('hls', 'rules = [{ path = ["/film/*.ts"], lifetime = "1h" }]');
   });
 
   it('serves all segments on demand as hits, and fetches them once for the cluster', async () => {

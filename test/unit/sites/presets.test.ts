@@ -94,7 +94,9 @@ describe('Presets', () => {
     ['npm', '/@scope/app/-/app-1.0.0.tgz', '30d'],
     ['hls', '/live/index.m3u8', '1s'],
     ['hls', '/live/index0.ts', '5s'],
-    ['hls', '/film/index0.m4s', '10m'],
+    ['hls', '/app/show/1.ts', '5s'],
+    ['vod', '/film/index0.m4s', '1h'],
+    ['go', '/m.test/a/@v/v1.2.x-lts.info', '30s'],
     ['hls', '/film/1.key', 'bypass'],
   ])('%s treats %s with %s', (preset, target, treatment) => {
     expect(treatmentOf(preset, target)).toBe(treatment);

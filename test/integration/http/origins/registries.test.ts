@@ -111,14 +111,14 @@ describe('A mirror of Docker Hub', () => {
 });
 
 it.each(['GET', 'HEAD'])(
-  'answers %s of any site with a stale response until the Retry-After of a 429',
+  'answers %s of a site that states no addresses with a stale response until the Retry-After of a 429',
   async (method) => {
     const origin = await server((...args) =>
       (origin.seen.length === 2 ? replying(429, { 'retry-after': '600' }) : replying(200, FRESH, 'page'))(
         ...args,
       ),
     );
-    const edge = await edgeFor(`origin = "${origin.url}"`);
+    const edge = await edgeFor(`origin = "${origin.url}"\nclientAddress = false`);
     await edge.get('/');
     await edge.edge.fills.written();
     edge.demand.push(61_000);
