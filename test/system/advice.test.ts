@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import { METHODS, type Result } from '../../node/rpc/methods/methods.ts';
 import { presage } from '../command.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
@@ -31,6 +31,7 @@ it('names a site that stores nothing, and prints rules that store only what stay
   for (let round = 0; round < 7; round += 1) for (const path of paths) expect(await isHit(path)).toBe(false);
   expect(await run('status')).toContain(PROBLEM);
   expect(await run('status')).toMatch(/shop: 100.*% of the bytes have no lifetime/);
+  expect(pop.log().match(/responses without a lifetime/g)).toHaveLength(1);
   expect(await run('doctor')).toContain(PROBLEM);
   await expect
     .poll(async () => JSON.stringify((await pop.rpc<Result<'overview'>>('overview')).problems))
@@ -53,4 +54,25 @@ it('names a site that stores nothing, and prints rules that store only what stay
   expect(member.headers['cache-status']).toContain('fwd=bypass');
   expect(await run('status')).not.toContain(PROBLEM);
   await expect(pop.rpc('advise', { site: 'blog' })).rejects.toThrow('no site blog; expected one of shop');
+});
+
+it('leads from files that cookies cost a second fetch to a trial of stripCookies', async () => {
+  const origin = await startOrigin(
+    (_, response) => void response.setHeader('cache-control', 'max-age=600').end('image'),
+  );
+  onTestFinished(() => origin.close());
+  const directory = scratch(onTestFinished);
+  const pop = await startDaemon(directory, ['--origin', origin.url]);
+  onTestFinished(async () => void (await pop.stop('SIGKILL')));
+  for (const cookie of ['_ga=1', '_ga=2'])
+    for (let file = 0; file < 12; file += 1)
+      await http({ url: `${pop.ready.http}/img/${file}.png`, headers: { cookie } });
+
+  const status = await pop.rpc<Result<'status'>>('status');
+  expect(METHODS.status.print?.(status)).toContain(
+    'a second fetch of 12 files, which `stripCookies = true` saves',
+  );
+  expect((await pop.rpc<Result<'advise'>>('advise')).sites[0]?.proposals).toMatchObject([
+    { toml: '[[sites.rules]]\ntrial = true\npath = ["/img/*.png"]\nstripCookies = true' },
+  ]);
 });

@@ -10,7 +10,7 @@ import { clientRequest, detached } from '../fills/requests.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { endToEnd } from '../semantics/fields.ts';
 import { whyNotStored } from '../semantics/terms.ts';
-import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import { hasPersonalCookies, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import { fetchSample, type Recorded } from './origin-samples.ts';
 import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
 import { compare, enterUncompared, explain, type Received, wasHit } from './shadow-comparisons.ts';
@@ -71,6 +71,10 @@ export class ShadowFills {
     const own = detached(clientRequest(this.#context, { ...live, request, resolved }));
     const shared = sharedForm(own, received);
     if (whyNotStored(shared, received.terms)) return unstorable(tried, received, this.#shadows);
+    // The origin says that the cookies matter which a preset would remove.
+    const { names } = received.terms;
+    if (names.includes('cookie') && hasPersonalCookies(own.lines, names))
+      return count(tried, { unstorable: 1 });
     if (received.isWhole && answers(tried, received, shared)) return this.#store(tried, shared, received);
     const pause = this.#paused.get(resolved.key16);
     const now = this.#context.deps.clock.monotonic();
@@ -97,12 +101,14 @@ export class ShadowFills {
     if (!fetched) return true;
     const lacksCookies = request.allCookies !== '' && shared.lines('cookie').length === 0;
     const isAnonymous = lacksCookies || unkeyedNames(request.lines, received).length > 0;
-    const isUsable = !isAnonymous || fetched.status < 300 || fetched.status === received.status;
+    const variesByCookie =
+      lacksCookies && fetched.terms.names.includes('cookie') && hasPersonalCookies(request.lines, []);
+    const isUsable = !isAnonymous || (fetched.status < 300 && !variesByCookie);
     const isStored = isUsable && !whyNotStored(shared, fetched.terms);
     if (isStored) await this.#store(tried, shared, fetched);
     else if (isAnonymous) {
       // A client whose cookies were removed in vain gets its own response. But a missing parameter may be the cause.
-      if (request.removedParameters.length > 0) enterUncompared(tried);
+      if (request.removedParameters.length > 0 && fetched.status !== received.status) enterUncompared(tried);
       return false;
     }
     const removed = [...traitsOfRequest(request, fetched.terms.names).keys()].filter(
@@ -141,7 +147,8 @@ export class ShadowFills {
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */
 function sharedForm(own: Asked, { headers, terms }: Judged): Asked {
   const common = withoutUnkeyed(own, headers);
-  if (terms.names.includes('cookie') || own.needsConsent) return common;
+  const { key, stripCookies } = own.resolved.ruling.settings;
+  if (key?.cookies || (terms.names.includes('cookie') && !stripCookies) || own.needsConsent) return common;
   return {
     ...common,
     headers: common.headers.filter(([name]) => name !== 'cookie'),
@@ -172,5 +179,5 @@ function unstorable(tried: Tried, received: Received, shadows: Shadows): void {
   if (!resolved.ruling.settings.stripCookies) return;
   // Without its cookies, the client of a private photo may get a blurred one. Only a client without any can rule that out.
   if (request.allCookies === '') for (const { coverage } of records) coverage.excuse(target);
-  else if (isPrivate) enterUncompared(tried);
+  else if (status < 400 && !received.isShareable) enterUncompared(tried);
 }

@@ -70,7 +70,7 @@ describe('The reason for a wait', () => {
     ['private', { fields: { 'cache-control': 'private, max-age=600' } }, { 'no-store': 2 }],
     ['Set-Cookie', { fields: { ...FRESH, 'set-cookie': 'a=1' } }, { 'set-cookie': 2 }],
     ['Vary: Cookie', { fields: { ...FRESH, vary: 'cookie' }, headers: { cookie: 'a=1' } }, { cookie: 1 }],
-    ['a cookie that does not matter', { fields: FRESH, headers: { cookie: 'a=1' } }, { first: 2 }],
+    ['a cookie that does not matter', { fields: FRESH, headers: { cookie: 'a=1' } }, { first: 1, cookie: 1 }],
     ['Vary: *', { fields: { ...FRESH, vary: '*' } }, { unstorable: 2 }],
     ['Authorization', { fields: FRESH, headers: { authorization: 'Bearer a' } }, { authorization: 2 }],
     ['a reload', { fields: FRESH, headers: { 'cache-control': 'no-cache' } }, { first: 1, reload: 1 }],

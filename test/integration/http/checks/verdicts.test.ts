@@ -144,6 +144,21 @@ describe('A harmless rule, for visitors with cookies,', () => {
     );
   });
 
+  it.each(['preset = "wordpress"', `${LIFETIME}stripCookies = true`])(
+    'stays safe beside pages with Vary: Cookie: %j',
+    async (toml) => {
+      const application: Application = ({ path, cookies }) =>
+        path === '/a' ? { body: cookies.own ?? 'anonymous', headers: { vary: 'Cookie' } } : { body: 'logo' };
+      const trial = await tried(toml, application, [
+        ...LOGO,
+        ['/a'],
+        ...times(5, (at) => ['/a', { own: `${at}` }]),
+      ]);
+      expect(trial.verdict).toBe('safe');
+      expect(trial.originRequests).toBeLessThanOrEqual(2);
+    },
+  );
+
   it('has its untested settings beside the verdict, and needs all PoPs', async () => {
     const { text, crowd } = await tried(`${LIFETIME}rewrite = "/b"`, ({ path }) => ({ body: path }), LOGO);
     expect(text).toContain(': safe (not tested: rewrite)');
