@@ -44,8 +44,14 @@ export class Coverage {
     this.#missed.delete(id);
   }
 
-  missed(target: string): void {
-    const id = hash32(target);
+  /** Notes whether the origin has answered the request for a shadow. It may fail only because a parameter is missing. */
+  fetched(path: string, isAnswered: boolean): void {
+    const id = hash32(`#${path}`);
+    if (isAnswered) this.#missed.delete(id);
+    else this.missed(path, id);
+  }
+
+  missed(target: string, id = hash32(target)): void {
     if (this.#settled.has(id) || this.#missed.has(id)) return;
     if (this.#missed.size < MISSED_MAX) this.#missed.set(id, structuredClone(exampleOf(target)));
     else this.#hasLostMissed = true;

@@ -135,13 +135,19 @@ export class ShadowFills {
       signal,
     );
     this.#active.delete(signal);
-    return response ? this.judge(tried, response, ticket) : void enterUncompared(tried);
+    noteFetched(tried, response !== undefined);
+    return response && this.judge(tried, response, ticket);
   }
 
   async #store(tried: Tried, { lines }: Asked, response: Judged): Promise<void> {
+    noteFetched(tried, true);
     if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(tried, { skipped: 1 });
     await this.#shadows.store(lines, traitsOfRequest(tried.request, response.terms.names), response);
   }
+}
+
+function noteFetched({ records, resolved }: Tried, isAnswered: boolean): void {
+  for (const { coverage } of records) coverage.fetched(resolved.path, isAnswered);
 }
 
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */

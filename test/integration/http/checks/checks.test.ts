@@ -60,6 +60,10 @@ describe('A rule in trial', () => {
     },
   );
 
+  it('becomes safe although some fills fail', async () => {
+    expect((await play(HEALTHY['5 % errors'], 500, { isTrial: true })).trials[0]?.verdict).toBe('safe');
+  });
+
   it('earns its place, and then shows an edit', async () => {
     let body = 'old';
     const { visit, results } = await crowdAt(TRIED, () => ({
