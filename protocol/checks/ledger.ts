@@ -81,15 +81,15 @@ export class RuleRecord {
   }
 
   /**
-   * Tells how well a difference that was just added is attested: the traits to blame, the networks that have seen it
-   * with the first of them, and the share of such requests that it affects.
+   * Tells how well a difference that was just added is attested: the traits to blame, and the networks that have seen it
+   * with the first of them.
    */
   evidenceFor(compared: Compared, cause: Cause, now: number) {
     const entry = this.#entryOf(compared, cause);
     const traits = this.#culpritsOf(entry, compared.traits);
     const [trait = ''] = traits;
     const { networks } = entry.traits.get(trait) ?? entry;
-    return { traits, networks, share: this.#shareOf(entry, trait), isProblem: now < entry.problemUntil };
+    return { traits, networks, isProblem: now < entry.problemUntil };
   }
 
   confirm(compared: Compared, cause: Cause, now: number): void {

@@ -43,8 +43,8 @@ const ACTIVE_MAX = 4;
 const REMEMBERED_MAX = 4_096;
 /** Hits of a response that go unchecked if their requests equal that of the fill. */
 const FIRST_HITS = 3;
-/** Controls before an alarm. A difference that chance causes in a share p of the responses survives 6/p in 1 of 400 cases. */
-const CONTROLS = { perShare: 6, max: 48 };
+/** Controls before an alarm. A difference that chance causes in a tenth of the responses survives them in 1 of 150 cases. */
+const CONTROLS = 48;
 /** The headers of a fill that a control repeats although Vary does not name them. */
 const NEGOTIATED = ['accept', 'accept-language'];
 /** The parts of a variant key that a request without a client selects anyway, such as that for no cookies. */
@@ -254,7 +254,7 @@ export class SpotChecks implements Chooser {
   async #pursue(check: Check, compared: Compared, cause: Cause, noise: Noise | undefined): Promise<void> {
     const { resolved, stored, schedule, record } = check;
     const now = this.#context.deps.clock.monotonic();
-    const { traits, networks, share, isProblem } = record.evidenceFor(compared, cause, now);
+    const { traits, networks, isProblem } = record.evidenceFor(compared, cause, now);
     schedule.settle(kindsOf(resolved, stored, check.traits));
     if (networks.size < WITNESSES) {
       const suspects = noise ? traits : [ANY_REQUEST];
@@ -263,8 +263,7 @@ export class SpotChecks implements Chooser {
         networks,
       );
     }
-    const controls = isProblem ? 0 : Math.min(CONTROLS.max, CONTROLS.perShare / share);
-    for (let sent = 0; noise && sent < controls; sent += 1) {
+    for (let sent = 0; noise && !isProblem && sent < CONTROLS; sent += 1) {
       const control = await this.#control(check);
       if (!control || isInconclusive(check, control)) return;
       if (noise.beyond(control).length > 0) return record.refute(compared, cause);
