@@ -2,7 +2,6 @@ import { BriefMap } from '../../protocol/brief-map.ts';
 import { coded } from '../../protocol/errors.ts';
 import type { Key16 } from '../../protocol/ids.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
-import { after, type Soon } from '../platform/eventual.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
 import type { Admitted, Exchange } from './admission/exchange.ts';
@@ -67,12 +66,12 @@ export class Exchanges {
   }
 
   /** Runs `serve` within the quotas of the client's network. Calls `refuse` if they or `serve` fail. */
-  run(
+  async run(
     admitted: Admitted,
     channel: Channel,
-    serve: (exchange: OpenExchange) => Soon<void>,
+    serve: (exchange: OpenExchange) => Promise<void>,
     refuse: (refusal: Refusal, loan: Loan | undefined, startedAt: number) => void,
-  ): void {
+  ): Promise<void> {
     const { clock, lender } = this.#context.deps;
     const { client, request } = admitted;
     const startedAt = clock.monotonic();
@@ -81,28 +80,20 @@ export class Exchanges {
       : undefined;
     const serial = this.#serial++;
     let exchange: OpenExchange | undefined;
-    const end = () => {
+    try {
+      exchange = this.#begin(admitted, channel, loan, startedAt);
+      this.#open.set(serial, exchange);
+      const { turn, signal } = exchange.permit;
+      if (turn) await turn;
+      if (!signal.aborted) await serve(exchange);
+    } catch (failure) {
+      const error = coded(failure);
+      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
+    } finally {
       this.#open.delete(serial);
       if (exchange) this.#end(exchange);
       loan?.end();
-    };
-    const fail = (failure: unknown) => {
-      const error = coded(failure);
-      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
-      end();
-    };
-    let served: Soon<void>;
-    try {
-      const begun = this.#begin(admitted, channel, loan, startedAt);
-      const { turn, signal } = begun.permit;
-      exchange = begun;
-      this.#open.set(serial, begun);
-      served = turn ? turn.then(() => (signal.aborted ? undefined : serve(begun))) : serve(begun);
-    } catch (failure) {
-      fail(failure);
-      return;
     }
-    after(served, end, fail);
   }
 
   /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */

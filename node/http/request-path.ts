@@ -1,7 +1,6 @@
-import { after, type Soon } from '../platform/eventual.ts';
 import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
 import type { Admitted } from './admission/exchange.ts';
-import type { Cache, Found } from './cache/cache.ts';
+import type { Cache } from './cache/cache.ts';
 import type { Loan } from './cache/lender.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
@@ -78,34 +77,23 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
   }
 }
 
-/** Each step continues at once if it has nothing to wait for, so a plain pass creates no promise. */
-function serve(parts: Parts, exchange: OpenExchange): Soon<void> {
-  const { growth } = parts.misses;
-  return after(choose(parts, exchange), (chosen) =>
-    after(exchange.request.range === undefined ? chosen : growth.follow(exchange, chosen), (reply) =>
-      deliver(parts, exchange, reply),
-    ),
-  );
-}
-
-function choose(parts: Parts, exchange: OpenExchange): Soon<Reply> {
-  const { proxy, authorizer, cache, confirmations } = parts;
-  if (exchange.action?.kind === 'respond') return fixedReply(exchange.resolved, exchange.action);
-  const limited = exchange.request.rate && replyAboveRate(exchange.request.rate);
+/** Finds the reply, without writing to the client. */
+async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
+  const { proxy, authorizer, cache, confirmations, misses, checks } = parts;
+  const { request, resolved, action } = exchange;
+  if (action?.kind === 'respond') return fixedReply(resolved, action);
+  const limited = request.rate && replyAboveRate(request.rate);
   if (limited) return limited;
   if (exchange.bypass) return proxy.forward(exchange);
-  return after(exchange.request.needsConsent ? authorizer.refusalOf(exchange) : undefined, (refusal) => {
-    const passed = refusal ?? proxy.forwardManyRanges(exchange);
-    if (passed) return passed;
-    // 4. Look up.
-    const found = after(cache.lookUp(exchange), (first) =>
-      first.stale?.stored.isUnconfirmed ? confirmations.resolve(exchange, first.stale) : first,
-    );
-    return after(found, (certain) => fetchIfNeeded(parts, exchange, certain));
-  });
-}
+  const refusal = request.needsConsent && (await authorizer.refusalOf(exchange));
+  if (refusal) return refusal;
+  const passed = proxy.forwardManyRanges(exchange);
+  if (passed) return passed;
 
-function fetchIfNeeded({ misses, checks }: Parts, exchange: OpenExchange, found: Found): Soon<Reply> {
+  // 4. Look up.
+  let found = await cache.lookUp(exchange);
+  if (found.stale?.stored.isUnconfirmed) found = await confirmations.resolve(exchange, found.stale);
+
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
   if (!found.reply) return misses.fetch(exchange, found);
   if (found.stale) void misses.revalidate(exchange, found.stale);
@@ -113,20 +101,25 @@ function fetchIfNeeded({ misses, checks }: Parts, exchange: OpenExchange, found:
   return checks.sampled(exchange, hit, exchange.startedAt);
 }
 
-function deliver(parts: Parts, exchange: OpenExchange, chosen: Reply): Soon<void> {
-  const { slices, delivery, reports } = parts;
-  return after(chosen.file ? slices.complete(exchange, chosen) : chosen, (complete) => {
-    const reply = reports.watched(exchange, complete);
-    // 6. Deliver. If the body fails before its first byte, the client can still get another reply.
-    return after(delivery.send(reply, exchange, exchange), (sent) => {
-      if ('failure' in sent)
-        return after(reply.fallback?.(sent.failure), (other) => {
-          if (!other) throw sent.failure;
-          return deliver(parts, exchange, other);
-        });
-      reply.ended?.(sent);
+async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
+  const { misses, slices, delivery, reports } = parts;
+  let reply = await choose(parts, exchange);
+  if (exchange.request.range !== undefined) reply = await misses.growth.follow(exchange, reply);
+  for (;;) {
+    if (reply.file) reply = await slices.complete(exchange, reply);
+    reply = reports.watched(exchange, reply);
+
+    // 6. Deliver.
+    const sent = await delivery.send(reply, exchange, exchange);
+    if (!('failure' in sent)) {
       // 7. Report.
+      reply.ended?.(sent);
       return reports.delivered(exchange, reply, sent);
-    });
-  });
+    }
+
+    // The body has failed before its first byte, so the client can still get another reply.
+    const other = await reply.fallback?.(sent.failure);
+    if (!other) throw sent.failure;
+    reply = other;
+  }
 }

@@ -4,7 +4,6 @@ import { chunkHashOf } from '../../protocol/ports/blobs.ts';
 import { type EntryLocation, MAX_BODY_BYTES } from '../../protocol/ports/entries.ts';
 import type { Replica } from '../../protocol/replica.ts';
 import { decompress } from '../platform/compression.ts';
-import { after, type Soon } from '../platform/eventual.ts';
 import { BlobFiles } from './blobs/files.ts';
 import { HEADER_BYTES } from './blobs/format.ts';
 import { readPart } from './blobs/read-part.ts';
@@ -21,18 +20,12 @@ export interface ShelfPaths {
  * Reads an unencrypted replica with its body, in a thread that does not own the store. Returns `undefined` if it has
  * moved, is not written yet, or is damaged. The owner then finds out which.
  */
-export function readShelved(
+export async function readShelved(
   paths: ShelfPaths,
   { segment, unit, units }: EntryLocation,
-): Soon<Replica | undefined> {
-  const stored = readPart(join(paths.responses, logName(segment)), unit * UNIT, units * UNIT);
-  return after(stored, (bytes) => replicaIn(bytes, paths), unreadable);
-}
-
-const unreadable = (): undefined => undefined;
-
-function replicaIn(bytes: Buffer, paths: ShelfPaths): Soon<Replica | undefined> {
+): Promise<Replica | undefined> {
   try {
+    const bytes = await readPart(join(paths.responses, logName(segment)), unit * UNIT, units * UNIT);
     const entry = decodeEntry(bytes);
     if (!entry || entry.encoding & ENCRYPTED) return undefined;
     const replica = REPLICA_RECORD.decodeIntact(entry.record);
@@ -42,11 +35,12 @@ function replicaIn(bytes: Buffer, paths: ShelfPaths): Soon<Replica | undefined> 
         ...replica,
         body: entry.encoding & COMPRESSED ? decompress(entry.body, MAX_BODY_BYTES) : entry.body,
       };
-    return after(
-      readPart(new BlobFiles(paths.blobs).path({ hash, size, encrypted: false }), HEADER_BYTES, size),
-      (body) => (chunkHashOf(body) === hash ? { ...replica, body } : undefined),
-      unreadable,
+    const body = await readPart(
+      new BlobFiles(paths.blobs).path({ hash, size, encrypted: false }),
+      HEADER_BYTES,
+      size,
     );
+    return chunkHashOf(body) === hash ? { ...replica, body } : undefined;
   } catch {
     return undefined;
   }

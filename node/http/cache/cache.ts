@@ -1,5 +1,4 @@
 import type { Replica } from '../../../protocol/replica.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { EdgeContext } from './context.ts';
@@ -28,12 +27,12 @@ export class Cache {
     this.#lookup = lookup;
   }
 
-  lookUp(requested: ResolvedRequest): Soon<Found> {
+  async lookUp(requested: ResolvedRequest): Promise<Found> {
     const { deps } = this.#context;
     const { resolved } = requested;
     // Threads learn where a response is on disk only from a replica that stays in memory.
-    const loaded = deps.index.load(resolved.key16, !this.#context.threads);
-    return after(loaded, (replicas) => this.#find(requested, replicas));
+    const replicas = await deps.index.load(resolved.key16, !this.#context.threads);
+    return this.#find(requested, replicas);
   }
 
   #find(requested: ResolvedRequest, replicas: readonly Replica[]): Found {

@@ -2,7 +2,6 @@ import type { BlobHash } from '../../../protocol/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
 import type { SlicedFile } from '../../../protocol/slices.ts';
-import type { Soon } from '../../platform/eventual.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import type { Tunnel } from '../messages/origin-call.ts';
@@ -96,7 +95,16 @@ export const ownReply = (
 });
 
 /** Lets a request continue with `next` if a reply fails, and has no replacement of its own. */
-export const orElse = (reply: Reply, next: () => Soon<Reply>): Reply => ({
+export const orElse = (reply: Reply, next: () => Promise<Reply>): Reply => ({
   ...reply,
   fallback: async (error) => (await reply.fallback?.(error)) ?? next(),
+});
+
+/** Adds a listener for the end of the delivery. */
+export const withEnded = (reply: Reply, ended: (sent: Sent) => void): Reply => ({
+  ...reply,
+  ended: (sent) => {
+    reply.ended?.(sent);
+    ended(sent);
+  },
 });

@@ -1,6 +1,5 @@
 import { CheckLedger } from '../../../protocol/checks/ledger.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
-import type { Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
@@ -23,7 +22,7 @@ export class Checks {
   }
 
   /** Returns a reply from the store, or now and then the origin's response in its place. Times are monotonic ms. */
-  sampled(exchange: Exchange, reply: Reply, now: number): Soon<Reply> {
+  sampled(exchange: Exchange, reply: Reply, now: number): Reply | Promise<Reply> {
     const { kind, stored } = reply.source;
     if (kind !== 'hit' || !stored) return reply;
     const isChosen =

@@ -4,7 +4,6 @@ import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Clock } from '../../../protocol/ports/clock.ts';
 import { Extent, type Piece } from '../../../protocol/ports/extents.ts';
 import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Soon } from '../../platform/eventual.ts';
 import type { Loan } from '../cache/lender.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
@@ -73,11 +72,11 @@ export class Delivery {
    * Sends a reply. The result is there after the last write. A failure after the head aborts the response, so that the client
    * can detect the truncation.
    */
-  send(
+  async send(
     chosen: Reply,
     { message, response }: Channel,
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
-  ): Soon<Sent | Unsent> {
+  ): Promise<Sent | Unsent> {
     const { clock, clientTimeoutMs } = this.#deps;
     const reply = this.#shaped(chosen, to);
     const { status, body, source, tunnel } = reply;
@@ -106,7 +105,7 @@ export class Delivery {
         const extent = body.extent?.();
         if (!extent) return this.#sendPieces(reply, response, head, sent);
         response.writeHead(status, head());
-        return this.#sendExtent(extent, response, sent);
+        return await this.#sendExtent(extent, response, sent);
       }
       sent.isComplete = true;
       return sent;
@@ -115,15 +114,14 @@ export class Delivery {
     }
   }
 
-  #sendExtent(extent: Extent, response: HttpResponse, sent: Sending): Soon<Sent | Unsent> {
-    return writeExtent(response, extent, this.#deps.clientTimeoutMs, true).then(({ bytes, failure }) => {
-      sent.bytes = bytes;
-      if (failure) return this.#cut(response, sent, failure);
-      sent.isComplete = bytes === extent.length;
-      if (sent.isComplete) response.end();
-      else response.destroy();
-      return sent;
-    });
+  async #sendExtent(extent: Extent, response: HttpResponse, sent: Sending): Promise<Sent | Unsent> {
+    const { bytes, failure } = await writeExtent(response, extent, this.#deps.clientTimeoutMs, true);
+    sent.bytes = bytes;
+    if (failure) return this.#cut(response, sent, failure);
+    sent.isComplete = bytes === extent.length;
+    if (sent.isComplete) response.end();
+    else response.destroy();
+    return sent;
   }
 
   async #sendPieces(

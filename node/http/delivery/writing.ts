@@ -1,6 +1,5 @@
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { Extent } from '../../../protocol/ports/extents.ts';
-import { Eventual } from '../../platform/eventual.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { Transit } from '../messages/transit.ts';
 
@@ -20,9 +19,9 @@ export function writeExtent(
   extent: Extent,
   timeoutMs: number,
   isLast = false,
-): PromiseLike<Taken> {
+): Promise<Taken> {
   if (!response.takesExtents) return writeCopies(response, extent, timeoutMs);
-  const result = new Eventual<Taken>();
+  const result = Promise.withResolvers<Taken>();
   let late: NodeJS.Timeout | undefined;
   let due = PIECE_BYTES;
   const transit = new Transit(extent, {
@@ -33,13 +32,12 @@ export function writeExtent(
     },
     ended({ taken: bytes }, failure) {
       clearTimeout(late);
-      // The connection may be in the middle of a write.
-      process.nextTick(() => result.resolve({ bytes, failure }));
+      result.resolve({ bytes, failure });
     },
   });
   response.writeExtent?.(transit, isLast);
   if (!transit.isEnded && !response.isRelayed) late = setTimeout(() => response.destroy(), timeoutMs);
-  return result;
+  return result.promise;
 }
 
 async function writeCopies(response: HttpResponse, extent: Extent, timeoutMs: number): Promise<Taken> {

@@ -8,7 +8,6 @@ import { exceeds } from '../../../protocol/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/replica.ts';
 import { sliceOf } from '../../../protocol/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/wire/http-metadata.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -121,8 +120,12 @@ export class Fills {
     }
     const ticket = this.#upstream.ticket(request.resolved);
     const fill = this.#begin(request, ticket, async (begun) => {
-      const obtained = this.removed.inPlaceOf(await this.#upstream.obtain(begun, request), begun, request);
-      return after(obtained, (result) => this.#judge(begun, request, result));
+      const obtained = await this.removed.inPlaceOf(
+        await this.#upstream.obtain(begun, request),
+        begun,
+        request,
+      );
+      return this.#judge(begun, request, obtained);
     });
     if (!request.copying) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
@@ -133,7 +136,7 @@ export class Fills {
    * Sends a request that `isSolitary`. Its response will hardly be stored, so a fill begins only if the head allows that.
    * Never rejects.
    */
-  fetchAlone(request: FillRequest): PromiseLike<Fill | Unfilled> {
+  fetchAlone(request: FillRequest): Promise<Fill | Unfilled> {
     const { resolved, requester } = request;
     const changes = this.#changes;
     const startedAt = this.#context.deps.clock.monotonic();
@@ -275,22 +278,21 @@ export class Fills {
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
-  #judge(fill: Fill, request: FillRequest, obtained: Obtained): Soon<Outcome> {
+  async #judge(fill: Fill, request: FillRequest, obtained: Obtained): Promise<Outcome> {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
     if (this.#servesStale(request, response.status)) return this.#conclude(fill, request, obtained);
-    return this.stripping.judge(request, stripped, response).then((judged) => {
-      if (typeof judged !== 'string')
-        return this.#conclude(fill, request, {
-          ...obtained,
-          fetched: { ...obtained.fetched, response: judged },
-        });
-      this.withdraw(fill);
-      this.cacheability.explain(fill.key16, 'cookie');
-      if (judged === 'refused') dropIfWithdrawn(this.#context, request, response.status);
-      return { kind: 'discarded', why: judged };
-    });
+    const judged = await this.stripping.judge(request, stripped, response);
+    if (typeof judged !== 'string')
+      return this.#conclude(fill, request, {
+        ...obtained,
+        fetched: { ...obtained.fetched, response: judged },
+      });
+    this.withdraw(fill);
+    this.cacheability.explain(fill.key16, 'cookie');
+    if (judged === 'refused') dropIfWithdrawn(this.#context, request, response.status);
+    return { kind: 'discarded', why: judged };
   }
 
   /** Returns the stored response for a client whose fill has got an error. */

@@ -3,7 +3,6 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { sleep } from '../../../protocol/ports/waiting.ts';
 import type { Replica } from '../../../protocol/replica.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
-import type { Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
@@ -59,7 +58,7 @@ export class Growth {
   }
 
   /** Returns `found`, or a newer reply if the request has a range past its end. Throws `HTTP_*` or `ORIGIN_*`. */
-  follow(exchange: Exchange, found: Reply): Soon<Reply> {
+  async follow(exchange: Exchange, found: Reply): Promise<Reply> {
     const isGrowing = this.growingSize(exchange.resolved.key16) !== undefined;
     return this.#doubtedSize(exchange, found, isGrowing) === undefined
       ? found

@@ -67,7 +67,7 @@ export class Manifests {
     fill: Fill,
     request: FillRequest,
     stored: StoredResponse | undefined,
-    send: (method: 'GET' | 'HEAD') => PromiseLike<Fetched>,
+    send: (method: 'GET' | 'HEAD') => Promise<Fetched>,
   ): Promise<FetchedManifest> {
     const { key, key16, site } = request.resolved;
     const pulling = pullingOf(request);

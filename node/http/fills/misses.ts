@@ -2,7 +2,6 @@ import { coded, PresageError } from '../../../protocol/errors.ts';
 import { isFailure } from '../../../protocol/origin-statuses.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';
@@ -55,7 +54,7 @@ export class Misses {
   }
 
   /** `isDelayed` is set once the request has waited for the miss rate of its network. Throws `HTTP_*` or `ORIGIN_*`. */
-  fetch(exchange: Exchange, { why, stale }: Found, isDelayed = false): Soon<Reply> {
+  async fetch(exchange: Exchange, { why, stale }: Found, isDelayed = false): Promise<Reply> {
     const { request } = exchange;
     if (request.directives.has('only-if-cached')) {
       const error = new PresageError(
@@ -108,7 +107,7 @@ export class Misses {
   }
 
   /** Proxies a request that cannot fill the store. A HEAD gets the stale response if the origin fails. */
-  #forward(exchange: Exchange, why: Forwarded, stored: StoredResponse | undefined): Soon<Reply> {
+  async #forward(exchange: Exchange, why: Forwarded, stored: StoredResponse | undefined): Promise<Reply> {
     if (!stored && exchange.request.mustRestore) exchange.request.restore();
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
@@ -117,7 +116,7 @@ export class Misses {
     const { key16 } = exchange.resolved;
     if (pauses.has(key16) && standIns.allows(stored, exchange.request.lines))
       return this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', 429);
-    return new Promise<Reply>((resolve) => resolve(forward())).then(
+    return forward().then(
       (reply) => {
         pauses.observe(exchange.resolved, exchange.request.lines, {
           status: reply.status,
@@ -136,18 +135,16 @@ export class Misses {
   }
 
   /** Tries fills until the request can use one. It continues here if that reply fails before its first byte. */
-  #try(miss: Miss): Soon<Reply> {
-    const until = (reply: Reply | undefined): Soon<Reply> => {
-      if (!reply) return after(this.#attempt(miss), until);
-      if (!reply.fallback) return reply;
-      const { stored } = reply.source;
-      return orElse(reply, () => {
-        if (stored) miss.stale = undefined;
-        miss.attempts ||= 1;
-        return this.#try(miss);
-      });
-    };
-    return after(miss.attempts === 0 ? this.#awaitEnding(miss) : undefined, until);
+  async #try(miss: Miss): Promise<Reply> {
+    let reply = miss.attempts === 0 ? await this.#awaitEnding(miss) : undefined;
+    while (!reply) reply = await this.#attempt(miss);
+    if (!reply.fallback) return reply;
+    const { stored } = reply.source;
+    return orElse(reply, () => {
+      if (stored) miss.stale = undefined;
+      miss.attempts ||= 1;
+      return this.#try(miss);
+    });
   }
 
   /** Waits for a complete response that is being stored, if no fill could be shared. It may also provide a validator. */
@@ -169,9 +166,9 @@ export class Misses {
   }
 
   /** Starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
-  #attempt(miss: Miss): Soon<Reply | undefined> {
+  async #attempt(miss: Miss): Promise<Reply | undefined> {
     const { exchange, why } = miss;
-    const { request, resolved } = exchange;
+    const { request, resolved, permit } = exchange;
     // The last attempt may have brought a stale response from a peer.
     const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
     if (meanwhile) return meanwhile;
@@ -180,25 +177,17 @@ export class Misses {
     if ((isPassed && isNarrowed && !miss.stale) || miss.attempts >= ATTEMPTS_MAX)
       return this.#forward(exchange, why, undefined);
     miss.attempts += 1;
-    return after(this.#wayOf(miss), (way) => this.#send(miss, this.#fillFor(miss, way, isPassed)));
-  }
-
-  #send(miss: Miss, wanted: FillRequest): Soon<Reply | undefined> {
-    const { exchange } = miss;
-    const { permit } = exchange;
+    const wanted = this.#fillFor(miss, await this.#wayOf(miss), isPassed);
     const delay =
       miss.isDelayed || miss.discarded || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
     if (permit.signal.aborted) throw permit.signal.reason;
     if (miss.overdue || !isSolitary(wanted))
       return this.#outcomes.replyOf(miss, wanted, this.#fills.join(wanted));
-    return this.#fills
-      .fetchAlone(wanted)
-      .then((result) =>
-        result instanceof Fill
-          ? this.#outcomes.replyOf(miss, wanted, { fill: result, leader: true })
-          : this.#outcomes.replyWithoutFill(miss, wanted, result),
-      );
+    const result = await this.#fills.fetchAlone(wanted);
+    return result instanceof Fill
+      ? this.#outcomes.replyOf(miss, wanted, { fill: result, leader: true })
+      : this.#outcomes.replyWithoutFill(miss, wanted, result);
   }
 
   /** The response may have been stored in the meantime. */
@@ -209,14 +198,14 @@ export class Misses {
     return orElse(found.reply, () => this.fetch(exchange, { why: found.why }, true));
   }
 
-  #wayOf({ exchange, stale, discarded, uncollapsed, isPastEnd }: Miss): Soon<Way> {
+  async #wayOf({ exchange, stale, discarded, uncollapsed, isPastEnd }: Miss): Promise<Way> {
     if (discarded) return 'unchanged';
-    const way = this.#fills.stripping.wayOf(
+    const way = await this.#fills.stripping.wayOf(
       exchange,
       stale?.stored,
       this.#fills.varyNamesOf(exchange.resolved.key16),
     );
-    return uncollapsed || isPastEnd ? after(way, (usual) => (usual === 'keyed' ? usual : 'alone')) : way;
+    return (uncollapsed || isPastEnd) && way !== 'keyed' ? 'alone' : way;
   }
 
   #fillFor(miss: Miss, way: Way, isPassed: boolean): FillRequest {

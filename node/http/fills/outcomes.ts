@@ -3,13 +3,12 @@ import { coded, type ErrorCode } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { bytesOf } from '../../../protocol/ports/extents.ts';
 import { commonVariant, isParticular } from '../../../protocol/replica.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
-import { NO_BODY, type Reply, type Sent } from '../cache/reply.ts';
+import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
 import { failureReply } from '../delivery/errors.ts';
@@ -134,22 +133,12 @@ export class Outcomes {
   }
 
   /** Like `replyOf`, for the leader of a fetch that leaves nothing to store. */
-  replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Soon<Reply | undefined> {
+  async replyWithoutFill(miss: Miss, wanted: FillRequest, outcome: Unfilled): Promise<Reply | undefined> {
     if (outcome.kind === 'failed') return this.#ofFailure(miss, outcome);
-    const passed = this.#ofUncacheable(miss, wanted, outcome);
-    if (!outcome.ended) return passed;
-    return after(
-      passed,
-      (reply) =>
-        reply && {
-          ...reply,
-          ended: (sent) => {
-            reply.ended?.(sent);
-            outcome.ended?.(
-              sent.isComplete && sent.status === outcome.response.status ? sent.bytes : undefined,
-            );
-          },
-        },
+    const reply = await this.#ofUncacheable(miss, wanted, outcome);
+    if (!reply || !outcome.ended) return reply;
+    return withEnded(reply, ({ isComplete, status, bytes }) =>
+      outcome.ended?.(isComplete && status === outcome.response.status ? bytes : undefined),
     );
   }
 
@@ -221,7 +210,7 @@ export class Outcomes {
     return !needsOwn;
   }
 
-  #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Soon<Reply> | undefined {
+  async #ofStreaming(miss: Miss, joined: Joined, streaming: Streaming): Promise<Reply | undefined> {
     const { exchange, why } = miss;
     const { fill, leader, wanted, whole } = joined;
     const { deps, pop } = this.#context;
@@ -230,14 +219,8 @@ export class Outcomes {
     if (exchange.request.method === 'HEAD') fill.waiters.retain();
     // An origin that has ignored the range would do so again.
     if (!(leader && wanted.ownRange) && farAhead(exchange.request, streaming)) {
-      const ahead = forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
-      return after(ahead, (reply) => ({
-        ...reply,
-        ended: (sent) => {
-          reply.ended?.(sent);
-          retainAfterRange(miss, joined, sent);
-        },
-      }));
+      const ahead = await forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
+      return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
     const { status, headers, body, length, file, isReusable, rule } = streaming;
     return {
@@ -304,7 +287,11 @@ export class Outcomes {
     return false;
   }
 
-  #ofUncacheable(miss: Miss, wanted: FillRequest, outcome: Of<'uncacheable'>): Soon<Reply | undefined> {
+  async #ofUncacheable(
+    miss: Miss,
+    wanted: FillRequest,
+    outcome: Of<'uncacheable'>,
+  ): Promise<Reply | undefined> {
     const { exchange } = miss;
     const { response } = outcome;
     const { key16 } = exchange.resolved;

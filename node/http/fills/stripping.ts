@@ -5,7 +5,6 @@ import { headFingerprint, matchesHead } from '../../../protocol/fingerprint.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import { isDistress } from '../../../protocol/origin-statuses.ts';
 import { withoutQuery } from '../../../protocol/sites/ruling.ts';
-import type { Soon } from '../../platform/eventual.ts';
 import type { Marker } from '../../storage/markers.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -69,24 +68,19 @@ export class Stripping {
   }
 
   /** `varyNames` are those of the last response that was stored for the resource. */
-  wayOf(
+  async wayOf(
     requested: ResolvedRequest,
     stale: StoredResponse | undefined,
     varyNames: readonly string[],
-  ): Soon<Way> {
+  ): Promise<Way> {
     const { request, resolved } = requested;
     if (!request.mustRestore && !hasUnkeyedCookies(request, keyedNames(resolved, []))) return 'keyed';
     const why = this.#cacheability.whyUncacheable(resolved.key16);
     if (why && !isWithheld(why)) return 'unchanged';
-    const read = () => this.#context.deps.markers.get(nameOf(resolved));
-    return (this.#pending.get(resolved.key16)?.then(read) ?? read()).then((marker) =>
-      this.#choose(
-        requested,
-        stale,
-        marker,
-        stale?.names ?? (marker?.withheld.length ? marker.names : varyNames),
-      ),
-    );
+    await this.#pending.get(resolved.key16);
+    const marker = await this.#context.deps.markers.get(nameOf(resolved));
+    const names = stale?.names ?? (marker?.withheld.length ? marker.names : varyNames);
+    return this.#choose(requested, stale, marker, names);
   }
 
   #choose(

@@ -118,7 +118,7 @@ export class Upstream {
   }
 
   /** Sends a request that has no fill yet. */
-  send(request: FillRequest, signal: Signal): PromiseLike<Fetched> {
+  send(request: FillRequest, signal: Signal): Promise<Fetched> {
     return this.#send(request, [], { ticket: this.ticket(request.resolved), waiters: { signal } });
   }
 
@@ -247,7 +247,7 @@ export class Upstream {
     return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
   }
 
-  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): PromiseLike<Fetched> {
+  #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
     const slice = sliceOf(request.resolved.key);
     const { partials, deps } = this.#context;
     const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
@@ -293,7 +293,7 @@ export class Upstream {
     fields: Fields,
     { ticket, waiters }: Sender,
     method: 'GET' | 'HEAD' = 'GET',
-  ): PromiseLike<Fetched> {
+  ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
       request;

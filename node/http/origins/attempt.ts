@@ -34,8 +34,8 @@ export interface Attempt extends Routed {
   readonly clientHost: string;
 }
 
-/** One duty on the way to the origin. Each wraps the next, and creates no promise for a request that does not need it. */
-export type Send<R extends Routed = Attempt> = (request: R) => PromiseLike<OriginResponse>;
+/** One duty on the way to the origin. Each wraps the next. */
+export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginResponse>;
 
 const NO_SERVER: Server = { url: '' };
 

@@ -1,6 +1,5 @@
 import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
 import type { World } from '../../../protocol/ports/world.ts';
-import { Eventual } from '../../platform/eventual.ts';
 import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';
@@ -35,7 +34,7 @@ export function createOrigin(given: Partial<OriginOptions>, deps: OriginDeps): O
   const followed = withClientLocations(new Redirects(clock, withoutRefusedPurpose(clock, signed)).fetch);
   const fetch = resuming(clock, options.responseTimeoutMs, new Failover(health, deps, followed).fetch);
   return {
-    fetch: (request) => Eventual.of(() => fetch(routed(request))),
+    fetch: async (request) => fetch(routed(request)),
     conditionOf: (origins) => health.conditionOf(origins),
     share(counts) {
       connections.share(counts);

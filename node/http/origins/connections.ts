@@ -4,7 +4,6 @@ import { PresageError } from '../../../protocol/errors.ts';
 import { highest } from '../../../protocol/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import type { World } from '../../../protocol/ports/world.ts';
-import { Eventual } from '../../platform/eventual.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
@@ -63,18 +62,15 @@ export class ServerConnections {
     for (const [key, { queue }] of this.#pools) counts.add(key, queue.active);
   }
 
-  readonly fetch: Send = (request) =>
-    Eventual.of(() => {
-      const pool = this.#poolOf(request.server);
-      if (request.isGrpc) return this.#attempt(pool, request);
-      const claim = this.#claim(pool.queue, request);
-      return claim instanceof Promise
-        ? claim.then((granted) => this.#occupy(pool, request, granted))
-        : this.#occupy(pool, request, claim);
-    });
+  readonly fetch: Send = async (request) => {
+    const pool = this.#poolOf(request.server);
+    if (request.isGrpc) return this.#attempt(pool, request);
+    const claim = this.#claim(pool.queue, request);
+    return this.#occupy(pool, request, claim instanceof Promise ? await claim : claim);
+  };
 
   /** Sends a request, and releases its claim when the connection is free again. */
-  #occupy(pool: OriginPool, request: Attempt, { release }: Claim): PromiseLike<OriginResponse> {
+  #occupy(pool: OriginPool, request: Attempt, { release }: Claim): Promise<OriginResponse> {
     const { clock, metrics } = this.#deps;
     const startedAt = clock.monotonic();
     const observe = () => metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
@@ -136,7 +132,7 @@ export class ServerConnections {
     }
   }
 
-  #attempt(pool: OriginPool, request: Attempt): PromiseLike<OriginResponse> {
+  async #attempt(pool: OriginPool, request: Attempt): Promise<OriginResponse> {
     const { clock } = this.#deps;
     const { responseTimeoutMs, passTimeoutMs } = this.#options;
     const requestedAt = clock.now();
@@ -155,12 +151,13 @@ export class ServerConnections {
       isForStore: request.fills !== undefined,
       onInfo: request.interim && forwardInterim(request.interim, request.body !== undefined),
     };
-    return Eventual.of(() => (request.isGrpc ? pool.grpc : pool.pool).request(call)).then(
-      (response) => this.#received(request, response, requestedAt),
-      (error) => {
-        throw this.#failure(request, error);
-      },
-    );
+    let response: RawResponse;
+    try {
+      response = await (request.isGrpc ? pool.grpc : pool.pool).request(call);
+    } catch (error) {
+      throw this.#failure(request, error);
+    }
+    return this.#received(request, response, requestedAt);
   }
 
   #received(request: Attempt, response: RawResponse, requestedAt: number): OriginResponse {

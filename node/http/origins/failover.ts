@@ -116,7 +116,7 @@ export class Failover {
     }
   }
 
-  #watched(origin: string, request: Routed): PromiseLike<OriginResponse> {
+  #watched(origin: string, request: Routed): Promise<OriginResponse> {
     return this.#health.watch(origin, request, () => this.#send(attemptAt(origin, request)));
   }
 

@@ -4,7 +4,6 @@ import { isServerError, UNAVAILABLE } from '../../../protocol/origin-statuses.ts
 import type { World } from '../../../protocol/ports/world.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
 import { TokenBucket } from '../../../protocol/token-bucket.ts';
-import { Eventual } from '../../platform/eventual.ts';
 import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 
 const ORIGINS_MAX = 4_096;
@@ -132,8 +131,8 @@ export class OriginHealth {
   watch(
     origin: string,
     { isGrpc }: Pick<OriginRequest, 'isGrpc'>,
-    send: () => PromiseLike<OriginResponse>,
-  ): PromiseLike<OriginResponse> {
+    send: () => Promise<OriginResponse>,
+  ): Promise<OriginResponse> {
     const { clock } = this.#deps;
     const state = this.#stateOf(origin);
     const { responses, goodResponses } = state;
@@ -151,7 +150,7 @@ export class OriginHealth {
       }
       return response;
     };
-    return Eventual.of(send).then(responded, (error) => {
+    return new Promise<OriginResponse>((resolve) => resolve(send())).then(responded, (error) => {
       const failure = coded(error);
       // Any client can send a gRPC call to a healthy origin that does not speak HTTP/2.
       if (isGrpc && failure.data.proxyStatus !== 'connection_refused') throw error;

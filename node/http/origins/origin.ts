@@ -73,7 +73,7 @@ export type Condition = 'well' | 'failing' | 'hanging';
  * a request that must not get the credentials of this PoP.
  */
 export interface OriginClient {
-  fetch(request: OriginRequest): PromiseLike<OriginResponse>;
+  fetch(request: OriginRequest): Promise<OriginResponse>;
   /** See `OriginHealth.conditionOf`. If absent, all origins count as well. */
   conditionOf?(origins: readonly string[]): Condition;
   /**

@@ -36,7 +36,7 @@ interface Resumption {
   readonly pauseMs: number;
   readonly attempts: number;
   /** Repeats the request with these further fields. */
-  send(range: Fields): PromiseLike<OriginResponse>;
+  send(range: Fields): Promise<OriginResponse>;
 }
 
 /** Returns the response with a body that continues by ranges after a failure, if that is safe. */

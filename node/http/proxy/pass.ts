@@ -1,5 +1,4 @@
 import { coded } from '../../../protocol/errors.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply, Sent } from '../cache/reply.ts';
@@ -18,20 +17,22 @@ export interface Tap {
 }
 
 /** Sends a client's request to the origin, including its body. Throws `HTTP_*` or `ORIGIN_*`. */
-export function askOrigin(context: EdgeContext, exchange: Exchange, request: OriginRequest): Soon<Fetched> {
+export async function askOrigin(
+  context: EdgeContext,
+  exchange: Exchange,
+  request: OriginRequest,
+): Promise<Fetched> {
   const { index, demand, origin } = context.deps;
   const { key, key16, site, ruling } = exchange.resolved;
   const ticket = index.begin(key, key16, site.id, ruling.recipe);
   const requestedAt = demand.now();
-  const received = (response: OriginResponse): Fetched => {
-    const headers = exchange.bypass ? response.headers : withRuledVary(response, ruling.settings.key);
-    const keyed = headers === response.headers ? response : { ...response, headers };
-    return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
-  };
-  return after(exchange.permit.beforeFetch(), () => {
-    if (!exchange.hasBody) return origin.fetch(request).then(received);
-    return new Upload(context, exchange).send(request).then(received);
-  });
+  await exchange.permit.beforeFetch();
+  const response = await (exchange.hasBody
+    ? new Upload(context, exchange).send(request)
+    : origin.fetch(request));
+  const headers = exchange.bypass ? response.headers : withRuledVary(response, ruling.settings.key);
+  const keyed = headers === response.headers ? response : { ...response, headers };
+  return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
 }
 
 /** Returns the reply that passes an origin response on as it arrives. Throws `HTTP_OVERLOADED` for too many event streams. */

@@ -3,7 +3,6 @@ import { PresageError } from '../../../protocol/errors.ts';
 import type { Key16 } from '../../../protocol/ids.ts';
 import type { Change } from '../../../protocol/invalidation/writes.ts';
 import { exceeds } from '../../../protocol/ports/metrics.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -43,19 +42,19 @@ export class OriginProxy {
   }
 
   /** Throws `HTTP_*` or `ORIGIN_*`. */
-  forward(exchange: Exchange): Soon<Reply> {
+  async forward(exchange: Exchange): Promise<Reply> {
     const context = this.#context;
     const { request, bypass } = exchange;
     if (bypass === 'upgrade')
       return openTunnel(context, exchange, async (response) => this.#invalidate(exchange, response));
     if (isGrpcCall(request)) return forwardGrpc(context, exchange);
-    return after(askOrigin(context, exchange, originRequest(context, exchange, true)), (fetched) =>
-      after(this.#invalidate(exchange, fetched.response), () => this.#replyOf(exchange, fetched)),
-    );
+    const fetched = await askOrigin(context, exchange, originRequest(context, exchange, true));
+    await this.#invalidate(exchange, fetched.response);
+    return this.#replyOf(exchange, fetched);
   }
 
   /** Passes on a read with more ranges than the cache cuts. Its client may fail if it gets the whole body instead. */
-  forwardManyRanges(exchange: Exchange): Soon<Reply> | undefined {
+  forwardManyRanges(exchange: Exchange): Promise<Reply> | undefined {
     const { range, directives } = exchange.request;
     const isBeyond = range !== undefined && exceeds(this.#context.limits.ranges, range.split(',').length);
     if (!isBeyond || directives.has('only-if-cached')) return undefined;

@@ -1,4 +1,3 @@
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
@@ -12,17 +11,16 @@ import { originRequest } from './origin-request.ts';
 import { askOrigin, passedReply, type Tap } from './pass.ts';
 
 /** Proxies a GET or HEAD with its conditions and range. A 206 may be kept, and a response to HEAD updates `held`. */
-export function forwardRead(
+export async function forwardRead(
   context: EdgeContext,
   exchange: Exchange,
   source: Omit<Source, 'kind'>,
   held?: StoredResponse,
-): Soon<Reply> {
-  return after(askOrigin(context, exchange, originRequest(context, exchange, false)), (fetched) => {
-    if (exchange.request.method === 'GET') return passRange(context, exchange, fetched, source);
-    const freshened = held && freshenByHead(context, exchange, held, fetched);
-    return after(freshened, () => passedReply(context, exchange, fetched.response, source));
-  });
+): Promise<Reply> {
+  const fetched = await askOrigin(context, exchange, originRequest(context, exchange, false));
+  if (exchange.request.method === 'GET') return passRange(context, exchange, fetched, source);
+  if (held) await freshenByHead(context, exchange, held, fetched);
+  return passedReply(context, exchange, fetched.response, source);
 }
 
 /** Passes on the response to the client's own range. A 206 may be kept. */

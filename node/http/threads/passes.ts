@@ -3,7 +3,6 @@ import type { Key16 } from '../../../protocol/ids.ts';
 import { isServerError } from '../../../protocol/origin-statuses.ts';
 import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
 import type { World } from '../../../protocol/ports/world.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -66,20 +65,18 @@ export class Passes {
   }
 
   /** Throws `HTTP_*` only before the origin has got the request. */
-  forward(exchange: Exchange): Soon<Reply> {
+  async forward(exchange: Exchange): Promise<Reply> {
     const { request, permit, action, interim } = exchange;
-    const failed = (failure: unknown): Reply => {
+    await permit.beforeFetch();
+    if (request.isReduced && !action) request.restore();
+    const sent = originRequest(this.#context, exchange, action !== undefined, action ? undefined : interim);
+    try {
+      return this.#replyOf(exchange, await this.#origin.fetch(sent));
+    } catch (failure) {
       const error = coded(failure);
       if (error.code !== 'CANCELLED') this.#relayToMainThread();
       return failureReply(error, this.#context.pop, action ? 'bypass' : 'uri-miss');
-    };
-    return after(permit.beforeFetch(), () => {
-      if (request.isReduced && !action) request.restore();
-      return this.#origin
-        .fetch(originRequest(this.#context, exchange, action !== undefined, action ? undefined : interim))
-        .then((response) => this.#replyOf(exchange, response))
-        .then(undefined, failed);
-    });
+    }
   }
 
   #replyOf(exchange: Exchange, response: OriginResponse): Reply {

@@ -1,6 +1,5 @@
 import { tagOf } from '../../../protocol/ports/entries.ts';
 import type { Replica } from '../../../protocol/replica.ts';
-import { after, type Soon } from '../../platform/eventual.ts';
 import { readShelved, type ShelfPaths } from '../../storage/shelf.ts';
 import type { Verdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
@@ -35,7 +34,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly log: RequestLog;
 }
 
-type Serve = (exchange: OpenExchange) => Soon<void>;
+type Serve = (exchange: OpenExchange) => Promise<void>;
 
 /** Serves a request that its connection has not answered from memory. */
 export function handleInThread(parts: ThreadParts, channel: Channel): void {
@@ -55,7 +54,7 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
   const serve = admitted && choose(parts, admitted);
   // Near a quota, requests must wait or be refused in one order, which the main thread keeps.
   const hasRoom = serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections);
-  if (hasRoom && !admitted.request.rate?.take()) exchanges.run(admitted, channel, serve, forward);
+  if (hasRoom && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
   else forward();
 }
 
@@ -79,8 +78,7 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
     .get(resolved.key16)
     .some((copy) => isMeant(note, copy) && copies.validity(copy) === 'valid');
   if (!shelf || isCopied || !request.directives.empty) return undefined;
-  return (exchange) =>
-    after(readShelved(shelf, note), (replica) => serveShelved(parts, exchange, replica, note, snapshot));
+  return async (exchange) => serveShelved(parts, exchange, await readShelved(shelf, note), note, snapshot);
 }
 
 /** Whether the entry on disk is the one in the note. After a failed write, it is an older one. */
@@ -109,21 +107,19 @@ function serveShelved(
   sendPrepared(hit, response);
 }
 
-function pass(
+async function pass(
   { context, delivery, relay, log }: ThreadParts,
   passes: Passes,
   exchange: OpenExchange,
-): Soon<void> {
+): Promise<void> {
   const { client, at, startedAt, response } = exchange;
-  return after(passes.forward(exchange), (reply) => {
-    relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
-    return after(delivery.send(reply, exchange, exchange), (sent) => {
-      // The origin has got the request, so the main thread must not send it again.
-      if ('failure' in sent) return response.destroy();
-      const { status, bytes, headAt } = sent;
-      const waitMs = headAt === undefined ? undefined : headAt - startedAt;
-      const served = { status, bytes, size: bytes, source: reply.source, waitMs };
-      log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
-    });
-  });
+  const reply = await passes.forward(exchange);
+  relay.countUnsent(exchange, reply.body.whole?.length ?? 0);
+  const sent = await delivery.send(reply, exchange, exchange);
+  // The origin has got the request, so the main thread must not send it again.
+  if ('failure' in sent) return response.destroy();
+  const { status, bytes, headAt } = sent;
+  const waitMs = headAt === undefined ? undefined : headAt - startedAt;
+  const served = { status, bytes, size: bytes, source: reply.source, waitMs };
+  log.add(client, exchange, at, startedAt, served, () => waitOf(context, exchange, reply));
 }

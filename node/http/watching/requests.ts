@@ -78,7 +78,7 @@ export class IndexRequests {
     throw refusalOf(key, response);
   }
 
-  #fetch(method: string, key: ResourceKey, conditions: Fields): PromiseLike<OriginResponse> {
+  #fetch(method: string, key: ResourceKey, conditions: Fields): Promise<OriginResponse> {
     const { origin, via } = this.#deps;
     const site = this.#site;
     const { resolved, path, headers } = backgroundRequest(

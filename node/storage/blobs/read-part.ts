@@ -1,10 +1,9 @@
 import { close, open, read } from 'node:fs';
 import { promisify } from 'node:util';
-import type { Soon } from '../../platform/eventual.ts';
 import { readIfCached, readPathIfCached } from '../../platform/page-cache.ts';
 
 /** Returns `length` bytes of a file, or fewer if it ends before. Costs half as much as a `FileHandle`. Throws the system's error. */
-export function readPart(path: string, position: number, length: number): Soon<Buffer> {
+export async function readPart(path: string, position: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
   if (readPathIfCached(path, bytes, position)) return bytes;
   return promisify(open)(path, 'r').then((file) =>

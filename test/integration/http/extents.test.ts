@@ -3,7 +3,6 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
 import { Extent } from '../../../protocol/ports/extents.ts';
 import { CONNECTIONS, ExtentRig, type File } from './extent-rig.ts';
-import { promisesDuring } from './promises.ts';
 
 const SMALL = 300_000;
 const MEDIUM = CHUNK_BYTES + 70_000;
@@ -48,13 +47,6 @@ describe.runIf(process.platform === 'linux').each([0, 1])('extents with %i HTTP 
           expect(parts.includes(file.body.subarray(10, 100))).toBe(true);
           expect(parts.includes(file.body.subarray(-5000))).toBe(true);
         }
-      });
-
-      it.runIf(threads === 0)('creates no promise for a hit or a range', async () => {
-        const file = await rig.stored(connection, MEDIUM);
-        await rig.get(connection, file);
-        for (const headers of [{}, { range: 'bytes=5-' }])
-          expect(await promisesDuring(() => rig.get(connection, file, headers))).toEqual([]);
       });
 
       it('keeps the bodies of concurrent fast clients apart', async () => {

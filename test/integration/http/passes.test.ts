@@ -1,12 +1,9 @@
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
-import { promisesDuring } from './promises.ts';
 
 const PRIVATE = { 'cache-control': 'private', 'content-length': 4 };
 const FRESH = { 'cache-control': 'max-age=60', 'content-length': 4 };
-/** Without it, a burst of requests would wait for its turn. */
-const quotas = { requests: 1_024, misses: 1e6, bandwidth: 1e9 };
 
 afterEach(end);
 
@@ -15,15 +12,11 @@ describe('A request for a URL that is known to be uncacheable', () => {
     ['without rules', {}],
     ['whose cookies a rule would remove', { rules: [{ name: 'all', key: { cookies: [] } }] }],
     ['that a rule passes on', { rules: [{ name: 'all', bypass: true }] }],
-  ])('creates no promise, on a site %s', async (_, site) => {
-    await begin((_request, response) => void response.writeHead(200, PRIVATE).end('mine'), {
-      site,
-      options: { quotas },
-    });
+  ])('reaches the origin once and with its cookies, on a site %s', async (_, site) => {
+    await begin((_request, response) => void response.writeHead(200, PRIVATE).end('mine'), { site });
     const visit = async () => expect(String((await get('/a', { cookie: 'a=1' })).bytes)).toBe('mine');
-    expect(await promisesDuring(visit)).not.toEqual([]);
-    expect(await promisesDuring(visit)).toEqual([]);
-    expect(origin.seen).toHaveLength(2);
+    await visit().then(visit);
+    expect(origin.seen.map(({ headers }) => headers.cookie)).toEqual(['a=1', 'a=1']);
   });
 
   it('stores the first response that allows it', async () => {

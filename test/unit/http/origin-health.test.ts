@@ -11,7 +11,7 @@ function setUp() {
   const clock = { ...systemClock, monotonic: () => 0 };
   const origins = new OriginHealth({ clock, log: { ...silentLog, info: note, error: note } });
   /** Sends a request that fails with `code`, or succeeds without one. */
-  const send = (code?: ErrorCode, after?: PromiseLike<unknown>, isGrpc = false) => {
+  const send = (code?: ErrorCode, after?: Promise<unknown>, isGrpc = false) => {
     const fetch = async () => {
       await after;
       if (code) throw new PresageError(code);

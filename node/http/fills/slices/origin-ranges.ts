@@ -10,7 +10,7 @@ import { type ByteRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
 import { freshenedFields, ifRangeMatches, preferredValidator } from '../../semantics/validators.ts';
 
 /** Sends the request of a fill to the origin, with additional fields. */
-export type Send = (fields: Fields) => PromiseLike<Fetched>;
+export type Send = (fields: Fields) => Promise<Fetched>;
 
 export const rangeField = ({ start, end }: ByteRange): Fields[number] => [
   'range',

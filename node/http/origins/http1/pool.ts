@@ -2,7 +2,6 @@ import type { Socket } from 'node:net';
 import { PresageError } from '../../../../protocol/errors.ts';
 import type { Clock } from '../../../../protocol/ports/clock.ts';
 import type { Limit } from '../../../../protocol/ports/metrics.ts';
-import { Eventual } from '../../../platform/eventual.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
 import { hasConnectionToken } from '../../messages/sign-in.ts';
 import { BoundConnections } from './bound-connections.ts';
@@ -60,14 +59,11 @@ export class Http1Pool implements ConnectionOwner {
   }
 
   /** Throws at once if the request is aborted or invalid. */
-  request(request: PooledCall): PromiseLike<RawResponse> {
+  request(request: PooledCall): Promise<RawResponse> {
     const { signIn } = request;
     const isRepeatable = mayRepeat(request);
-    const response = new Eventual<RawResponse>();
     request.signal?.throwIfAborted();
-    const resolve = (received: RawResponse) => response.resolve(received);
-    // A failure may come in the middle of an abort or a shutdown, which its handlers must not interrupt.
-    const reject = (error: unknown) => void Promise.resolve().then(() => response.reject(error));
+    const { promise: response, resolve, reject } = Promise.withResolvers<RawResponse>();
     const onNewConnection = (): void => {
       const serialized = serialize(request, signIn !== undefined);
       this.#dial(new PendingCall(request, { resolve, reject }), serialized);
