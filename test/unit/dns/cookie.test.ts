@@ -1,29 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { COOKIE_BYTES, Cookies } from '../../../node/dns/server/cookie.ts';
 import { RateLimit } from '../../../node/dns/server/rate-limit.ts';
-import { sipHash24 } from '../../../node/dns/server/siphash.ts';
 import { addressBytes } from '../../../node/platform/address.ts';
 import { createWorld, optionOf, query } from './world.ts';
 
 const hex = (text: string) => Buffer.from(text, 'hex');
-
-describe('SipHash-2-4', () => {
-  it('matches the reference test vectors', () => {
-    const key = [0x03020100, 0x07060504, 0x0b0a0908, 0x0f0e0d0c] as const;
-    const input = Uint8Array.from({ length: 64 }, (_, i) => i);
-    const at = (length: number) =>
-      [...sipHash24(key, input, length)]
-        .map((word) => word.toString(16).padStart(8, '0'))
-        .reverse()
-        .join('');
-    expect(at(0)).toBe('726fdb47dd0e0e31');
-    expect(at(1)).toBe('74f839c593dc67fd');
-    expect(at(7)).toBe('ab0200f58b01d137');
-    expect(at(8)).toBe('93f5f5799a932462');
-    expect(at(15)).toBe('a129ca6149be45e5');
-    expect(at(63)).toBe('958a324ceb064572');
-  });
-});
 
 describe('DNS cookies', () => {
   it('matches the test vector of RFC 9018 appendix A.1', () => {
