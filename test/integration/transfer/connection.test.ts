@@ -8,8 +8,8 @@ import { createCertificate, fingerprintOf } from '../../../node/transfer/certifi
 import { PeerConnection } from '../../../node/transfer/connection.ts';
 import type { BlobHash } from '../../../protocol/ids.ts';
 
-const peer = createCertificate('peer');
-const own = createCertificate('own');
+const peer = await createCertificate('peer');
+const own = await createCertificate('own');
 const fingerprint = fingerprintOf(new X509Certificate(peer.certificate));
 const CONTENT = 'ab'.repeat(32) as BlobHash;
 const LENGTH = 100_000;

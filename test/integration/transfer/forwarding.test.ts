@@ -23,7 +23,7 @@ afterAll(() => Promise.all([relay.close(), last.close()]));
 
 /** Starts a holder for the relay. It sends the first half of a chunk, and the second when that is known. */
 async function startSource(first: Buffer, second: Promise<Buffer>): Promise<void> {
-  const { certificate: cert, key } = createCertificate(SOURCE);
+  const { certificate: cert, key } = await createCertificate(SOURCE);
   const fingerprint = fingerprintOf(new X509Certificate(cert));
   const server = createServer({ cert, key }, (socket) => {
     socket

@@ -31,7 +31,7 @@ export async function openTransferPop(
 ): Promise<TransferPop> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-transfer-'));
   const encryptionKey = Uint8Array.from(randomBytes(32));
-  const certificate = createCertificate(`pop${number}`);
+  const certificate = await createCertificate(`pop${number}`);
   const metrics = recorder();
   const deps = { log: silentLog, metrics };
   const blobs = await openBlobs(

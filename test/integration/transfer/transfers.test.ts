@@ -186,7 +186,7 @@ describe('TransferServer', () => {
   const own = () => ({ authorization: `Bearer ${server.transfers.permit(client.pop, manifest.hash)}` });
 
   it('refuses a certificate that is in no peer record', async () => {
-    expect(await send(get(`/${manifest.hash}`, own()), createCertificate('stranger'))).toContain(
+    expect(await send(get(`/${manifest.hash}`, own()), await createCertificate('stranger'))).toContain(
       'TRANSFER_IDENTITY',
     );
     await until('it is counted', () => refusals('TRANSFER_IDENTITY') > 0);
