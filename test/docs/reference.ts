@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import type { GenericSchema } from 'valibot';
 import { type ConfigPath, flagOf, PATHS, specOf } from '../../node/config/keys.ts';
 import { RETIRED_KEYS } from '../../node/config/retired.ts';
 import { METHODS } from '../../node/rpc/methods/methods.ts';
@@ -117,8 +118,8 @@ The [dashboard](../guides/dashboard.md) and \`presage overview\` show the proble
 /** A method as the pages show it. */
 interface Method {
   readonly summary: string;
-  readonly params: unknown;
-  readonly result: unknown;
+  readonly params: GenericSchema;
+  readonly result: GenericSchema;
   readonly command?: object | undefined;
 }
 
