@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { isRefusal } from '../../../protocol/origin-statuses.ts';
 import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
 import { statedDigest, verdictOn } from '../../../protocol/provenance/comparison.ts';
 import { commonVariant, type Replica } from '../../../protocol/replica.ts';
@@ -141,7 +140,7 @@ export class Auditor {
     const { key16, variant, provenance } = suspect;
     const signer = provenance?.sources.at(-1)?.name ?? '';
     // The origin may well have served the peer's client, who had another address.
-    if (outcome.kind === 'uncacheable' && isOwnRequest(request) && isRefusal(outcome.response.status))
+    if (outcome.kind === 'uncacheable' && isOwnRequest(request) && outcome.response.status >= 300)
       return metrics.count('audits_total', { signer, verdict: 'refused' });
     // The origin has nothing left to compare with.
     if (outcome.kind === 'stored' && outcome.how === 'removed') return;

@@ -144,7 +144,7 @@ it.each([
   expect(world.seen.map(({ headers }) => headers.get('x-forwarded-for'))).toEqual([address]);
 });
 
-it.each([302, 403, 404, 503])('A %i for own requests harms neither clients nor peers', async (status) => {
+it.each([301, 302, 403, 404, 503])('A %i for own requests harms neither clients nor peers', async (status) => {
   await start(2, { shield: 'home' }, undefined, 1);
   world.choose = (_, headers) =>
     headers.get('x-forwarded-for') === NOBODY
