@@ -38,6 +38,8 @@ it('HTTP threads report the headers of the clients that they serve', async () =>
     { threads: 2, deps: { prefetch: (ordered) => void parts.push(...ordered) } },
   );
   await get('/', { 'accept-language': 'fr' });
+  // The first scan loads the parser, so a later one could overtake it.
+  await expect.poll(() => parts, { timeout: 10_000 }).toHaveLength(1);
   await expect
     .poll(
       async () => {

@@ -6,6 +6,7 @@ import { readSite } from '../../../node/cluster/site-toml.ts';
 import { SCANNERS } from '../../../node/http/formats/formats.ts';
 import type { Site } from '../../../protocol/charter/charter.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { addressIn } from '../cluster/operator.ts';
 import { HOST, Publisher } from './world.ts';
 
@@ -144,19 +145,22 @@ it.each([
   expect(world.seen.map(({ headers }) => headers.get('x-forwarded-for'))).toEqual([address]);
 });
 
-it.each([301, 302, 403, 404, 503])('A %i for own requests harms neither clients nor peers', async (status) => {
-  await start(2, { shield: 'home' }, undefined, 1);
-  world.choose = (_, headers) =>
-    headers.get('x-forwarded-for') === NOBODY
-      ? { body: '', status }
-      : { body: 'inside', cacheControl: 'max-age=6' };
-  await copy(0, '/a');
-  await keepReading([0, 1], 2);
-  expect(await world.everywhere('/a')).toEqual(new Set(['hit']));
-  expect(await keepReading([0, 1], 12)).toEqual(['inside']);
-  for (const pop of world.pops)
-    expect(pop.running!.edge.core.context.deps.cluster?.audits?.signers).toEqual([]);
-});
+it.each([301, 302, 403, 404, 503])(
+  'A %i for own requests harms neither clients nor peers',
+  async (status) => {
+    await start(2, { shield: 'home' }, undefined, 1);
+    world.choose = (_, headers) =>
+      headers.get('x-forwarded-for') === NOBODY
+        ? { body: '', status }
+        : { body: 'inside', cacheControl: 'max-age=6' };
+    await copy(0, '/a');
+    await keepReading([0, 1], 2);
+    expect(await world.everywhere('/a')).toEqual(new Set(['hit']));
+    expect(await keepReading([0, 1], 12)).toEqual(['inside']);
+    for (const pop of world.pops)
+      expect(pop.running!.edge.core.context.deps.cluster?.audits?.signers).toEqual([]);
+  },
+);
 
 const PAGE = { type: 'text/html', body: '<img src="/once.png">' };
 const LIVE = { cacheControl: 'max-age=1', body: '#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n1.ts\n' };
@@ -215,8 +219,8 @@ describe("The manual's table of own requests", () => {
       serve('/a.0123abcd.js', { body: 'import("./b.4567abcd.js")', cacheControl: IMMUTABLE }),
     index: () => world.pass(60),
   };
-  /** These need hundreds of hits, or an operator. The tests of checks, signals and releases cause them. */
-  const OTHERS = ['control', 'hint', 'named file'];
+  /** These need hundreds of hits, an old store or an operator. The tests of their features cause them. */
+  const OTHERS = ['control', 'shadow', 'confirmation', 'hint', 'named file'];
   const manual = readFileSync(new URL('../../../docs/reference/origin-requests.md', import.meta.url), 'utf8');
   const rows = [
     ...manual
@@ -245,4 +249,16 @@ describe("The manual's table of own requests", () => {
       if (toml) expect(await isSent(name, toml), toml).toBe(true);
     if (siteKeyIn(off)) expect(await isSent(name, preset + siteKeyIn(off)), off).toBe(false);
   });
+});
+
+it('A PoP tells the headers of its clients only to the PoPs that the site allows', async () => {
+  await start(3, { allow: ['pop-0', 'pop-1'] });
+  await read(0, '/a');
+  const replies = [1, 2].map((pop) =>
+    world.pops[pop]!.running!.streams.call(world.pops[0]!.id, CLIENT_HEADERS_PROTOCOL, HOST, {
+      deadlineMs: 1_000,
+    }),
+  );
+  await world.pass(1);
+  expect(await Promise.all(replies)).toEqual([expect.stringContaining('Mozilla'), undefined]);
 });

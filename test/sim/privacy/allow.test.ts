@@ -7,6 +7,7 @@ import { signal } from '../../../node/rpc/methods/signal.ts';
 import { codeOf } from '../../../protocol/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { RELEASE_PAGE_PROTOCOL } from '../../../protocol/release/messages.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
@@ -125,6 +126,7 @@ async function ask(pop: number): Promise<void> {
         .catch(codeOf),
       streams.call(holder, TRAIL_PROTOCOL, { site, recent: JOB.slice(0, 8).map(key16At) }, options),
       streams.call(holder, REMOVAL_PROTOCOL, key16, options),
+      streams.call(holder, CLIENT_HEADERS_PROTOCOL, STALE_HOST, options),
       streams.call(holder, NAME_PROTOCOL, [key16], options),
       streams.call(holder, REPLICA_PROTOCOL, [{ key16, variant: undefined }], options),
     ]),
