@@ -16,7 +16,7 @@ import {
 import { Sites } from '../../protocol/sites/sites.ts';
 import { type Difference, differencesOf } from '../changes/difference.ts';
 import { NO_PREVIEW, planOf } from '../changes/plan.ts';
-import type { Answer, ClusterLink } from '../operator/link.ts';
+import type { Answer, Link } from '../operator/link.ts';
 import { renewDue } from '../operator/renewal.ts';
 import type { FoundPop } from '../operator/survey.ts';
 import { isOperator, type Signer, saveCharter, savedVersion, signTable } from './signer.ts';
@@ -53,14 +53,14 @@ const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
 
 /** Changes the charter of a cluster. The signed charter leaves this machine only after its trial. */
 export class ClusterTarget implements Target {
-  readonly #link: ClusterLink;
+  readonly #link: Link;
   readonly #signer: Signer;
   readonly #change: ClusterChange;
   readonly #held = new Set<FoundPop>();
   #planned: Planned | undefined;
   #trier: FoundPop | undefined;
 
-  constructor(link: ClusterLink, signer: Signer, change: ClusterChange) {
+  constructor(link: Link, signer: Signer, change: ClusterChange) {
     this.#link = link;
     this.#signer = signer;
     this.#change = change;

@@ -1,8 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { TrialReport } from '../../protocol/changes/reports.ts';
 import type { SampledRequest } from '../../protocol/changes/sample.ts';
 import { hitWarnings, sumOfFigures } from '../../protocol/changes/verdict.ts';
 import { coded, codeOf } from '../../protocol/errors.ts';
+import type { Clock } from '../../protocol/ports/clock.ts';
+import { sleep } from '../../protocol/ports/waiting.ts';
 import type { Plan } from '../changes/plan.ts';
 import { HOLD_MS } from '../changes/trials.ts';
 import type { Committed, Target } from './target.ts';
@@ -12,6 +13,7 @@ const EXTEND_MS = HOLD_MS / 4;
 const WATCH_MS = 500;
 
 export interface RunOptions {
+  readonly clock: Clock;
   readonly dryRun: boolean;
   readonly force: boolean;
   /** Undefined for no trial. */
@@ -45,18 +47,22 @@ export interface Progress {
 
 /** Takes a change through its steps, and closes the target. Nothing has changed if it throws. */
 export async function runChange(target: Target, options: RunOptions, progress: Progress): Promise<RunResult> {
-  let extending: NodeJS.Timeout | undefined;
+  let stopExtending: (() => void) | undefined;
   let extended = Promise.resolve();
+  const keepExtending = (): void => {
+    stopExtending = options.clock.after(EXTEND_MS, () => {
+      extended = target.hold().catch(() => undefined);
+      keepExtending();
+    });
+  };
   try {
     if (!options.dryRun) {
-      await waitForHold(target, options.waitMs, progress);
-      extending = setInterval(() => {
-        extended = target.hold().catch(() => undefined);
-      }, EXTEND_MS);
+      await waitForHold(target, options, progress);
+      keepExtending();
     }
     return await steps(target, options, progress);
   } finally {
-    clearInterval(extending);
+    stopExtending?.();
     // A hold that arrives after the release would keep the next run waiting.
     await extended;
     await target.close();
@@ -73,9 +79,9 @@ async function steps(target: Target, options: RunOptions, progress: Progress): P
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
   // 3: the trial.
-  const { trialMs, signal } = options;
+  const { trialMs } = options;
   const trial =
-    changesSites && trialMs !== undefined ? await runTrial(target, trialMs, signal, progress) : null;
+    changesSites && trialMs !== undefined ? await runTrial(target, trialMs, options, progress) : null;
   if (trial) progress.tried(trial);
   if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
 
@@ -97,41 +103,41 @@ async function steps(target: Target, options: RunOptions, progress: Progress): P
   };
 }
 
-async function waitForHold(target: Target, waitMs: number, progress: Progress): Promise<void> {
-  const deadline = performance.now() + waitMs;
+async function waitForHold(target: Target, { clock, waitMs }: RunOptions, progress: Progress): Promise<void> {
+  const deadline = clock.monotonic() + waitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
       return await target.hold();
     } catch (error) {
-      if (codeOf(error) !== 'CHANGE_BUSY' || performance.now() >= deadline) throw error;
+      if (codeOf(error) !== 'CHANGE_BUSY' || clock.monotonic() >= deadline) throw error;
     }
     if (attempt === 0) progress.waiting();
-    await sleep(2 * WATCH_MS);
+    await sleep(clock, 2 * WATCH_MS);
   }
 }
 
 async function runTrial(
   target: Target,
   durationMs: number,
-  signal: AbortSignal,
+  { clock, signal }: RunOptions,
   progress: Progress,
 ): Promise<Trial> {
   const pop = await target.try(durationMs);
   progress.trying(pop, durationMs);
   const none = sumOfFigures([]);
   let last: TrialReport = { state: 'running', elapsedMs: 0, before: none, during: none, reasons: [] };
-  let heardAt = performance.now();
+  let heardAt = clock.monotonic();
   const failed = (reason: string): Trial => ({ ...last, pop, state: 'failed', reasons: [reason] });
   while (last.state === 'running') {
-    await sleep(WATCH_MS);
+    await sleep(clock, WATCH_MS);
     if (signal.aborted) return failed('the command was interrupted');
     try {
       const report = await target.watch();
       if (!report) return failed(`${pop} has restarted, or has not heard from this command`);
-      [last, heardAt] = [report, performance.now()];
+      [last, heardAt] = [report, clock.monotonic()];
       if (report.state === 'running') progress.trying(pop, durationMs, report);
     } catch (error) {
-      if (performance.now() - heardAt > HOLD_MS)
+      if (clock.monotonic() - heardAt > HOLD_MS)
         return failed(`${pop} no longer replies (${coded(error).message})`);
     }
   }

@@ -15,6 +15,7 @@ import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
 import { readToml, type TomlFile } from '../config/toml.ts';
 import { LOG_FORMATS } from '../ingest/formats/names.ts';
 import type { LogFormat } from '../ingest/log-reader.ts';
+import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { type DaemonOptions, dataDirOf, duration } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
@@ -160,6 +161,7 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
   };
   const { dryRun = false, force = false, trial = TRIAL_MS, wait: waitMs = WAIT_MS } = options;
   const steps = {
+    clock: systemClock,
     dryRun,
     force,
     trialMs: options.now ? undefined : trial,

@@ -101,7 +101,7 @@ export class VirtualOrigin {
   }
 
   async #fetch(
-    { path, host, headers, signal, method }: OriginRequest,
+    { site, path, host, headers, signal, method }: OriginRequest,
     clock: Clock,
   ): Promise<OriginResponse> {
     const requestedAt = clock.now();
@@ -109,7 +109,7 @@ export class VirtualOrigin {
     await pause(clock, this.#delay());
     if (aborted()) throw aborted();
     const failing = this.down || this.#random.float() < this.conditions.failures;
-    const resource = this.resources.get(`${host}${path}`);
+    const resource = this.resources.get(`${site.originHost ?? host}${path}`);
     const found = resource && { ...resource };
     await pause(clock, this.#delay());
     if (aborted()) throw aborted();
