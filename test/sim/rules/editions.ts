@@ -38,6 +38,7 @@ const VALUES: { readonly [K in keyof Unnamed]?: readonly unknown[] } = {
     { headers: ['accept-language'] },
   ],
   requestHeaders: [{ 'x-tenant': 'a' }, { 'x-tenant': 'b' }, { cookie: false }, { authorization: false }],
+  stripCookies: [true],
   harmlessHeaders: [['want-digest']],
   responseHeaders: [{ 'x-served': 'a' }, { 'x-served': 'b' }],
 };

@@ -1,5 +1,5 @@
 import type { ClientResponse } from '../world/client.ts';
-import type { Settings } from './settings.ts';
+import { FRAGILE_HOST, type Settings } from './settings.ts';
 
 /** Header fields by their names in lower case. */
 export type Headers = Readonly<Record<string, string>>;
@@ -124,11 +124,26 @@ export interface Activation {
 /** The record of a run, which is all that the oracle sees. Each list is in the order of time. */
 export interface History {
   readonly settings: Settings;
+  /** Virtual ms. */
+  readonly startedAt: number;
   readonly exchanges: Exchange[];
   readonly arrivals: Arrival[];
   readonly changes: Change[];
   readonly mentions: Mention[];
   readonly activations: Activation[];
+  /** The verdicts of the rules in trial, at the end of the run. */
+  readonly verdicts: string[];
+}
+
+/** Whether the origin of a request fails at some time between `start` and `end`. */
+export function hasOutage(
+  { settings, startedAt }: History,
+  { host }: Request,
+  start: number,
+  end = start,
+): boolean {
+  const { from, to } = settings.outage;
+  return host === FRAGILE_HOST && startedAt + from <= end && start < startedAt + to;
 }
 
 export const versionOf = ({ changes }: History, resource: Resource, now: number): number =>

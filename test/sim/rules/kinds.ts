@@ -1,9 +1,11 @@
 import { gzipSync } from 'node:zlib';
 import { EXCHANGE_ID, type Headers, type Request, type Response } from './history.ts';
+import { AUDIENCES } from './kinds/audiences.ts';
 import { MEDIA } from './kinds/media.ts';
 import { MEMBERS } from './kinds/members.ts';
 import { browse, echo, lifetime, session, times, unstorable } from './kinds/parts.ts';
 import { PUBLISHING } from './kinds/publishing.ts';
+import { VALIDATORS } from './kinds/validators.ts';
 import { WRITES } from './kinds/writes.ts';
 import { edition, file, LONG_AGO, MIB, ok, once, page, playlist, status, withHeaders } from './responses.ts';
 import { RULED_SITE } from './ruled-site.ts';
@@ -544,4 +546,6 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   ...PUBLISHING,
   ...WRITES,
   ruled: RULED_SITE,
+  ...AUDIENCES,
+  ...VALIDATORS,
 };

@@ -13,6 +13,7 @@ import {
   type Arrival,
   EXCHANGE_ID,
   type History,
+  hasOutage,
   loginOf,
   pathOf,
   type Request,
@@ -137,6 +138,8 @@ export class RecordingOrigin {
   }
 
   #respond(sender: number, resource: Resource, request: Request, now: number): Response | undefined {
+    const { status } = this.#history.settings.outage;
+    if (hasOutage(this.#history, request, now)) return status ? refusal(status) : undefined;
     const earlier = this.#history.arrivals.filter((arrival) => arrival.resource === resource);
     if (resource.resets && earlier.length === 0) return undefined;
     const recent = earlier.filter(

@@ -9,6 +9,8 @@ const FEATURES = [
   'shielded personal responses',
   'checks of indexes',
   'small ranges',
+  'requests in an outage',
+  'requests without their cookies',
   'copies (published)',
 ];
 

@@ -1,4 +1,5 @@
 import { loadConfig } from '../../../node/config/config.ts';
+import { summarize } from '../../../node/monitor/checks.ts';
 import { credentialsOf, readRevocations, signedCharter } from '../cluster/operator.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';
@@ -6,9 +7,9 @@ import { ClusterNetwork, type Tampering } from '../world/network.ts';
 import { SharedWork } from '../world/planner.ts';
 import { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
-import { type History, TOKEN_PREFIX, tokensIn } from './history.ts';
+import { type History, hasOutage, TOKEN_PREFIX, tokensIn } from './history.ts';
 import { KINDS } from './kinds.ts';
-import { isStorable } from './oracle/http.ts';
+import { Evidence } from './oracle/evidence.ts';
 import { judge, type Violation } from './oracle/judge.ts';
 import { RecordingOrigin } from './origin.ts';
 import { charterFor, drawSettings, OCEAN_MS, type Settings } from './settings.ts';
@@ -48,15 +49,17 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   const draws = new SeededDraws(seed);
   const drawn = drawSettings(draws.apart());
   const settings = { ...drawn, pops: size ?? drawn.pops };
+  const clock = new VirtualClock();
   const history: History = {
+    startedAt: clock.now,
     settings,
     exchanges: [],
     arrivals: [],
     changes: [],
     mentions: [],
     activations: [],
+    verdicts: [],
   };
-  const clock = new VirtualClock();
   const origin = new RecordingOrigin(history, draws.apart());
   const pops = buildCluster(history, clock, origin, draws.apart());
   const traffic = new Traffic({ history, clock, origin, pops });
@@ -80,6 +83,7 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
   await Promise.race([ended, timedOut]);
   await timedOut;
   await clock.runSettled(IDLE_EPOCHS * settings.epochMs);
+  history.verdicts.push(...verdictsOf(pops, clock));
   const counts = countsOf(history, pops);
   for (const pop of pops) pop.crash();
   return { settings, violations: judge(history), counts };
@@ -106,10 +110,16 @@ function changeRules(
   }
 }
 
-function countsOf(
-  { exchanges, arrivals, changes, activations }: History,
-  pops: readonly SimulatedPop[],
-): Outcome['counts'] {
+/** Returns what `presage checks` would say about the rules in trial. */
+function verdictsOf(pops: readonly SimulatedPop[], clock: VirtualClock): string[] {
+  const running = pops.map((pop) => pop.running!);
+  const reports = running.flatMap(({ edge }) => edge.checks.ledger.report(clock.now));
+  return summarize(running[0]!.sites.all, reports).trials.map(({ verdict }) => verdict);
+}
+
+function countsOf(history: History, pops: readonly SimulatedPop[]): Outcome['counts'] {
+  const { exchanges, arrivals, changes, activations, verdicts } = history;
+  const evidence = new Evidence(history);
   const sum = (metric: string) => pops.reduce((total, { metrics }) => total + metrics.sum(metric), 0);
   const withStatus = (pattern: RegExp) =>
     exchanges.filter(({ received }) => pattern.test(received?.headers.get('cache-status') ?? '')).length;
@@ -120,11 +130,14 @@ function countsOf(
     'hits by a rule': withStatus(/; hit; detail=rule/),
     'shielded requests': arrivals.filter(({ shield }) => shield !== undefined).length,
     'shielded personal responses': arrivals.filter(
-      ({ shield, request, response }) => shield !== undefined && !isStorable(request, response),
+      (one) => one.shield !== undefined && !evidence.isStorable(one),
     ).length,
     'checks of indexes': sum('index_checks_total'),
     'writes and purges': changes.length,
     'small ranges': withStatus(/detail=small-range/),
+    'safe trials': verdicts.filter((verdict) => verdict === 'safe').length,
+    'requests in an outage': arrivals.filter(({ request, at }) => hasOutage(history, request, at)).length,
+    'requests without their cookies': arrivals.filter((one) => evidence.lacksCookies(one)).length,
     refreshes: sum('edge_refreshes_total'),
     audits: sum('audits_total'),
     slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import type { Charter, Normalization, Site } from '../../../protocol/charter/charter.ts';
 import type { SiteId } from '../../../protocol/ids.ts';
 import { charterOf } from '../cluster/operator.ts';
@@ -11,6 +12,10 @@ export const NORMALIZED_HOST = 'normalized.example';
 export const BASE_PATH = '/blog';
 /** A site with the rules `Settings.editions`. */
 export const RULED_HOST = 'ruled.example';
+/** A site with a rule in trial, which gives all pages a lifetime. */
+export const TRIED_HOST = 'tried.example';
+/** A site with an origin of its own, which has `Settings.outage`. */
+export const FRAGILE_HOST = 'fragile.example';
 
 /** One-way delay across the ocean, ms. The public route to the origin is slower than the one between the PoPs. */
 export const OCEAN_MS = { pops: 60, origin: 110 };
@@ -21,7 +26,7 @@ export interface Settings {
   readonly epochMs: number;
   readonly shield: Site['shield'];
   readonly verify: NonNullable<Site['verify']>;
-  readonly prefetch: boolean;
+  readonly prefetch: Site['prefetch'];
   readonly normalise: Normalization;
   /** `http.heuristic`. */
   readonly heuristic: number;
@@ -35,6 +40,8 @@ export interface Settings {
   readonly watch: readonly string[];
   /** The rules in each version of the charter. */
   readonly editions: readonly Edition[];
+  /** When the origin of `FRAGILE_HOST` fails, ms since `History.startedAt`. Without a status, it resets connections. */
+  readonly outage: { readonly from: number; readonly to: number; readonly status: number | undefined };
 }
 
 const NO_RULE: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };
@@ -46,7 +53,7 @@ export function drawSettings(draws: SeededDraws): Settings {
     epochMs: draws.pick([3_000, 5_000]),
     shield: draws.pick(['auto', 'auto', 'auto', 'home', 'off'] as const),
     verify: draws.pick(['none', 'none', 'none', 'none', 'origin', 'two'] as const),
-    prefetch: draws.chance(0.9),
+    prefetch: draws.pick([true, true, true, true, true, undefined, undefined, undefined, undefined, false]),
     normalise: draws.pick([
       { ...NO_RULE, ignoreQuery: true },
       { ...NO_RULE, dropParameters: ['utm_*', 'ref'], sortParameters: true },
@@ -57,6 +64,11 @@ export function drawSettings(draws: SeededDraws): Settings {
     hasOcean,
     watch: draws.chance(0.7) ? ['/feed.xml', '/sitemap.xml', '/lists/*'] : [],
     editions: drawEditions(draws),
+    outage: {
+      from: draws.between(8_000, 16_000),
+      to: draws.between(20_000, 30_000),
+      status: draws.pick([undefined, undefined, 500, 503]),
+    },
   };
 }
 
@@ -67,6 +79,13 @@ export function charterFor(
   const charter = charterOf(epochMs, 1);
   const [first, second] = charter.sites as [Site, Site];
   const rules = editions[edition] ?? [];
+  const siteOf = (host: string): Site => ({
+    ...first,
+    id: host.split('.')[0] as SiteId,
+    hosts: [host],
+    secret: Uint8Array.from(hash('sha256', host, 'buffer')),
+    normalise: NO_RULE,
+  });
   const sites = [
     {
       ...first,
@@ -75,14 +94,9 @@ export function charterFor(
       ...(watch.length > 0 && { watch, watchInterval: 4_000 }),
     },
     { ...second, hosts: [NORMALIZED_HOST], origin: second.origin + BASE_PATH, normalise },
-    {
-      ...first,
-      id: 'ruled' as SiteId,
-      hosts: [RULED_HOST],
-      secret: first.secret.toReversed(),
-      normalise: NO_RULE,
-      ...(rules.length > 0 && { rules }),
-    },
+    { ...siteOf(RULED_HOST), ...(rules.length > 0 && { rules }) },
+    { ...siteOf(TRIED_HOST), trial: { rules: [{ name: 'pages', lifetime: '10m' }], positions: [0] } },
+    { ...siteOf(FRAGILE_HOST), origin: 'http://fragile-origin.example' },
   ];
   return {
     ...charter,

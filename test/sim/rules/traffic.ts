@@ -41,6 +41,7 @@ export interface SiteBuilder {
 export interface Visitor {
   /** A name that no other visitor has, for sessions and keys. */
   readonly name: string;
+  readonly address: string;
   /** Sends a request, and waits for the end of its response. */
   send(resource: Resource, options?: RequestOptions): Promise<Exchange>;
   /** Changes a resource at the origin, purges a prefix at the visitor's PoP, and waits until all PoPs have done so. */
@@ -140,6 +141,7 @@ export class Traffic {
     const program = draws.pick(PROGRAMS);
     return {
       name,
+      address: connection.address,
       send: (resource, options) =>
         this.#send(connection, resource, { ...options, headers: { ...program, ...options?.headers } }),
       publish: (...what) => this.#publish(pop, ...what),

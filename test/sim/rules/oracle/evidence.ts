@@ -5,19 +5,23 @@ import {
   EXCHANGE_ID,
   type Exchange,
   type History,
+  hasOutage,
   type Request,
   type Resource,
   type Response,
   versionOf,
 } from '../history.ts';
-import { NORMALIZED_HOST } from '../settings.ts';
-import { isPlain, lifetimeMs, normalized, unknownHeadersOf } from './http.ts';
+import { NORMALIZED_HOST, TRIED_HOST } from '../settings.ts';
+import { isPlain, isStorable, lifetimeMs, normalized, unknownHeadersOf } from './http.ts';
 
 /** Upper bound on the time in which a request or its cancellation travels through the cluster, virtual ms. */
 export const TRAVEL_MS = 1_000;
 
 /** Time after a write within which all other PoPs must follow, virtual ms. Its purge may wait for two seconds. */
 const SOON_MS = 2_000 + TRAVEL_MS;
+
+/** Time in which a PoP must notice that its origin works again, virtual ms. */
+const RECOVERY_MS = 5_000;
 
 /** Returns the time from which a PoP must not serve what was fetched before a change. */
 export const deadlineOf = ({ write, purgedAt = Number.POSITIVE_INFINITY }: Change, pop: number): number =>
@@ -84,6 +88,30 @@ export class Evidence {
   /** Returns the arrivals of a client's request. */
   arrivalsOf(exchange: Exchange): Arrival[] {
     return this.arrivalsFor(exchange.resource).filter((arrival) => this.causeOf(arrival) === exchange);
+  }
+
+  isStorable({ request, response }: Pick<Arrival, 'request' | 'response'>): boolean {
+    return isStorable(request, response, this.history.settings);
+  }
+
+  /** Whether the origin of an exchange was failing, or its PoP may not have noticed the recovery yet. */
+  meetsOutage({ request, startedAt, endedAt }: Exchange): boolean {
+    return hasOutage(this.history, request, startedAt - RECOVERY_MS, endedAt);
+  }
+
+  /** Whether a trial has repeated a request without its cookies and unknown headers, after a response that it would store. */
+  isShadowFill(arrival: Arrival): boolean {
+    const exchange = this.causeOf(arrival);
+    if (exchange?.request.host !== TRIED_HOST || exchange.received?.status !== 200) return false;
+    const lacks = (name: string) => !(name in arrival.request.headers);
+    return exchange.endedAt <= arrival.sentAt && Object.keys(exchange.request.headers).some(lacks);
+  }
+
+  /** Whether the request of a client has arrived without its cookies. */
+  lacksCookies(arrival: Arrival): boolean {
+    return (
+      !('cookie' in arrival.request.headers) && 'cookie' in (this.causeOf(arrival)?.request.headers ?? {})
+    );
   }
 
   /** Returns how long the response to an arrival may be reused, ms. */

@@ -24,31 +24,39 @@ export function directiveOf({ headers }: Response, name: string): number | undef
   return found ? Number(found[1] ?? 0) : undefined;
 }
 
-/** Whether a shared cache may store a response, and can use it later (RFC 9111 §3). */
-export function isStorable(request: Request, response: Response | undefined): response is Response {
-  if (!response || !isPlain(request)) return false;
-  const has = (name: string) => directiveOf(response, name) !== undefined;
-  if (has('no-store') || has('private')) return false;
-  // The response may renew the session of a member, whom middleware has let pass.
-  if ('set-cookie' in response.headers && 'cookie' in request.headers) return false;
-  return has('max-age') || has('s-maxage') || 'etag' in response.headers;
-}
-
-/** Returns how long a response may be served without the origin, ms. */
-export function lifetimeMs(
+/** Whether a response may be stored: nothing forbids it, and the origin or a setting allows a use without the origin. */
+export function isStorable(
   request: Request,
   response: Response | undefined,
-  { heuristic }: Settings,
-): number {
-  if (!isStorable(request, response) || directiveOf(response, 'no-cache') !== undefined) return 0;
+  settings: Settings,
+): response is Response {
+  if (!response || !isPlain(request) || response.status === 400 || 'set-cookie' in response.headers)
+    return false;
+  if (hasDirective(response, 'no-store', 'private', 'no-cache')) return false;
+  return (
+    freshMs(request, response, settings) +
+      staleMs(response, 'while-revalidate') +
+      staleMs(response, 'if-error') >
+    0
+  );
+}
+
+export const hasDirective = (response: Response, ...names: string[]): boolean =>
+  names.some((name) => directiveOf(response, name) !== undefined);
+
+function freshMs(request: Request, response: Response, { heuristic }: Settings): number {
   const seconds = directiveOf(response, 's-maxage') ?? directiveOf(response, 'max-age');
   if (seconds !== undefined) return seconds * 1000;
   return heuristic > 0 && 'last-modified' in response.headers && !hasCredential(request) ? DAY_MS : 0;
 }
 
-/** Returns how long a response may be served after its lifetime, while it is revalidated (RFC 5861), ms. */
-export const graceMs = (response: Response): number =>
-  1000 * (directiveOf(response, 'stale-while-revalidate') ?? 0);
+/** Returns how long a response may be served without the origin, ms. */
+export const lifetimeMs = (request: Request, response: Response | undefined, settings: Settings): number =>
+  isStorable(request, response, settings) ? freshMs(request, response, settings) : 0;
+
+/** Returns how long the origin lets a response be served after its lifetime (RFC 5861), ms. */
+export const staleMs = (response: Response, when: 'while-revalidate' | 'if-error'): number =>
+  hasDirective(response, 'must-revalidate') ? 0 : 1000 * (directiveOf(response, `stale-${when}`) ?? 0);
 
 export const varyOf = ({ headers }: Response): string[] => headers.vary?.toLowerCase().split(', ') ?? [];
 
@@ -68,12 +76,15 @@ export function rangeOf({ headers }: Request): { start: number; end: number } | 
 /** Applies the conditions and the range of a request to a complete response. */
 export function narrowed(response: Response, request: Request): Response {
   const { method, headers } = request;
-  const { etag } = response.headers;
-  if (response.status !== 200 || !etag || !isSafe(request)) return response;
-  if (headers['if-none-match']?.split(/, */).includes(etag))
+  const { etag = '', 'last-modified': date } = response.headers;
+  if (response.status !== 200 || !(etag || date) || !isSafe(request)) return response;
+  if (
+    headers['if-none-match']?.split(/, */).includes(etag) ??
+    (date && headers['if-modified-since'] === date)
+  )
     return { ...response, status: 304, body: Buffer.alloc(0) };
   const range = rangeOf(request);
-  if (!range || method === 'HEAD' || (headers['if-range'] ?? etag) !== etag) return response;
+  if (!range || method === 'HEAD' || ![undefined, etag, date].includes(headers['if-range'])) return response;
   const size = response.body.length;
   if (range.start >= size)
     return { status: 416, headers: { 'content-range': `bytes */${size}` }, body: Buffer.alloc(0) };

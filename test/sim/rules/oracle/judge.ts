@@ -5,6 +5,7 @@ import { once } from './once.ts';
 import { own } from './own.ts';
 import { reached } from './reached.ts';
 import { onceUnderRules, ownUnderRules, unchangedUnderRules } from './ruled.ts';
+import { trial } from './trial.ts';
 import { unchanged } from './unchanged.ts';
 import { whole } from './whole.ts';
 
@@ -14,6 +15,7 @@ const RULES: Readonly<Record<string, Rule>> = {
   Unchanged: unchanged,
   Whole: whole,
   Reached: reached,
+  'Own, in a trial': trial,
 };
 /** Own also demands that each client gets a response. */
 const RULES_UNDER_RULES: typeof RULES = {

@@ -9,11 +9,13 @@ import {
 } from '../history.ts';
 import { PLAIN_HOST } from '../settings.ts';
 import { type Evidence, type Finding, isMarked, type Rule, TRAVEL_MS } from './evidence.ts';
-import { hasCredential, isPlain, isSafe, isStorable, varyOf } from './http.ts';
+import { hasCredential, isPlain, isSafe, varyOf } from './http.ts';
 import { wastedRequests } from './waste.ts';
 
 /** Number of useless responses for a pattern of URLs after which a PoP must have stopped prefetching it. */
 const PROOFS_MAX = 8;
+/** The client that Presage states in its own requests. No allow list has this address. */
+const NOBODY = '198.51.100.1';
 
 /** A client's request reaches the origin at most once, and Presage requests only what it can store. */
 export const once: Rule = function* (evidence) {
@@ -30,18 +32,28 @@ export const once: Rule = function* (evidence) {
   yield* wastedRequests(evidence);
 };
 
-export function* repeatedRequests(evidence: Evidence): Iterable<Finding> {
+export function* repeatedRequests(
+  evidence: Evidence,
+  isStorable: (arrival: Arrival) => boolean = (arrival) => evidence.isStorable(arrival),
+): Iterable<Finding> {
   for (const exchange of evidence.history.exchanges) {
-    const [first, ...repeats] = evidence
+    const all = evidence
       .arrivalsOf(exchange)
+      .filter((one) => !evidence.isShadowFill(one))
       .filter((one) => (one.response || !isSafe(exchange.request)) && !isAuditByClient(one, evidence));
+    // The request as it came may follow one attempt without its cookies. Unchanged judges that attempt.
+    const isRestored =
+      all[1] &&
+      all[0]?.request.headers.cookie !== exchange.request.headers.cookie &&
+      all[1].request.headers.cookie === exchange.request.headers.cookie;
+    const [first, ...repeats] = all.slice(isRestored ? 1 : 0);
     const resets = evidence.arrivalsOf(exchange).filter(({ response }) => !response);
     if (!first || (repeats.length === 0 && resets.length <= 1)) continue;
     // The first response decides whether the file can be stored, and so be fetched in parts.
     const isInParts =
-      isStorable(first.request, first.response) &&
+      isStorable(first) &&
       repeats.every(({ request }) => 'range' in request.headers || 'range' in first.request.headers);
-    if (!isInParts && !(mayMeetPurge(exchange, evidence) && isStorable(first.request, first.response)))
+    if (!isInParts && !(mayMeetPurge(exchange, evidence) && isStorable(first)))
       yield { what: 'the request of a client reached the origin more than once', exchange };
   }
 }
@@ -89,7 +101,8 @@ function isWatched(
   const fits = settings.watch.some((entry) => entry.endsWith('*') && target.startsWith(entry.slice(0, -1)));
   return arrivals.some(({ at, request, response }) => {
     if (at >= before) return false;
-    if (request.target === target) return fits && (request.method === 'PUT' || isStorable(request, response));
+    if (request.target === target)
+      return fits && (request.method === 'PUT' || evidence.isStorable({ request, response }));
     return (
       response?.indexes?.some((index) => index.target === target) && isWatched(request, before, evidence)
     );
@@ -100,13 +113,11 @@ function isWatched(
 function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined {
   const { resource, pop, sentAt } = arrival;
   if (!isSafe(arrival.request)) return 'Presage made up an unsafe request';
-  const isGuess = continuesSequence(arrival, evidence);
   if (isWatched(arrival.request, sentAt, evidence)) return undefined;
-  if (!resource) return isGuess ? undefined : 'Presage requested a URL that the site does not have';
+  if (!resource) return 'Presage requested a URL that the site does not have';
   const earlier = evidence.arrivalsFor(resource).filter(({ answeredAt }) => answeredAt <= sentAt);
   const isPart = 'range' in arrival.request.headers && isAwaited(arrival, evidence);
-  const isUseful = (one: Arrival) =>
-    isPart ? isStorable(one.request, one.response) : evidence.lifetimeOf(one) > 0;
+  const isUseful = (one: Arrival) => (isPart ? evidence.isStorable(one) : evidence.lifetimeOf(one) > 0);
   const useful = earlier.findLast(isUseful);
   // A PoP knows only the responses that it has received. Errors and personal responses say nothing about the URL.
   const isProof = (one: Arrival) =>
@@ -120,9 +131,12 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     const hasLearned = proofs.some((one) => !('cookie' in one.request.headers));
     return hasLearned ? 'Presage requested a URL whose last response could not be reused' : undefined;
   }
-  const { arrivals } = evidence.history;
-  if (!isGuess && !arrivals.some(({ at, response }) => at < sentAt && response?.names?.includes(resource)))
+  const { arrivals, settings } = evidence.history;
+  const namers = arrivals.filter(({ at, response }) => at < sentAt && response?.names?.includes(resource));
+  if (namers.length === 0)
     return 'Presage requested a URL that had no reusable response, and that no content named';
+  if (!settings.prefetch && !namers.some(({ request }) => isWatched(request, sentAt, evidence)))
+    return 'Presage prefetched from the origin without permission';
   if (proofs.length > 0) return 'Presage prefetched a URL that had proved useless';
   const alike = arrivals.filter((one) => one.resource && patternOf(one.resource) === patternOf(resource));
   return alike.filter(isProof).length >= PROOFS_MAX
@@ -130,27 +144,24 @@ function whyUninvited(arrival: Arrival, evidence: Evidence): string | undefined 
     : undefined;
 }
 
-/** Whether a request is for one of the next three segments after three in a row that could be reused. */
-function continuesSequence({ request, sentAt }: Arrival, evidence: Evidence): boolean {
-  const [, folder, digits, extension] = /^(.*\/)(\d+)(\.ts)$/.exec(request.target) ?? [];
-  const wasReusable = (back: number) =>
-    evidence.history.arrivals.some(
-      (one) =>
-        one.at < sentAt &&
-        one.request.target === `${folder}${Number(digits) - back}${extension}` &&
-        evidence.lifetimeOf(one) > 0,
-    );
-  return (
-    digits !== undefined && [1, 2, 3].some((back) => [0, 1, 2].every((more) => wasReusable(back + more)))
-  );
-}
-
 const patternOf = ({ host, target }: Resource): string => host + pathOf(target).replace(/\d+/g, '0');
 
 /** Checks that the origin can tell a request that Presage has made up from that of a client. */
 function whyDisguised(arrival: Arrival, evidence: Evidence): string | undefined {
   const { headers } = arrival.request;
-  if ('x-forwarded-for' in headers) return 'a made-up request has the address of a client';
+  const address = headers['x-forwarded-for'];
+  // Slices, and the control of a spot check, keep the address and the headers of their client.
+  const client = evidence.exchangesFor(arrival.resource).find(({ id }) => id === headers[EXCHANGE_ID]);
+  const isControl =
+    client &&
+    isMarked(arrival) &&
+    evidence.arrivalsOf(client).length > 0 &&
+    arrival.sentAt <= client.endedAt + TRAVEL_MS;
+  if (client && address === client.address && (isControl || 'if-range' in headers)) return undefined;
+  const isNamed = address === undefined && isWatched(arrival.request, arrival.sentAt, evidence);
+  if (address !== NOBODY && !isNamed) return 'a made-up request has the address of a client or of the PoP';
+  if (headers.cookie ?? headers.authorization) return 'a made-up request has the credentials of a client';
+  if (/\/\/[^/]+\/./.test(headers.referer ?? '')) return 'a made-up request names the page of a client';
   if (!/presage/i.test(headers['user-agent'] ?? ''))
     return 'a made-up request has no User-Agent that names Presage';
   if (!isMarked(arrival) && !isAwaited(arrival, evidence))
@@ -171,7 +182,7 @@ function* leakedUrls(evidence: Evidence): Iterable<Finding> {
   const isInPublicText = (token: string) =>
     arrivals.some(
       ({ request, response }) =>
-        isStorable(request, response) && response.names && response.body.includes(token),
+        evidence.isStorable({ request, response }) && response?.names && response.body.includes(token),
     );
   const byToken = Map.groupBy(mentions, ({ token }) => token);
   const requested = Map.groupBy(exchanges, ({ request }) => tokensIn(request.target)[0] ?? '');
@@ -180,7 +191,7 @@ function* leakedUrls(evidence: Evidence): Iterable<Finding> {
       ({ resource }) =>
         named.has(resource) ||
         isWatched(resource, Number.POSITIVE_INFINITY, evidence) ||
-        evidence.arrivalsFor(resource).some((one) => isStorable(one.request, one.response)),
+        evidence.arrivalsFor(resource).some((one) => evidence.isStorable(one)),
     );
     if (isPublic) continue;
     const told = (byToken.get(token) ?? []).filter(({ to }) => !requests.some(({ pop }) => pop === to));

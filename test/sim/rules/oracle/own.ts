@@ -4,10 +4,10 @@ import { deadlineOf, type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import {
   accepts,
   decoded,
-  graceMs,
+  hasDirective,
   isPlain,
-  isStorable,
   narrowed,
+  staleMs,
   unknownHeadersOf,
   varyOf,
 } from './http.ts';
@@ -22,7 +22,10 @@ export const own: Rule = function* (evidence) {
     const source = evidence.sourceOf(exchange);
     // Whole and Reached judge the others.
     if (!received?.whole || !source) continue;
-    const isOwn = evidence.causeOf(source) === exchange;
+    if (received.status === evidence.history.settings.outage.status && evidence.meetsOutage(exchange))
+      continue;
+    // A client may get the response to its request without cookies only if anybody may.
+    const isOwn = evidence.causeOf(source) === exchange && !evidence.lacksCookies(source);
     const what =
       whyWrongContent(exchange, received, source, evidence) ??
       whyWrongCookie(received, evidence.expected(exchange, source.at), isOwn) ??
@@ -47,6 +50,7 @@ function whyWrongContent(
     if (other === exchange || other.startedAt > exchange.endedAt) return false;
     const response = evidence.expected(other, source.at);
     return (
+      evidence.isStorable({ request: other.request, response }) &&
       mayShare(withoutIdleHeaders(other, source.at, evidence), response, evidence.intended(exchange)) &&
       !differenceFrom(response, request, received)
     );
@@ -84,12 +88,12 @@ function differenceFrom(complete: Response, request: Request, received: ClientRe
   return field ?? (request.method === 'HEAD' || decoded(got).equals(decoded(wanted)) ? undefined : 'body');
 }
 
-/** Whether the response to `first` may be given to `second`. Headers that no cache knows count as if Vary named them. */
+/** Whether a storable response to `first` may be given to `second`. Headers that no cache knows count as if Vary named them. */
 function mayShare(first: Request, response: Response, second: Request): boolean {
   // Brackets and their escapes are one URL, unless the origin answers one of them with an error or a redirect.
   const urlOf = ({ target }: Request) =>
     response.status < 300 ? target.replaceAll('%5B', '[').replaceAll('%5D', ']') : target;
-  if (!isStorable(first, response) || !isPlain(second) || urlOf(first) !== urlOf(second)) return false;
+  if (!isPlain(second) || urlOf(first) !== urlOf(second)) return false;
   // No two clients have the same address.
   const agrees = (name: string) => name !== 'x-forwarded-for' && first.headers[name] === second.headers[name];
   // A success for everybody suits a client with further headers, but an error or a redirect could lock it out.
@@ -107,7 +111,8 @@ function whyWrongCookie(received: ClientResponse, expected: Response, isOwn: boo
 
 function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence): string | undefined {
   const { request, response } = source;
-  if (!isStorable(request, response)) return 'a client got an unstorable response to another request';
+  if (!response || !evidence.isStorable(source))
+    return 'a client got an unstorable response to another request';
   const { cookie } = request.headers;
   const isOnTrust =
     cookie !== undefined && cookie !== exchange.request.headers.cookie && !('if-range' in request.headers);
@@ -116,6 +121,7 @@ function whyNotReusable(exchange: Exchange, source: Arrival, evidence: Evidence)
     .changesOf(exchange.resource)
     .some((change) => source.at < change.at && deadlineOf(change, exchange.pop) <= exchange.startedAt);
   if (isOutdated) return 'a client got a response from before a write or a purge';
-  const expiry = source.answeredAt + evidence.lifetimeOf(source) + graceMs(response);
+  if (evidence.meetsOutage(exchange) && !hasDirective(response, 'must-revalidate')) return undefined;
+  const expiry = source.answeredAt + evidence.lifetimeOf(source) + staleMs(response, 'while-revalidate');
   return exchange.startedAt > expiry + TRAVEL_MS ? 'a client got a response that had expired' : undefined;
 }

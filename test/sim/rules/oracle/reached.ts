@@ -25,7 +25,7 @@ export const reached: Rule = function* (evidence) {
     const isRefused =
       isSafe(request) && request.body !== '' && received.status === 400 && arrivals.length === 0;
     const isBroken = arrivals.length > 0 && arrivals.every(({ response }) => !response);
-    if (!isRefused && !isBroken)
+    if (!isRefused && !isBroken && !(received.status >= 502 && evidence.meetsOutage(exchange)))
       yield { what: `a client got ${received.status} from Presage, although the origin works`, exchange };
   }
 };

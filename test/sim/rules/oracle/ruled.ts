@@ -39,6 +39,18 @@ const forEachExchange = (
     }
   };
 
+/** Whether a request has arrived without cookies, although the rules leave it some. */
+const isStripped = ({ request }: Arrival, { forwarded }: Ruling): boolean =>
+  'cookie' in forwarded.headers && !('cookie' in request.headers);
+
+/** Only `stripCookies`, or a storable response for the same resource, is a reason to try a request without its cookies. */
+function mayBeStripped({ resource, sentAt }: Arrival, ruling: Ruling, evidence: Evidence): boolean {
+  if (ruling.isBypassed || ruling.key.cookies) return false;
+  const isReason = ({ answeredAt, response }: Arrival) =>
+    answeredAt <= sentAt && response && ruling.lifetimeMs(response) !== undefined;
+  return ruling.stripsCookies || evidence.arrivalsFor(resource).some(isReason);
+}
+
 /** A client gets the response to its own request, or one that the active rules would fetch and keep for it. */
 export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
   const { received, request } = exchange;
@@ -61,7 +73,7 @@ export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
     return 'a client got another response than the origin has sent';
   if (received.headers.get('location') !== evidence.expected(exchange, source.at).headers.location)
     return 'a redirect has lost parameters, or shows the rewritten path';
-  if (evidence.causeOf(source) === exchange) return undefined;
+  if (evidence.causeOf(source) === exchange && !isStripped(source, ruling)) return undefined;
   return ruling.isBypassed
     ? 'a request that must bypass the cache got the response to another one'
     : whyNotShared(exchange, source, ruling);
@@ -76,7 +88,7 @@ function whyNotShared(
   const differs = (name: string) => fetched.headers[name] !== wanted.headers[name];
   if (source.resource?.isEndless && startedAt > source.answeredAt)
     return 'a client got a stream from before it came';
-  // A client may get the page for guests, unless the key has its cookies.
+  // A client may get the page for clients without cookies, unless the key has its cookies.
   if (differs('cookie') && (fetched.headers.cookie !== undefined || ruling.key.cookies))
     return 'a client got a response that was fetched with other cookies';
   if ('authorization' in fetched.headers) return 'a client got a response that was fetched with credentials';
@@ -116,7 +128,10 @@ export const unchangedUnderRules = forEachExchange((exchange, ruling, evidence) 
   const isSlice = 'if-range' in first.request.headers;
   const removed = isSlice ? undefined : changedPart(first.request, ruling.unreduced);
   if (!removed) return undefined;
-  const changed = changedPart(first.request, ruling.forwarded);
+  const { forwarded } = ruling;
+  const { cookie, ...headers } = forwarded.headers;
+  const isAttempt = isStripped(first, ruling) && mayBeStripped(first, ruling, evidence);
+  const changed = changedPart(first.request, isAttempt ? { ...forwarded, headers } : forwarded);
   if (changed) return `the origin did not get the ${changed} that the rules demand`;
   return isKnownUnshareable(exchange, ruling, evidence)
     ? `the origin did not get the client's ${removed}, although the URL is known to be unshareable`
@@ -163,7 +178,15 @@ function metPurge(exchange: Exchange, evidence: Evidence): boolean {
 
 /** Presage makes up only requests that follow the rules, for URLs whose responses clients could use. */
 export const onceUnderRules: Rule = function* (evidence) {
-  for (const finding of repeatedRequests(evidence)) if (!metPurge(finding.exchange!, evidence)) yield finding;
+  const isStorable = (arrival: Arrival) => {
+    const { pop, startedAt, request, address } = evidence.causeOf(arrival)!;
+    const edition = evidence.history.settings.editions[editionAt(evidence.history, pop, startedAt)]!;
+    return (
+      !!arrival.response && new Ruling(edition, request, address).lifetimeMs(arrival.response) !== undefined
+    );
+  };
+  for (const finding of repeatedRequests(evidence, isStorable))
+    if (!metPurge(finding.exchange!, evidence)) yield finding;
   yield* forbiddenShields(evidence);
   for (const arrival of evidence.history.arrivals) {
     if (evidence.causeOf(arrival)) continue;

@@ -67,6 +67,10 @@ export class Ruling {
     return this.#table('key');
   }
 
+  get stripsCookies(): boolean {
+    return this.#first('stripCookies') === true;
+  }
+
   get responseHeaders(): Table {
     return this.#table('responseHeaders');
   }
@@ -134,12 +138,13 @@ export class Ruling {
     const has = (name: string) => directiveOf(response, name) !== undefined;
     if (has('private') && !this.#ignores('no-store')) return undefined;
     if ('set-cookie' in response.headers && !this.#ignores('set-cookie')) return undefined;
-    if (!this.#ignores('lifetime') && (has('no-cache') || has('max-age')))
-      return 1_000 * (directiveOf(response, 'max-age') ?? 0);
     const byStatus = this.#table<Record<number, string>>('lifetime', (value) =>
       typeof value === 'string' ? { 200: value, 301: value } : value,
     );
-    const text = byStatus[response.status] ?? '0s';
+    const text = byStatus[response.status];
+    if (!this.#ignores('lifetime') && (has('no-cache') || has('max-age')))
+      return 1_000 * (directiveOf(response, 'max-age') ?? 0) || (text === '0s' ? 0 : undefined);
+    if (text === undefined) return undefined;
     const ms = Number.parseInt(text, 10) * UNITS_MS[text.at(-1)!]!;
     const isFallback =
       response.headers['content-type'] === 'text/html' && pathOf(this.#request.target).endsWith('.js');

@@ -1,6 +1,6 @@
 import type { Arrival, Exchange } from '../history.ts';
 import type { Evidence, Rule } from './evidence.ts';
-import { accepts, isPlain, isStorable } from './http.ts';
+import { accepts, isPlain, unknownHeadersOf } from './http.ts';
 
 /** Headers that a proxy adds. */
 const OF_PROXY = ['via', 'cdn-loop', 'x-forwarded-for', 'x-forwarded-host', 'x-forwarded-proto'];
@@ -11,11 +11,34 @@ const OF_CACHE = ['accept-encoding', 'if-none-match', 'if-modified-since'];
 export const unchanged: Rule = function* (evidence) {
   for (const arrival of evidence.history.arrivals) {
     const exchange = evidence.causeOf(arrival);
-    if (!exchange || isStorable(exchange.request, evidence.expected(exchange, arrival.at))) continue;
+    if (!exchange || evidence.isShadowFill(arrival)) continue;
+    if (evidence.lacksCookies(arrival)) {
+      const what = whyCookiesWereDue(exchange, arrival, evidence);
+      if (what) yield { what, exchange };
+      continue;
+    }
+    if (evidence.isStorable({ ...exchange, response: evidence.expected(exchange, arrival.at) })) continue;
     const changed = changedPart(exchange, arrival, evidence);
     if (changed) yield { what: `the origin did not get the client's ${changed}`, exchange };
   }
 };
+
+/** Only a storable response for the very URL is a reason to try a request without its cookies. Similar URLs are none. */
+function whyCookiesWereDue(
+  { request, address }: Exchange,
+  arrival: Arrival,
+  evidence: Evidence,
+): string | undefined {
+  const hasReason = evidence
+    .arrivalsFor(arrival.resource)
+    .some((one) => one.answeredAt <= arrival.sentAt && evidence.isStorable(one));
+  if (!hasReason) return 'a request lost its cookies, although its URL had no storable response';
+  if (!isPlain(request) || unknownHeadersOf(request).length > 0)
+    return 'a request lost its cookies, although it may have other credentials';
+  return arrival.request.headers['x-forwarded-for'] === address
+    ? undefined
+    : 'a request lost its address with its cookies';
+}
 
 function changedPart(
   exchange: Exchange,
