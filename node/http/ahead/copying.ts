@@ -73,8 +73,9 @@ export class Copying {
     const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
     if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
-    const ofClients = repeated.fieldsFor(site, name.key, options.clientHeaders);
-    const fields = this.#selecting(site, ofClients, usual ?? [], options);
+    const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
+    const ofClients = repeated.fieldsForCopy(site, name.key, isHttps, options.clientHeaders);
+    const fields = this.#selecting(isHttps, ofClients, usual ?? [], options);
     const asked = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
     // After a soft purge, revalidation avoids downloading the body again.
     const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
@@ -116,12 +117,12 @@ export class Copying {
 
   /** Returns the request fields of a copy. */
   #selecting(
-    site: Site,
+    isHttps: boolean,
     ofClients: Fields,
     usual: Fields,
     { fields = [], variant, clientHeaders }: CopyOptions,
   ): Fields {
-    const common = commonFields(site.httpsRedirect || this.#deps.scheme.isHttps);
+    const common = commonFields(isHttps);
     const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
     const negotiated = clientHeaders === undefined ? [...ofClients, ...usual] : [...usual, ...ofClients];
     if (!variant || !exact) return [...new Map([...common, ...negotiated, ...fields])];

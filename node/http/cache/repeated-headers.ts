@@ -4,7 +4,7 @@ import type { Clock } from '../../../protocol/ports/clock.ts';
 import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import { unpackClientHeaders } from '../semantics/client-headers.ts';
-import { type Fields, withoutFields } from '../semantics/fields.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
 import { type Harmless, harmlessHeaders, isSuspicious } from '../semantics/request-fields.ts';
 import type { EdgeCluster } from './cluster.ts';
 import { Majority, typeOf } from './majority.ts';
@@ -15,6 +15,8 @@ const ASK_AGAIN_MS = 5_000;
 const ASKED_MAX = 1_024;
 /** Time between two counted hits on one response, demand ms. */
 const COUNT_AGAIN_MS = 1_000;
+/** The files that origins protect from being embedded by other sites. */
+const EMBEDDED = /\.(?:avif|gif|jpe?g|png|svg|webp|mp[34]|webm)$/i;
 
 interface Deps {
   readonly clock: Clock;
@@ -85,6 +87,19 @@ export class RepeatedHeaders {
   fieldsFor(site: Site, key: string, clientHeaders?: string): Fields {
     const fields = clientHeaders === undefined ? this.#usualFor(key) : unpackClientHeaders(clientHeaders);
     return this.harmlessOf(site, key, fields);
+  }
+
+  /**
+   * Like `fieldsFor`, for a copy. A picture or a video names its own site in Referer, unless clients name another for its
+   * type. The Referer that is usual for pages, a search engine or none, would get the origin's "no hotlinks" picture.
+   */
+  fieldsForCopy(site: Site, key: string, isHttps: boolean, clientHeaders?: string): Fields {
+    const fields = this.fieldsFor(site, key, clientHeaders);
+    const type = typeOf(key);
+    const isKnown = clientHeaders !== undefined || (this.#usual.of(type) && firstOf(fields, 'referer'));
+    if (isKnown || !EMBEDDED.test(type)) return fields;
+    const referer = `${isHttps ? 'https' : 'http'}://${hostOf(key)}/`;
+    return this.harmlessOf(site, key, [...withoutFields(fields, 'referer'), ['referer', referer]]);
   }
 
   /** Removes the headers with which a client would get a response only for itself. */

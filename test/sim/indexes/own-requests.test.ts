@@ -84,6 +84,13 @@ describe('An own request asks as the clients do', () => {
     expectGermanOwnRequests();
   });
 
+  it('in the copy of a picture, which is embedded by the site and not by a search engine', async () => {
+    await start(1);
+    await read(0, '/a');
+    await copy(0, '/logo.png');
+    expect(ownRequests().map(({ headers }) => headers.get('referer'))).toEqual([`http://${HOST}/`]);
+  });
+
   it('in warming', async () => {
     await start(2);
     await keepReading([0, 1], 5);
