@@ -59,7 +59,7 @@ export class Copying {
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, copying: options };
-    const learning = repeated.learn(site, name.key);
+    const learning = options.clientHeaders === undefined && repeated.learn(site, name.key);
     // A copy from a peer should not wait for headers that only the origin needs.
     if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
     const readerOf = async (file: SlicedFile) => {
