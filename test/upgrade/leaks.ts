@@ -12,9 +12,12 @@ const VISITS: Readonly<Record<string, Record<string, string>>> = {
   '/ntlm': { authorization: 'NTLM alice' },
   '/middleware': { cookie: 'session=alice' },
   '/surrogate': { cookie: 'session=alice' },
+  '/validator': { cookie: 'session=alice' },
+  '/form': { referer: 'http://alice.test/' },
+  '/staff': { cookie: 'session=alice' },
 };
 
-/** Starts an origin with one page for each way in which releases up to 0.2.0 shared a personal page. */
+/** Starts an origin with one page for each way in which earlier releases shared a personal page. */
 async function startOrigin() {
   const signedIn = new WeakSet<Socket>();
   const server = createServer(({ url, headers, socket }, response) => {
@@ -25,6 +28,13 @@ async function startOrigin() {
       if (!signedIn.has(socket)) return send(401, { 'www-authenticate': 'NTLM' });
       return send(200, { 'cache-control': 'max-age=3600' }, SECRET);
     }
+    if (url?.startsWith('/validator'))
+      return send(headers['if-none-match'] ? 304 : 200, { etag: '"1"' }, headers.cookie && SECRET);
+    if (url?.startsWith('/form'))
+      return send(200, { 'cache-control': 'public, max-age=3600', 'set-cookie': 'token=1' }, headers.referer && SECRET);
+    // The address of the PoP is on the allow list.
+    if (url?.startsWith('/staff') && (headers.cookie || !headers['x-forwarded-for']))
+      return send(200, { 'cache-control': 'max-age=3600' }, SECRET);
     if (!headers.cookie) return send(307, { location: '/login' });
     if (url?.startsWith('/middleware'))
       return send(200, { 'cache-control': 's-maxage=31536000', 'set-cookie': 'session=alice' }, SECRET);
@@ -60,7 +70,7 @@ export async function personalPages(old: string, directory: string, report: Repo
   await until('the PoPs are connected', () => isConnected(first));
   for (const [path, headers] of Object.entries(VISITS))
     for (const query of ['?own', '?old', '?new']) {
-      await cluster.get(first, path + query, headers);
+      for (const _ of [1, 2]) await cluster.get(first, path + query, headers);
       const outcome = (await leaks(first, path + query)) ? 'leaks' : 'does not leak';
       if (query === '?own') report.step(`the old release ${outcome} ${path}`);
     }
