@@ -43,8 +43,21 @@ describe('A shield', () => {
     expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
   });
 
-  it('leaves no replica without a lifetime, which no audit could check', async () => {
-    await start();
+  it.each([
+    ['a marker', {}, [FAR, NEAR]],
+    ['a rule', { rules: [{ name: 'all', stripCookies: true }] }, [NEAR]],
+  ])('carries a request once %s has removed its cookies', async (_, site, senders) => {
+    await start(site);
+    cluster.headers = ['cookie', '_ga=1'];
+    for (const pop of senders) {
+      await cluster.get(`/a/new~${SIZE}`, FAR);
+      expect(cluster.origin).toMatchObject({ requests: 1, last: { pop } });
+    }
+    expect(await cluster.get(`/a/new~${SIZE}`, NEIGHBOR)).toMatchObject([{ source: 'peer', isWhole: true }]);
+  });
+
+  it('leaves no replica with a lifetime of zero, which no audit could check', async () => {
+    await start({ rules: [{ name: 'all', lifetime: '0s' }] });
     cluster.origin.cacheControl = 'no-cache';
     const seen = [];
     for (let request = 0; request < 3; request++) {
