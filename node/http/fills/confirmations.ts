@@ -14,8 +14,9 @@ import type { OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { codingOf } from '../semantics/fields.ts';
 import { outlives } from '../semantics/removals.ts';
-import type { Asked } from './fill.ts';
-import { repeatedRequest } from './requests.ts';
+import { variantFor } from '../semantics/variants.ts';
+import { type Asked, withoutCookies } from './fill.ts';
+import { clientRequest, repeatedRequest } from './requests.ts';
 import { rangeField } from './slices/origin-ranges.ts';
 
 // Releases up to 0.3.0 stored what the origin gave to the PoP's own address, and responses that came with a cookie. Their
@@ -49,14 +50,11 @@ export class Confirmations {
 
   /** Returns the result of the lookup once the origin has been asked. */
   async resolve(exchange: Exchange, stale: Selected): Promise<Found> {
-    const { request, resolved } = exchange;
     const { stored } = stale;
-    const isFresh = reuseOf(stale, request, this.#context.deps.demand.now()) === 'fresh';
-    const { key, key16, variant } = stored.replica;
-    const { clientHeaders } = request;
-    const asked =
-      isFresh && repeatedRequest(this.#context, resolved.site, { key, key16, variant, clientHeaders });
-    // The client's own request then replaces the response.
+    const { key16, variant } = stored.replica;
+    const isFresh = reuseOf(stale, exchange.request, this.#context.deps.demand.now()) === 'fresh';
+    const asked = isFresh && this.#requestFor(exchange, stored);
+    // An ordinary miss then replaces the response.
     if (!asked) return { why: 'stale', stale };
     const name = key16 + variant;
     if (!this.#asked.has(name))
@@ -66,6 +64,16 @@ export class Confirmations {
       );
     await this.#asked.get(name);
     return this.#cache.lookUp(exchange);
+  }
+
+  /** Returns the client's own request only if no other can select the variant, and if it could fill the cache as well. */
+  #requestFor(exchange: Exchange, stored: StoredResponse): Asked | undefined {
+    const { request, resolved } = exchange;
+    const { key, key16, variant } = stored.replica;
+    const { clientHeaders } = request;
+    const own = repeatedRequest(this.#context, resolved.site, { key, key16, variant, clientHeaders });
+    if (own || request.hasAuthorization || variantFor(request.lines, stored) !== variant) return own;
+    return withoutCookies(clientRequest(this.#context, exchange), stored.names);
   }
 
   /** Never rejects. */

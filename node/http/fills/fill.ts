@@ -222,9 +222,9 @@ export function withoutUnkeyed(request: Asked, response: Fields): Asked {
   };
 }
 
-/** Returns a request without the cookies that would keep its response from the store. */
-export function withoutCookies(request: Asked): Asked {
-  if (request.resolved.ruling.settings.key?.cookies || !hasUnkeyedCookies(request, [])) return request;
+/** Returns a request without the cookies that would keep its response from the store, under these names in Vary. */
+export function withoutCookies(request: Asked, names: readonly string[] = []): Asked {
+  if (request.resolved.ruling.settings.key?.cookies || !hasUnkeyedCookies(request, names)) return request;
   return {
     ...request,
     headers: request.headers.filter(([name]) => name !== 'cookie'),

@@ -72,8 +72,7 @@ export class Misses {
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     // The client has got the response for requests without cookies, so that is the one to renew.
-    const own = clientRequest(this.#context, exchange);
-    const asked = stale.stored.names.includes('cookie') ? own : withoutCookies(own);
+    const asked = withoutCookies(clientRequest(this.#context, exchange), stale.stored.names);
     const details = { stored: stale.stored, staleIfError: this.#context.standIns.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
     await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
