@@ -279,7 +279,8 @@ async function show(path: string, directory: string): Promise<Record<string, unk
       const { charter, terms } = openCharter(fromPem('CHARTER', text, path), cluster.operatorKey, genesis);
       const sites = charter.sites.map(({ secret: _, accessKeys, ...site }) => ({
         ...site,
-        prefetch: prefetchesFromOrigin(site),
+        prefetch: site.prefetch !== false,
+        prefetchFromOrigin: prefetchesFromOrigin(site),
         ...(accessKeys && { accessKeys: accessKeys.map(({ id }) => id) }),
       }));
       return { kind: 'charter', ...charter, hash: terms.hash, sites };

@@ -31,7 +31,11 @@ async function startOrigin() {
     if (url?.startsWith('/validator'))
       return send(headers['if-none-match'] ? 304 : 200, { etag: '"1"' }, headers.cookie && SECRET);
     if (url?.startsWith('/form'))
-      return send(200, { 'cache-control': 'public, max-age=3600', 'set-cookie': 'token=1' }, headers.referer && SECRET);
+      return send(
+        200,
+        { 'cache-control': 'public, max-age=3600', 'set-cookie': 'token=1' },
+        headers.referer && SECRET,
+      );
     // The address of the PoP is on the allow list.
     if (url?.startsWith('/staff') && (headers.cookie || !headers['x-forwarded-for']))
       return send(200, { 'cache-control': 'max-age=3600' }, SECRET);

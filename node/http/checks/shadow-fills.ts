@@ -5,7 +5,7 @@ import type { FetchTicket } from '../../../protocol/replica.ts';
 import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type Asked, withoutUnkeyed } from '../fills/fill.ts';
+import { type Asked, withoutCookies, withoutUnkeyed } from '../fills/fill.ts';
 import { clientRequest, detached } from '../fills/requests.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { endToEnd } from '../semantics/fields.ts';
@@ -152,14 +152,8 @@ function noteFetched({ records, resolved }: Tried, isAnswered: boolean): void {
 
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */
 function sharedForm(own: Asked, { headers, terms }: Judged): Asked {
-  const common = withoutUnkeyed(own, headers);
-  const { key, stripCookies } = own.resolved.ruling.settings;
-  if (key?.cookies || (terms.names.includes('cookie') && !stripCookies) || own.needsConsent) return common;
-  return {
-    ...common,
-    headers: common.headers.filter(([name]) => name !== 'cookie'),
-    lines: (name) => (name === 'cookie' ? [] : common.lines(name)),
-  };
+  const { stripCookies } = own.resolved.ruling.settings;
+  return withoutCookies(withoutUnkeyed(own, headers), stripCookies ? [] : terms.names);
 }
 
 /** Whether a client's response is also that to the `shared` form of its request. */

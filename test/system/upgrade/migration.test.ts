@@ -344,7 +344,7 @@ describe('The migration of a directory of the first release', () => {
     expect(replicas.map(({ variant }) => variant).sort()).toEqual(variants);
   });
 
-  it('revalidates a response that another PoP had purged softly, and then serves it as a hit', async () => {
+  it('fetches a response again that another PoP had purged softly, and then serves it as a hit', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());
     const config = configOf({ origin: origin.url });
@@ -362,7 +362,7 @@ describe('The migration of a directory of the first release', () => {
     const daemon = await startDaemon(config.dataDir, ['--origin', origin.url]);
     onTestFinished(async () => void (await daemon.stop()));
     const get = () => http({ url: `${daemon.ready.http}/page`, headers: { host: HOST } });
-    expect((await get()).headers['cache-status']).toMatch(/fwd=stale.*fwd-status=304/);
+    expect((await get()).headers['cache-status']).toMatch(/fwd=stale.*fwd-status=200/);
     await expect.poll(async () => (await get()).headers['cache-status']).toContain('; hit');
     expect((await get()).body).toEqual(body);
   });
