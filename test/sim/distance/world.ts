@@ -50,7 +50,7 @@ export interface Options {
   /** The PoPs that form a location, and the storage of each PoP. */
   readonly location?: { readonly pops: readonly number[]; readonly budget?: number };
   /** Receives each request, reply and gossip message, with the name of its protocol or topic. */
-  readonly sent?: (to: number, name: string, bytes: Uint8Array) => void;
+  readonly sent?: (to: number, name: string, bytes: Uint8Array, isCall: boolean) => void;
 }
 
 /** Three PoPs and an origin at fixed distances, on virtual time. */
@@ -106,12 +106,13 @@ export class DistantCluster {
       memory: { ...base.memory, history: 8 << 20 },
     };
     const reply = (name: string, bytes: Uint8Array, to: number) => {
-      sent?.(to, name, bytes);
+      sent?.(to, name, bytes, false);
       return bytes;
     };
     const request: typeof reply = (protocol, bytes, to) => {
       this.calls.set(protocol, (this.calls.get(protocol) ?? 0) + 1);
-      return reply(protocol, bytes, to);
+      sent?.(to, protocol, bytes, true);
+      return bytes;
     };
     const work = new SharedWork();
     const charter = {

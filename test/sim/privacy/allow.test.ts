@@ -4,12 +4,21 @@ import { announce } from '../../../node/rpc/methods/announce.ts';
 import { purge } from '../../../node/rpc/methods/purge.ts';
 import { purges } from '../../../node/rpc/methods/purges.ts';
 import { signal } from '../../../node/rpc/methods/signal.ts';
-import { codeOf } from '../../../protocol/errors.ts';
+import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/messages.ts';
+import { CHECKS_PROTOCOL } from '../../../protocol/checks/messages.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { RELEASE_PAGE_PROTOCOL } from '../../../protocol/release/messages.ts';
+import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
+import type { StreamProtocol } from '../../../protocol/ports/streams.ts';
+import {
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
+  RELEASES_PROTOCOL,
+} from '../../../protocol/release/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
+import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
+import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
 import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import { TRAIL_PROTOCOL } from '../../../protocol/trails/messages.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
@@ -18,7 +27,7 @@ import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
 import { showRelease, startRelease } from '../world/releases.ts';
 import { CALL, openServices } from '../world/services.ts';
 
-/** Each path, tag and body of the site contains this word. */
+/** Each path, tag and body of the site contains this word, and so does the User-Agent of its clients. */
 const SECRET = 'confidential';
 /** These PoPs are beside the origin, where they would make good shields. The last two join late. */
 const [EXCLUDED, LATE, LATE_EXCLUDED] = [3, 4, 5];
@@ -29,20 +38,28 @@ const pathOf = (name: string, size = 1_000) => `/${SECRET}/${name}~${size}`;
 const urlOf = (path: string) => `http://${STALE_HOST}${path}`;
 const POPULAR = [...'abcdef'].map((name) => pathOf(`popular/${name}`, 100_000));
 const LARGE = pathOf('large', 9_000_000);
+const SCRIPT = `${pathOf('script')}.js`;
 const JOB = jobOf(`${SECRET}/build`, 24);
 
 let cluster: DistantCluster;
 let release: string;
 const closers: (() => unknown)[] = [];
 const daemons = new Map<number, Awaited<ReturnType<typeof openServices>>>();
-/** The protocols and topics by which PoPs got any message, and one with the secret. */
+/** The protocols and topics by which PoPs got any message, a call, and a message with the secret. */
 const heard = { allowed: new Set<string>(), excluded: new Set<string>() };
+const called = { allowed: new Set<string>(), excluded: new Set<string>() };
 const told = { allowed: new Set<string>(), excluded: new Set<string>() };
+/** The names of the `QUESTIONS` to which each PoP got an answer. */
+const answered = new Map<number, string[]>();
 
-function inspect(to: number, name: string, { buffer, byteOffset, length }: Uint8Array): void {
+const hasSecret = ({ buffer, byteOffset, length }: Uint8Array): boolean =>
+  Buffer.from(buffer, byteOffset, length).includes(SECRET);
+
+function inspect(to: number, name: string, bytes: Uint8Array, isCall: boolean): void {
   const group = ALLOWED.includes(to) ? 'allowed' : 'excluded';
   heard[group].add(name);
-  if (Buffer.from(buffer, byteOffset, length).includes(SECRET)) told[group].add(name);
+  if (isCall) called[group].add(name);
+  if (hasSecret(bytes)) told[group].add(name);
 }
 
 async function open(...pops: number[]): Promise<void> {
@@ -51,8 +68,8 @@ async function open(...pops: number[]): Promise<void> {
 }
 
 const at = (pop: number) => daemons.get(pop)!;
-const key16At = (path: string) =>
-  key16Of((STALE_HOST + path) as ResourceKey, at(NEAR).sites.ofHost(STALE_HOST)!.secret);
+const site = () => at(NEAR).sites.ofHost(STALE_HOST)!;
+const key16At = (path: string) => key16Of((STALE_HOST + path) as ResourceKey, site().secret);
 const counted = (metric: string, label?: string) =>
   ALLOWED.reduce((sum, pop) => sum + cluster.pop(pop).metrics.sum(metric, label), 0);
 
@@ -102,34 +119,92 @@ async function burst(): Promise<void> {
   for (let client = 0; client < 1_200; client += 1) {
     void cluster
       .pop(FAR)
-      .request({ host: STALE_HOST, path: pathOf('burst'), address: addressIn(FAR, client) });
+      .request({
+        host: STALE_HOST,
+        path: pathOf('burst'),
+        address: addressIn(FAR, client),
+        headers: cluster.headers,
+      });
     if (client % 20 === 0) await cluster.wait(100);
   }
   await cluster.wait(3_000);
 }
 
-/** Lets the operator of a PoP look at the cluster, and the PoP request the files whose hashes it has heard. */
-async function ask(pop: number): Promise<void> {
-  const { monitor, streams } = at(pop);
-  const [holder, key16] = [cluster.pop(FAR).id, key16At(POPULAR[0]!)];
-  const site = at(pop).sites.ofHost(STALE_HOST)!.id;
-  const options = { deadlineMs: 5_000 };
+/** Gives a PoP a finding, which names a path. A real one would take thousands of hits. */
+function findSharedWrongly(): void {
+  const { edge, clock } = at(FAR);
+  const record = edge.checks.ledger.recordOf({ site: site().id, rule: '', isTrial: false });
+  const compared = { target: PAGE, network: 'office', traits: ['cookie id'], parts: ['body'] };
+  record.add(compared, 'request');
+  record.confirm(compared, 'request', clock.monotonic());
+}
+
+/** Lets the operator of a PoP look at the cluster. */
+async function look(pop: number): Promise<void> {
+  const { monitor } = at(pop);
   await cluster.finish(
     Promise.all([
       monitor.overview(),
       monitor.sites({ limit: 10, spanMs: 900_000 }),
       monitor.checks(),
-      monitor.spread(key16),
+      monitor.spread(key16At(POPULAR[0]!)),
       purges.call({}, at(pop), CALL),
-      streams
-        .call(holder, RELEASE_PAGE_PROTOCOL, { id: release, site, index: 0, revision: 0 }, options)
-        .catch(codeOf),
-      streams.call(holder, TRAIL_PROTOCOL, { site, recent: JOB.slice(0, 8).map(key16At) }, options),
-      streams.call(holder, REMOVAL_PROTOCOL, key16, options),
-      streams.call(holder, CLIENT_HEADERS_PROTOCOL, STALE_HOST, options),
-      streams.call(holder, NAME_PROTOCOL, [key16], options),
-      streams.call(holder, REPLICA_PROTOCOL, [{ key16, variant: undefined }], options),
     ]),
+  );
+}
+
+/** A call about the site, with a test of whether the reply reveals anything. */
+const question = <Request, Reply>(
+  protocol: StreamProtocol<Request, Reply>,
+  request: () => NoInfer<Request>,
+  reveals: (reply: Reply) => boolean = (reply) => hasSecret(protocol.reply.encode(reply)),
+) => ({
+  name: protocol.name,
+  isAnswered: (pop: number): Promise<boolean> =>
+    at(pop)
+      .streams.call(cluster.pop(FAR).id, protocol, request(), { deadlineMs: 5_000 })
+      .then(reveals, () => false),
+});
+
+const placeInRelease = () => ({ id: release, site: site().id, index: 0, revision: 0 });
+
+/**
+ * An excluded PoP never makes most of these calls, so its traffic cannot show a missing guard. An allowed PoP makes each
+ * one too, because an empty reply proves nothing if there was nothing to reveal.
+ */
+const QUESTIONS = [
+  question(CERTIFICATE_KEY_PROTOCOL, () => site().id, Boolean),
+  question(CHECKS_PROTOCOL, () => ({ site: null })),
+  question(CLIENT_HEADERS_PROTOCOL, () => STALE_HOST),
+  question(
+    DEMAND_PROTOCOL,
+    () => null,
+    ({ resources }) => resources.some(({ key16 }) => key16 === key16At(POPULAR[0]!)),
+  ),
+  question(NAME_PROTOCOL, () => [key16At(POPULAR[0]!)]),
+  question(ORIGIN_TIME_PROTOCOL, () => site().id, Boolean),
+  question(
+    RELEASES_PROTOCOL,
+    () => ({ id: undefined, releases: [] }),
+    ({ releases }) => releases.length > 0,
+  ),
+  question(RELEASE_FILE_PROTOCOL, placeInRelease, ({ kind }) => kind !== 'declined'),
+  question(RELEASE_PAGE_PROTOCOL, placeInRelease),
+  question(REMOVAL_PROTOCOL, () => key16At(SCRIPT), Boolean),
+  question(REPLICA_PROTOCOL, () => [{ key16: key16At(POPULAR[0]!), variant: undefined }]),
+  question(SHIELD_PROTOCOL, () => {
+    const key = (STALE_HOST + pathOf('guessed')) as ResourceKey;
+    return { id: 1_000_000, step: { key, recipe: rulingOfKey(site(), key).recipe, headers: [] } };
+  }),
+  question(TRAIL_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
+];
+
+async function ask(pop: number): Promise<void> {
+  await look(pop);
+  const replies = await cluster.finish(Promise.all(QUESTIONS.map(({ isAnswered }) => isAnswered(pop))));
+  answered.set(
+    pop,
+    QUESTIONS.filter((_, index) => replies[index]).map(({ name }) => name),
   );
 }
 
@@ -141,13 +216,13 @@ beforeAll(async () => {
     import('../../../node/monitor/overview.ts'),
     import('../../../node/monitor/spread.ts'),
   ]);
-  const site = {
+  const settings = {
     allow: ALLOWED.map((pop) => `pop-${pop}`),
     watch: [FEED],
     watchInterval: 10_000,
     certificate: 'auto' as const,
   };
-  cluster = await DistantCluster.start(site, 'on', {
+  cluster = await DistantCluster.start(settings, 'on', {
     further: 3,
     running: LATE,
     audit: 1,
@@ -155,13 +230,21 @@ beforeAll(async () => {
     location: { pops: [NEAR, EXCLUDED] },
   });
   cluster.origin.fields = [['surrogate-key', SECRET]];
+  cluster.headers = ['user-agent', SECRET];
   publish(pathOf('old'));
   await open(NEAR, FAR, NEIGHBOR, EXCLUDED);
+  findSharedWrongly();
   await serveClients();
   await foretell();
   await invalidate();
   for (const pop of [NEAR, FAR]) await build(cluster, pop, JOB);
   await burst();
+  // Such a file outlives its removal, so peers ask for it.
+  cluster.origin.cacheControl = 'max-age=3600, immutable';
+  await cluster.get(SCRIPT, FAR);
+  cluster.origin.admits = () => false;
+  await cluster.get(`/${SECRET}/gone~1000.0123abcd.js`, FAR);
+  cluster.origin.admits = () => true;
   for (const pop of [NEIGHBOR, EXCLUDED]) await ask(pop);
   // A new PoP is warmed only if the peers that it reaches first know any demand.
   cluster.pop(EXCLUDED).crash();
@@ -193,14 +276,36 @@ describe('A cluster with every feature', () => {
     );
   });
 
-  it('does not send it the key of the certificate, or ask it to fetch', () => {
-    const closed = ['certificate-key', 'claim', 'origin-time', 'release-file'];
-    expect(closed.filter((name) => heard.excluded.has(name))).toEqual([]);
+  it('answers the calls about the site only for an allowed PoP', () => {
+    expect(answered.get(NEIGHBOR)).toEqual(QUESTIONS.map(({ name }) => name));
+    expect([answered.get(EXCLUDED), answered.get(LATE_EXCLUDED)]).toEqual([[], []]);
+  });
+
+  it('reports a problem of the site to all PoPs, without its path', async () => {
+    await cluster.wait(12_000);
+    expect(JSON.stringify(at(LATE_EXCLUDED).monitor.peerProblems())).toContain('SHARED_WRONGLY');
+    expect([...told.excluded]).toEqual([]);
+  });
+
+  it('does not ask an excluded PoP to fetch, or about the site', () => {
+    const closed = [
+      'certificate-key',
+      'claim',
+      'client-headers',
+      'origin-time',
+      'release-file',
+      'removal',
+      'shield',
+    ];
+    expect(closed.filter((name) => called.allowed.has(name))).toEqual(closed);
+    expect(closed.filter((name) => called.excluded.has(name))).toEqual([]);
   });
 
   it('sends them to the allowed PoPs', () => {
     expect([...told.allowed].sort()).toEqual([
+      'checks',
       'chunk',
+      'client-headers',
       'name',
       'publication',
       'purge-log',
