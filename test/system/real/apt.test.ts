@@ -55,7 +55,6 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
       port: repository.port,
       pops: POPS.length,
       toml: 'preset = "apt"',
-      prefersPeers: true,
     });
     way = await site.visitor();
   });
@@ -102,8 +101,9 @@ describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () =>
       expect(await apt.upgrade()).toHaveLength(updated.length);
       await expect.poll(() => hitsOf(pops)).toBe(before + updated.length);
     }
-    const fetched = site.origin.requests.filter(({ target }) => target.endsWith('_5_amd64.deb'));
-    expect(fetched).toHaveLength(updated.length);
+    const fetched = async () =>
+      (await site.fetches()).filter(({ target }) => target.endsWith('_5_amd64.deb'));
+    await expect.poll(fetched).toHaveLength(updated.length);
   });
 
   it('serves all packages as hits, with matching indexes, while the repository is updated again and again', async () => {

@@ -21,7 +21,7 @@ describe.runIf(installed('ffmpeg', 'nginx'))('HLS from stock nginx on three PoPs
     mkdirSync(join(root, 'film'));
     await encodeOnDemand(stage, join(root, 'film'), { color: 'red', seconds: SEGMENTS });
     const port = await startNginx(stage, `root ${root};`);
-    site = await Site.start(stage, { port, pops: POPS.length, epoch: '2s', prefersPeers: true });
+    site = await Site.start(stage, { port, pops: POPS.length, epoch: '2s' });
   });
   afterAll(() => stage.close());
 

@@ -21,7 +21,6 @@ describe.runIf(IS_LONG && installed(...NPM_PROGRAMS))('The preset npm on three P
       port: verdaccio.port,
       pops: POPS.length,
       toml: 'preset = "npm"',
-      prefersPeers: true,
     });
     way = await site.visitor();
   });

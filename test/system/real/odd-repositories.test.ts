@@ -50,7 +50,6 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS, 'xz'))('apt behind a redire
     site = await Site.start(stage, {
       port,
       toml: `preset = "apt"\nwatchInterval = "8s"\nrules = ${rules}`,
-      prefersPeers: true,
     });
     way = await site.visitor();
   });

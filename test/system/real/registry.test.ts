@@ -42,9 +42,10 @@ describe.runIf(installed(...REGISTRY_PROGRAMS))('skopeo with a container registr
       expect(await skopeo(stage, way.host).pull('team/new:v1')).toEqual(image.hashes);
       await expect.poll(() => hitsOf(pops)).toBeGreaterThanOrEqual(before + image.blobs.length);
     }
-    const downloads = site.origin.requests.filter(
-      ({ method, target }) => method === 'GET' && target.includes('/new/blobs/sha256'),
-    );
-    expect(downloads).toHaveLength(image.blobs.length);
+    const downloads = async () =>
+      (await site.fetches()).filter(
+        ({ method, target }) => method === 'GET' && target.includes('/new/blobs/sha256'),
+      );
+    await expect.poll(downloads).toHaveLength(image.blobs.length);
   });
 });

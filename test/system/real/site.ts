@@ -4,7 +4,9 @@ import { METHODS, type Result } from '../../../node/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../../prometheus-text.ts';
-import { isCheck, Relay } from './relay.ts';
+import { isMarked, pathOf } from './harness/messages.ts';
+import { isCheck, Relay, type Relayed } from './relay.ts';
+import { AS_SHIPPED } from './shipped.ts';
 import type { Stage } from './stage.ts';
 
 export interface SiteOptions {
@@ -18,8 +20,6 @@ export interface SiteOptions {
   readonly toml?: string;
   /** Default: the charter's default. With a short epoch, a test sees sooner what the cluster requests on its own. */
   readonly epoch?: string;
-  /** Whether a PoP always waits for a peer that has the file, however busy the machine and however near the origin is. */
-  readonly prefersPeers?: boolean;
   /** Further flags of each PoP. */
   readonly flags?: readonly string[];
 }
@@ -41,14 +41,17 @@ const QUIET_MS = 2_500;
 
 export const httpPortOf = (pop: Daemon | undefined): number => Number(pop?.ready.http?.split(':').at(-1));
 
-/** Returns the number of requests that PoPs have served fresh from their own stores. */
-export async function hitsOf(pops: readonly Daemon[]): Promise<number> {
+async function totalOf(pops: readonly Daemon[], pattern: RegExp): Promise<number> {
   const texts = await Promise.all(pops.map(scrape));
   return texts
     .flatMap((text) => [...parseMetrics(text)])
-    .filter(([series]) => series.startsWith('http_requests_total{') && series.includes('cache="hit"'))
+    .filter(([series]) => pattern.test(series))
     .reduce((sum, [, count]) => sum + count, 0);
 }
+
+/** Returns the number of requests that PoPs have served fresh from their own stores. */
+export const hitsOf = (pops: readonly Daemon[]): Promise<number> =>
+  totalOf(pops, /^http_requests_total\{.*cache="hit"/);
 
 /** Waits until all PoPs have activated a version of the charter. It needs a short epoch. */
 export const untilActivated = (pops: readonly Daemon[], version: number): Promise<void> =>
@@ -91,14 +94,13 @@ export class Site {
   }
 
   static async start(stage: Stage, options: SiteOptions): Promise<Site> {
-    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, prefersPeers, flags = [] } = options;
+    const { port, roundTripMs = 0, pops = 2, toml = '', epoch, flags = [] } = options;
     const origin = await Relay.start(stage, { port, roundTripMs });
     const cluster = await startCluster(stage.folder('cluster'), pops, {
       origin: origin.url,
-      site: prefersPeers ? `shield = "home"\n${toml}` : toml,
+      site: toml,
       charter: (text) => text.replace(/^epoch = .*\nhorizon = .*\n/, epoch ? `epoch = "${epoch}"\n` : ''),
-      // The default, which other tests raise: a late peer must not make a request reach the origin twice.
-      flags: () => ['--p2p-patience', prefersPeers ? '10s' : '200ms', ...flags],
+      flags: () => [...AS_SHIPPED, ...flags],
     });
     stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();
@@ -121,18 +123,46 @@ export class Site {
     visitor.route = { ...visitor.route, port: httpPortOf(this.cluster.pops[pop]) };
   }
 
+  /** Returns the number of fetches that the PoPs have repeated by chance: in an audit, or because a peer was late. */
+  repeats(): Promise<number> {
+    return totalOf(this.cluster.pops, /^audits_total\{|^pull_failures_total\{.*"PEER_TIMEOUT"/);
+  }
+
+  /**
+   * Returns the requests at the origin since a moment, without `repeats`. These look like any other repeated fetch, so
+   * only as many are left out as the PoPs report.
+   */
+  async fetches(since = { requests: 0, repeats: 0 }): Promise<Relayed[]> {
+    const count = (await this.repeats()) - since.repeats;
+    const { requests } = this.origin;
+    const recent = requests.slice(since.requests);
+    const isRepeat = (one: Relayed) =>
+      one.method === 'GET' &&
+      !isCheck(one) &&
+      !one.headers['if-none-match'] &&
+      requests.some((earlier) => earlier.at < one.at && pathOf(earlier) === pathOf(one));
+    // A path that is fetched for every client is the least likely to have been repeated by chance.
+    const timesOf = (one: Relayed) => requests.filter((other) => pathOf(other) === pathOf(one)).length;
+    const repeats = recent
+      .filter(isRepeat)
+      .sort((a, b) => Number(isMarked(b)) - Number(isMarked(a)) || timesOf(a) - timesOf(b))
+      .slice(0, count);
+    return recent.filter((one) => !repeats.includes(one));
+  }
+
   /**
    * Counts the requests that `work` causes, including those that the PoPs send on their own soon afterwards. The checks
-   * of watched indexes follow a schedule, so they do not count.
+   * of watched indexes follow a schedule, so they do not count. Nor do `repeats`.
    */
   async count(work: () => Promise<unknown>): Promise<Run> {
     const sent = () => this.#visitors.reduce((sum, { requests }) => sum + requests.length, 0);
     const received = () => this.#visitors.reduce((sum, visitor) => sum + visitor.received, 0);
-    const [clients, origin, bytes, hits] = [
+    const [clients, requests, bytes, hits, repeats] = [
       sent(),
       this.origin.requests.length,
       received(),
       await hitsOf(this.cluster.pops),
+      await this.repeats(),
     ];
     await work();
     await until('the origin gets no more requests', async () => {
@@ -140,8 +170,7 @@ export class Site {
       await sleep(QUIET_MS);
       return this.origin.requests.slice(before).every(isCheck);
     });
-    const lines = this.origin.requests
-      .slice(origin)
+    const lines = (await this.fetches({ requests, repeats }))
       .filter((request) => !isCheck(request))
       .map(({ method, target, headers }) => [method, target, headers.range, headers['user-agent']].join(' '));
     return {

@@ -32,7 +32,7 @@ describe.runIf(installed('nginx', 'chromium'))('A static site from stock nginx o
       'assets/visit.js': 'document.cookie = "_ga=" + Math.random() + "; path=/";',
     });
     const port = await startNginx(stage, `root ${root};`);
-    site = await Site.start(stage, { port, pops: POPS.length, epoch: '2s', prefersPeers: true });
+    site = await Site.start(stage, { port, pops: POPS.length, epoch: '2s' });
   });
   afterAll(() => stage.close());
 

@@ -22,7 +22,6 @@ describe.runIf(IS_LONG && installed(...WORDPRESS_PROGRAMS, 'chromium'))(
         port: wordpress.port,
         pops: POPS.length,
         epoch: '2s',
-        prefersPeers: true,
       });
     });
     afterAll(() => stage.close());

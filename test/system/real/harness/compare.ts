@@ -4,6 +4,7 @@ import type { Result } from '../../../../node/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
 import { IS_LONG, installed } from '../../../programs.ts';
 import { Relay } from '../relay.ts';
+import { AS_SHIPPED } from '../shipped.ts';
 import { httpPortOf, untilActivated } from '../site.ts';
 import { Stage, writeFiles } from '../stage.ts';
 import { Oracle } from './oracle.ts';
@@ -68,6 +69,7 @@ class Sites {
     const cluster = await startCluster(operator.directory, 3, {
       origin: '',
       epoch: '2s',
+      flags: () => AS_SHIPPED,
       charter: (text) => {
         operator.charter = withSites(text, sites.values());
         return operator.charter;
