@@ -114,7 +114,7 @@ export class WaitLedger {
     learn(record, seen);
     const group = this.#groupOf(record, reason, path);
     noteMarker(record, group, wait, seen);
-    const software = status < 300 ? signOf(group, seen) : undefined;
+    const software = status < 300 || status === 304 ? signOf(group, seen) : undefined;
     const hasCookie = cookies !== NO_COOKIES;
     const costs = [group, ...unkeyedCosts(record, seen)];
     return {
