@@ -128,6 +128,7 @@ async function replay(
       'isApart' in setup
         ? undefined
         : await startCluster(directory(), setup.pops, {
+            exactSources: true,
             origin: url,
             epoch: '30s',
             flags: () => [...limits, ...setup.flags],

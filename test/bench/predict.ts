@@ -104,6 +104,7 @@ export async function run(_options: { json: boolean }) {
     scratch((cleanup) => cleanups.push(cleanup)),
     POPS,
     {
+      exactSources: true,
       origin: origin.url,
       flags: () => [
         ...['--clock-speed', `${SPEED}`, '--clock-offset', `${(1 - SPEED) * Date.now()}ms`],

@@ -140,6 +140,7 @@ function printRow(name: string, firsts: readonly First[]): number {
 async function measure(site: string, prefetch: boolean): Promise<number> {
   const { url, sent, server } = await serveSite(site);
   const cluster = await startCluster(temporary(), POPS, {
+    exactSources: true,
     origin: url,
     epoch: '30s',
     site: `prefetch = ${prefetch}`,

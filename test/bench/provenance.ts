@@ -71,7 +71,12 @@ export async function run(): Promise<BenchResult> {
   const origin = await startOrigin();
   const site = `secret = "${SECRET.toString('hex')}"`;
   const directory = scratch((remove) => process.once('exit', remove));
-  const cluster = await startCluster(directory, 2, { origin: origin.url, site, epoch: '10m' });
+  const cluster = await startCluster(directory, 2, {
+    exactSources: true,
+    origin: origin.url,
+    site,
+    epoch: '10m',
+  });
   const { pops } = cluster;
   const report = async (
     name: string,

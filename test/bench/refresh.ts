@@ -122,7 +122,7 @@ export async function run({ json }: { json: boolean }) {
   const directory = mkdtempSync(join(tmpdir(), 'presage-'));
   const server = await startOrigin(groups);
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const cluster = await startCluster(directory, POPS, { origin, epoch: '30s' });
+  const cluster = await startCluster(directory, POPS, { exactSources: true, origin, epoch: '30s' });
   try {
     await cluster.meshed();
     await measure(groups, [...cluster.pops]);

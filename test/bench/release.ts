@@ -14,8 +14,6 @@ export const FLAGS = {
 };
 
 const WAIT_MS = 30 * 60_000;
-/** Defaults that the daemons of tests change. */
-const DEFAULTS = ['--cluster-audit', '0.01', '--p2p-patience', '200ms'];
 
 /** Releases files to real daemons with default settings, one of which is down until the others have confirmed. */
 export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
@@ -30,7 +28,6 @@ export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
     const cluster = await startCluster(directory, pops, {
       origin: await origin.listen(),
       epoch: '30s',
-      flags: () => DEFAULTS,
     });
     cleanups.unshift(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
     await cluster.meshed();

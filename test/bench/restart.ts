@@ -121,6 +121,7 @@ export async function run(): Promise<BenchResult> {
     scratch((remove) => process.on('exit', remove)),
     POPS,
     {
+      exactSources: true,
       origin: origin.url,
       addresses: ADDRESSES,
       epoch: '30s',

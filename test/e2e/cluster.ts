@@ -26,6 +26,13 @@ export interface TestCluster {
   meshed(): Promise<void>;
 }
 
+const EXACT_SOURCES = ['--cluster-audit', '0', '--p2p-patience', '10s'];
+/**
+ * Flags of all PoPs but the first. HTTP threads add half to the processor time of a start, so these run as on a machine
+ * with two cores, and each cluster has both kinds.
+ */
+const SMALL_MACHINE = process.env.PRESAGE_HTTP_THREADS ? [] : ['--http-threads', '1'];
+
 /** Starts real daemons in the regions `r0`, `r1`, …, one each. The first is the bootstrap peer. */
 export async function startCluster(
   directory: string,
@@ -47,6 +54,11 @@ export async function startCluster(
     readonly links?: Links;
     /** The command that enters the network namespace of a PoP. Peers then connect to `addresses`. */
     readonly launcher?: (index: number) => readonly string[];
+    /**
+     * For a test that counts origin requests, or expects a response from a peer. It turns off the two defaults that ask
+     * the origin by chance: audits, and giving up on a peer that is late on a busy machine.
+     */
+    readonly exactSources?: boolean;
     /** Additional command-line flags of a PoP. */
     readonly flags?: (index: number) => readonly string[];
   },
@@ -122,6 +134,8 @@ export async function startCluster(
         ...['--config', config, '--listen', listen, ...bootstrap, ...announce],
         ...['--transfer', `${peerAddressOf(index)}:${transferPorts[index]}`],
         ...(flags.includes('--http') ? [] : ['--http', `${host}:0`]),
+        ...(index > 0 ? SMALL_MACHINE : []),
+        ...(options.exactSources ? EXACT_SOURCES : []),
         ...['--dns', `${host}:0`, ...flags],
       ],
       (pid) => pids.set(index, pid),

@@ -55,14 +55,12 @@ export async function startDaemon(
       ...(given('--http') || process.env.PRESAGE_CONFIG ? [] : ['--http', '127.0.0.1:0']),
       ...flags,
     ],
-    // Random audits, or peers that are late on a loaded machine, would change the numbers of origin requests that tests expect.
     {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],
       env: {
-        PRESAGE_CLUSTER_AUDIT: '0',
-        PRESAGE_HTTP_THREADS: '1',
-        PRESAGE_P2P_PATIENCE: '10s',
+        // Tests get the threads of a machine with three cores wherever they run. Benchmarks get those of their machine.
+        ...(process.env.VITEST && { PRESAGE_HTTP_THREADS: '2' }),
         PRESAGE_DNS_LISTEN: '127.0.0.1:0',
         ...process.env,
       },

@@ -1,7 +1,6 @@
 import { appendFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { KEYS } from '../../node/config/keys.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import type { Daemon } from '../e2e/daemon.ts';
 import { Links } from '../e2e/links.ts';
@@ -53,8 +52,6 @@ export class Pops {
     const port = await freePort();
     const flags = (pop: number) => [
       ...['--http', `${addressOf(pop)}:${port}`, '--http-tls-certificate', pem, '--http-tls-key', pem],
-      // Test daemons are otherwise more patient than real ones.
-      ...['--p2p-patience', String(KEYS['p2p.patience'].default)],
       ...['--storage-budget', `${BUDGET_MIB}MiB`, '--storage-max-object', '2MiB'],
       ...['--access-log', 'json', '--access-log-sample', '0.01'],
     ];

@@ -41,7 +41,7 @@ beforeAll(async () => {
     '--http-client-bandwidth',
     '100KiB/s',
   ];
-  cluster = await startCluster(directory, 2, { origin: origin.url, flags });
+  cluster = await startCluster(directory, 2, { exactSources: true, origin: origin.url, flags });
   pop = cluster.pops[0]!;
   await cluster.meshed();
 });

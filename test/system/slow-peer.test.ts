@@ -9,7 +9,6 @@ describe('A cluster with a frozen PoP', () => {
     onTestFinished(() => origin.close());
     const cluster = await startCluster(scratch(onTestFinished), 2, {
       origin: origin.url,
-      flags: () => ['--p2p-patience', '200ms'],
     });
     onTestFinished(async () => void (await Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL')))));
     await cluster.meshed();

@@ -37,6 +37,7 @@ let secure: Daemon;
 beforeAll(async () => {
   writeFileSync(pem, `${ONE.certificate}\n${ONE.key}`, { mode: 0o600 });
   const cluster = await startCluster(directory, 2, {
+    exactSources: true,
     origin: origin.url,
     flags: (index) => [
       ...['--metrics', targets[index] ?? '', '--traces-endpoint', collector.url, '--traces-sample', '0'],

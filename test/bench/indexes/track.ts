@@ -71,7 +71,7 @@ async function measure({ world, scenarios: names }: Errand): Promise<Row[]> {
       toml.replace(/^epoch = .*\nhorizon = .*\n/, '').replace(/\[\[sites\]\].*/s, sitesToml.join('')),
     addresses: ALL_POPS.map(addressOf),
     launcher: (pop) => ['nsenter', `--net=${network.pathOf(pop)}`],
-    flags: () => ['--p2p-patience', '200ms', '--http-threads', '1'],
+    flags: () => ['--cluster-audit', '0', '--http-threads', '1'],
   });
   await cluster.meshed();
   const { pops } = cluster;

@@ -13,6 +13,7 @@ export async function withPeer<T>(
   const { certificate, key } = await certificates(directory);
   await mkdir(join(directory, 'cluster'));
   const cluster = await startCluster(join(directory, 'cluster'), 2, {
+    exactSources: true,
     origin,
     // A long epoch prevents copies because of demand.
     epoch: '10m',

@@ -43,10 +43,13 @@ async function requestsPerHour(from: Daemon, resource: string): Promise<number> 
 
 describe('A standalone daemon', () => {
   // It takes 138 MB on an idle machine, and up to 25 MB more where the garbage collector gets little processor time.
-  it('starts with less than 200 MB of memory', async () => {
-    const status = readFileSync(`/proc/${daemon.process.pid}/status`, 'utf8');
-    const rssKiB = Number(/VmRSS:\s+(\d+)/.exec(status)?.[1]);
-    expect(rssKiB * 1024).toBeLessThan(200e6);
+  it('starts with less than 200 MB of memory, and 60 MB for each HTTP thread', async () => {
+    const residentBytes = ({ process: { pid } }: Daemon) =>
+      1024 * Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+    expect(residentBytes(daemon)).toBeLessThan(200e6 + 2 * 60e6);
+    const small = await startDaemon(scratch(onTestFinished), ['--origin', origin.url, '--http-threads', '1']);
+    onTestFinished(async () => void (await small.stop('SIGKILL')));
+    expect(residentBytes(small)).toBeLessThan(200e6);
   });
 
   it('serves health, metrics and discovery on a socket that only its owner can open', async () => {

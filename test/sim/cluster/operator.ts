@@ -73,7 +73,7 @@ export function charterOf(epochMs: number, speed: number, first: Partial<Site> =
     normalise: { dropParameters: [], sortParameters: true, ignoreQuery: false },
     allow: ['*'],
     private: false,
-    shield: 'home' as const,
+    shield: 'auto' as const,
     prefetch: true,
     cutOff,
   });

@@ -215,7 +215,12 @@ export class Scenario {
       disk,
     } = this.#drawn;
     const { verify, audit, forgeries } = this.#drawn;
-    const charter = charterOf(epochMs, speed, { verify });
+    const usual = charterOf(epochMs, speed, { verify });
+    // "home" sends each miss through a peer, which gives liars and deliberate bugs the most chances to show.
+    const usesHome = this.#options.seed % 3 === 0 || this.#options.mutation !== undefined;
+    const charter = usesHome
+      ? { ...usual, sites: usual.sites.map((site) => ({ ...site, shield: 'home' as const })) }
+      : usual;
     const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
       ...base,

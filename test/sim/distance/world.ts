@@ -102,6 +102,7 @@ export class DistantCluster {
       http: { ...base.http, ownRequests },
       mirror: { ...base.mirror, ...mirror },
       storage: { ...base.storage, budget: location?.budget ?? 256 << 20, memory: 32 << 20, objects: 10_000 },
+      // These tests count origin requests, so each one says whether it wants audits.
       cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
@@ -116,7 +117,7 @@ export class DistantCluster {
     };
     const work = new SharedWork();
     const charter = {
-      ...charterOf(SUMMARY_MS, 1, { shield: 'auto', ...site }),
+      ...charterOf(SUMMARY_MS, 1, site),
       ...(site.certificate && { acme: SIMULATED_ACME }),
     };
     this.#pops = credentialsOf(places.length, places.length, charter).map(

@@ -61,11 +61,12 @@ export class Publisher {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+      // These tests count origin requests, so each one says whether it wants audits.
       cluster: { ...base.cluster, audit },
       memory: { ...base.memory, history: 8 << 20 },
     };
     const work = new SharedWork();
-    this.pops = credentialsOf(count, count, charterOf(epochMs, 1, { shield: 'auto', ...site })).map(
+    this.pops = credentialsOf(count, count, charterOf(epochMs, 1, site)).map(
       (credentials, index) =>
         new SimulatedPop({
           index,

@@ -24,7 +24,6 @@ const CONFIG = {
   ...BASE,
   p2p: { ...BASE.p2p, bootstrap: ['simulated'] },
   storage: { ...BASE.storage, budget: 64 << 20, memory: 1 << 20, objects: 1_000 },
-  cluster: { ...BASE.cluster, audit: 0 },
   memory: { ...BASE.memory, history: 1 << 20 },
 };
 

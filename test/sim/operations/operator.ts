@@ -17,7 +17,7 @@ import type { Fleet, Machine } from './fleet.ts';
 
 export const YEAR_MS = 365 * 86_400_000;
 export const EPOCH_LENGTH_MS = 5_000;
-const FIRST_CHARTER = charterOf(EPOCH_LENGTH_MS, 1, { shield: 'off' });
+const FIRST_CHARTER = charterOf(EPOCH_LENGTH_MS, 1);
 
 interface Issued extends Founder {
   readonly key: KeyObject;

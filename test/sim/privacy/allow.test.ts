@@ -117,14 +117,12 @@ async function invalidate(): Promise<void> {
 
 async function burst(): Promise<void> {
   for (let client = 0; client < 1_200; client += 1) {
-    void cluster
-      .pop(FAR)
-      .request({
-        host: STALE_HOST,
-        path: pathOf('burst'),
-        address: addressIn(FAR, client),
-        headers: cluster.headers,
-      });
+    void cluster.pop(FAR).request({
+      host: STALE_HOST,
+      path: pathOf('burst'),
+      address: addressIn(FAR, client),
+      headers: cluster.headers,
+    });
     if (client % 20 === 0) await cluster.wait(100);
   }
   await cluster.wait(3_000);
@@ -245,6 +243,8 @@ beforeAll(async () => {
   cluster.origin.admits = () => false;
   await cluster.get(`/${SECRET}/gone~1000.0123abcd.js`, FAR);
   cluster.origin.admits = () => true;
+  // Only a PoP without clients asks for their headers on its own, and by then no excluded one is running.
+  await cluster.finish(at(NEAR).edge.core.context.deps.cluster?.usualHeaders?.(site(), STALE_HOST));
   for (const pop of [NEIGHBOR, EXCLUDED]) await ask(pop);
   // A new PoP is warmed only if the peers that it reaches first know any demand.
   cluster.pop(EXCLUDED).crash();

@@ -50,7 +50,6 @@ export class ServedCluster {
       ...base,
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
-      cluster: { ...base.cluster, audit: 0 },
       memory: { ...base.memory, history: 8 << 20 },
     };
     const shared = { config, clock, network, origin: this.origin, authority, work: new SharedWork() };

@@ -16,7 +16,7 @@ beforeAll(async () => {
   cluster = await startCluster(
     scratch((fn) => cleanups.push(fn)),
     3,
-    { origin: origin.url, site: 'warm = false\nshield = "home"' },
+    { exactSources: true, origin: origin.url, site: 'warm = false\nshield = "home"' },
   );
   await cluster.meshed();
 });

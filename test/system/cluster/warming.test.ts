@@ -84,6 +84,7 @@ describe('Warming', () => {
   it('brings purged files back through a failing origin, and fills a new PoP before DNS names it', async () => {
     const origin = await startOrigin();
     const cluster = await startCluster(scratch(onTestFinished), 3, {
+      exactSources: true,
       origin: origin.url,
       addresses: ADDRESSES,
       running: 2,

@@ -56,6 +56,7 @@ async function run(script: string): Promise<{ code: number | null; output: strin
     // A process group, which also contains the daemons that the script leaves running.
     detached: true,
     env: {
+      // The pages start several PoPs on this machine, and each would take threads for all its cores.
       PRESAGE_HTTP_THREADS: '1',
       HOME,
       PATH: `${directory}/bin:${directory}/global/bin:${PATH}`,
