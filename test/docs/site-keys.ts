@@ -20,23 +20,23 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   id: 'Name of the site. It must not change.',
   hosts: 'Host names; `"*"` stands for all names that no other site has',
   originPrice:
-    '[Price](../guides/copies.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
+    '[Price](../guides/replication.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
   zone: 'DNS zone in which Presage sends clients to PoPs; see [DNS](../guides/dns.md)',
   allow: 'Names of the PoPs that may fetch, store and copy the content',
   verify:
     '[Evidence](../guides/verifying.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
   httpsRedirect: '`true` [redirects](../guides/listeners.md#redirect-to-https) requests without TLS to HTTPS',
-  warm: '`false` keeps PoPs from [fetching purged files again](copies.md#after-a-purge-or-a-deploy) before clients request them',
+  warm: '`false` keeps PoPs from [fetching purged files again](replication.md#after-a-purge-or-a-deploy) before clients request them',
   ownAddress:
-    'The client address that Presage states in [its own requests](origin-requests.md#requests-that-presage-makes-up), by default `"198.51.100.1"`. With `false` it states none, so the origin judges the address of the PoP.',
+    'The client address that Presage states in [its own requests](origin-requests.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin judges the address of the PoP.',
   shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
   private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/private-sites.md)',
   accessKeys:
     'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
   prefetch:
-    '`true` lets PoPs [prefetch](copies.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they copy that only from each other. `false` ends these copies too, with companions and trails.',
+    '`true` lets PoPs [prefetch](replication.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they copy that only from each other. `false` ends these copies too, with companions and trails.',
   shield:
-    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [shields](misses.md#shields).',
+    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [shields](misses.md#origin-shields).',
   cutOff:
     'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
   secret:
@@ -93,7 +93,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
   follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
   authorize:
-    '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#the-origins-own-users), also for hits',
+    '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#forward-auth), also for hits',
 };
 
 const KEY: Meanings<NonNullable<Settings['key']>> = {
@@ -114,7 +114,7 @@ const CHARTER: Meanings<typeof charterTable.entries> = {
   epoch: 'Time between two plans',
   horizon: 'How far the PoPs forecast',
   committee: 'Number of PoPs that forecast each resource, in clusters of 60 or more; 0 for all',
-  hours: '[Off-peak windows and budgets](../guides/copies.md#limit-the-cost-of-traffic) by region',
+  hours: '[Off-peak windows and budgets](../guides/replication.md#limit-the-cost-of-traffic) by region',
   acme: 'The authority for [automatic certificates](../guides/certificates.md)',
   sites: 'Your [sites](#sites), each as a table `[[sites]]`',
 };

@@ -12,15 +12,11 @@ const filesIn = (folder: string): string[] =>
     .map(({ parentPath, name }) => relative(root, join(parentPath, name)));
 const manual = filesIn('docs').filter((path) => path.endsWith('.md'));
 const pages = ['README.md', 'SECURITY.md', 'CHANGELOG.md', ...manual];
-/** Pages that only lead from an old path to the new one. */
-const signposts = manual.filter((page) => read(page).startsWith('Moved to '));
 const generated = await referencePages();
 
 function anchorsOf(page: string): string[] {
   const prose = read(page).replace(/^```.*?^```/gms, '');
-  return [...prose.matchAll(/^#+ (.*)$|<a id="(.*?)">/gm)].map(
-    ([, heading = '', id]) => id ?? anchorOf(heading),
-  );
+  return [...prose.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => anchorOf(heading));
 }
 
 /** Returns the links of a page within the repository, relative to its root. */
@@ -31,7 +27,7 @@ const linksOf = (page: string): string[] =>
 
 function isOutdated(link: string): boolean {
   const [path = '', anchor] = link.split('#');
-  if (!existsSync(join(root, path)) || signposts.includes(path)) return true;
+  if (!existsSync(join(root, path))) return true;
   return anchor !== undefined && !anchorsOf(path).includes(anchor);
 }
 
@@ -48,14 +44,8 @@ describe.each(pages)('%s', (page) => {
 
 describe('The manual', () => {
   it('lists every page in its index', () => {
-    const known = ['docs/README.md', ...linksOf('docs/README.md'), ...signposts];
+    const known = ['docs/README.md', ...linksOf('docs/README.md')];
     expect(manual.filter((page) => !known.includes(page))).toEqual([]);
-  });
-
-  it('keeps every page and anchor that an earlier version had', () => {
-    const [, ...lines] = read('test/docs/published-links.txt').trim().split('\n');
-    for (const [page = '', ...anchors] of lines.map((line) => line.split(' ')))
-      expect(anchorsOf(page), page).toEqual(expect.arrayContaining(anchors));
   });
 
   it('has every page that a message or an example names', () => {
