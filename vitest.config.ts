@@ -3,13 +3,13 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Files that take long although they are small. If one started last, the other workers would be idle. */
 const SLOW =
-  /\/(real|fronts|docs|cluster|rules|agreement)\/[^/]+$|\/(demo|dashboard|install|faults|state)\.test/;
+  /\/(real|fronts|docs|cluster|rules|consensus)\/[^/]+$|\/(demo|dashboard|install|faults|state)\.test/;
 
 /** Without earlier durations, as in CI, vitest runs project after project, and judges a file by its size. */
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification) =>
-      Number(!(['system', 'sim', 'releases'].includes(project.name) && SLOW.test(moduleId)));
+      Number(!(['system', 'sim', 'compat'].includes(project.name) && SLOW.test(moduleId)));
     return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
   }
 }
@@ -21,7 +21,7 @@ const project = (name: string, testTimeout: number, isolate = true) => ({
     include: [`test/${name}/**/*.test.ts`],
     testTimeout,
     isolate,
-    setupFiles: ['unit', 'property', 'integration'].includes(name) ? ['test/property-seed.ts'] : [],
+    setupFiles: ['unit', 'property', 'integration'].includes(name) ? ['test/support/property-seed.ts'] : [],
     hookTimeout: testTimeout,
     expect: { poll: { timeout: 20_000 } },
     pool: 'forks' as const,
@@ -41,7 +41,7 @@ export default defineConfig({
       project('sim', 240_000),
       project('integration', 180_000),
       project('e2e', 300_000),
-      project('releases', 180_000),
+      project('compat', 180_000),
       project('system', 600_000),
     ],
   },

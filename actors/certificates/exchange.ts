@@ -12,11 +12,11 @@ import {
   type SiteReport,
 } from '../../protocol/certificates/messages.ts';
 import { ranking } from '../../protocol/certificates/schedule.ts';
-import { LETS_ENCRYPT } from '../../protocol/charter/acme.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
-import type { PopId, SiteId } from '../../protocol/ids.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+import { LETS_ENCRYPT } from '../../protocol/cluster/charter/acme.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId, SiteId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { Chains } from './authority.ts';

@@ -7,12 +7,12 @@ import {
   widened,
 } from '../../protocol/certificates/certificate.ts';
 import type { Failure } from '../../protocol/certificates/schedule.ts';
-import { covers } from '../../protocol/charter/acme.ts';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { SiteId } from '../../protocol/ids.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+import { covers } from '../../protocol/cluster/charter/acme.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 
 export const FORMER_MAX = 8;

@@ -1,8 +1,8 @@
 import type { SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
 import { afterFailure, type Failure, isHopeless } from '../../protocol/certificates/schedule.ts';
-import { orderedNames } from '../../protocol/charter/acme.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
-import type { SiteId } from '../../protocol/ids.ts';
+import { orderedNames } from '../../protocol/cluster/charter/acme.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { Authority, Placed } from './authority.ts';

@@ -1,7 +1,7 @@
 import type { SiteCertificate } from '../../protocol/certificates/certificate.ts';
 import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
-import { coded } from '../../protocol/errors.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import { coded } from '../../protocol/core/errors.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
 import type { Holdings } from './holdings.ts';

@@ -1,11 +1,11 @@
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import type { PlannerHandle } from '../../forecasting/planner/thread.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { Table, TableWrite } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Key16, PopId } from '../../protocol/ids.ts';
-import type { Table, TableWrite } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
 
 const SIGNALS_KEY = 'signals';
 const WINDOWS_KEY = 'windows';

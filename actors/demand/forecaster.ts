@@ -11,17 +11,17 @@ import type { PlannerHandle, PlannerThread } from '../../forecasting/planner/thr
 import type { Series } from '../../forecasting/series/series.ts';
 import type { Signal } from '../../forecasting/signals/signals.ts';
 import type { Trending } from '../../forecasting/signals/trends.ts';
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import type { Decision } from '../../protocol/decision/decision.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import type { Decision } from '../../protocol/consensus/decision/decision.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { coded, codeOf } from '../../protocol/core/errors.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import type { Events } from '../../protocol/core/ports/events.ts';
+import type { ReplicaSource } from '../../protocol/core/replica.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
-import { coded, codeOf } from '../../protocol/errors.ts';
-import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import type { Events } from '../../protocol/ports/events.ts';
-import type { ReplicaSource } from '../../protocol/replica.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { DemandArchive } from './archive.ts';
 

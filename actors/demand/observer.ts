@@ -1,3 +1,8 @@
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import type { Gossip, Verdict } from '../../protocol/core/ports/gossip.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
 import {
   type Capacities,
   fitSummary,
@@ -6,11 +11,6 @@ import {
   validateSummary,
 } from '../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../protocol/demand/window.ts';
-import type { Key16, PopId } from '../../protocol/ids.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import type { Gossip, Verdict } from '../../protocol/ports/gossip.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 

@@ -1,7 +1,7 @@
-import { OwnVotes } from '../../protocol/agreement/votes.ts';
-import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
-import type { Disk } from '../../protocol/ports/disk.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+import { OwnVotes } from '../../protocol/consensus/agreement/votes.ts';
+import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
+import type { Disk } from '../../protocol/core/ports/disk.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import { type Mark, Witness } from '../storage/witness.ts';
 
 /** Ends the key of this PoP's votes in the table `agreement`. Before it are 16 hex digits that name the chain. */

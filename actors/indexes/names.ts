@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
+import type { ResourceKey } from '../../protocol/core/ids.ts';
 import { NAMES_BYTES_MAX } from '../../protocol/demand/watch.ts';
-import type { ResourceKey } from '../../protocol/ids.ts';
 
 /** Maximum size of the names as text, bytes. */
 const TEXT_BYTES_MAX = 24 * 1024 * 1024;

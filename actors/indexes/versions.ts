@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { ResourceKey } from '../../protocol/core/ids.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import { declareLimit, exceeds, type Limit, type Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { IndexVersion } from '../../protocol/demand/watch.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { ResourceKey } from '../../protocol/ids.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import { declareLimit, exceeds, type Limit, type Metrics } from '../../protocol/ports/metrics.ts';
 
 /** Maximum size of all versions, and what each counts beyond its names, bytes. */
 const BYTES_MAX = 256 * 1024 * 1024;

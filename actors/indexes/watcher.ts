@@ -1,15 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Site } from '../../protocol/charter/charter.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
+import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
+import { rendezvous } from '../../protocol/core/math/rendezvous.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import { type Rate, TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { type Handover, mergeWatches, WATCH_PROTOCOL, type Watch } from '../../protocol/demand/watch.ts';
-import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
-import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
-import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
-import { SiteScopes } from '../../protocol/invalidation/scopes.ts';
-import { rendezvous } from '../../protocol/math/rendezvous.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey, STORED_KEY_MAX } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';
@@ -21,7 +22,6 @@ import {
   WATCH_INTERVAL_MS,
   watchingOf,
 } from '../../protocol/sites/watching.ts';
-import { type Rate, TokenBucket } from '../../protocol/token-bucket.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { IndexVersions } from './versions.ts';

@@ -1,7 +1,7 @@
-import type { PresageError } from '../../protocol/errors.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
+import type { PresageError } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 
 /** The reply that an `ask` waits for. Only the first call of `ok` or `fail` has an effect. */
 export interface Reply<R> {

@@ -1,7 +1,7 @@
-import { coded, PresageError } from '../../protocol/errors.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { ActorContext, ActorRef, Behavior, CreateBehavior, MailboxPolicy, Reply } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
 

@@ -1,5 +1,5 @@
-import { codeOf } from '../../protocol/errors.ts';
-import type { Gossip, GossipReceiver, GossipTopic } from '../../protocol/ports/gossip.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Gossip, GossipReceiver, GossipTopic } from '../../protocol/core/ports/gossip.ts';
 import type { ActorContext } from './actor.ts';
 
 /**

@@ -1,4 +1,4 @@
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { MailboxPolicy } from './actor.ts';
 
 /** A queued message. */

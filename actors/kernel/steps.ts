@@ -1,4 +1,4 @@
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { ActorContext } from './actor.ts';
 
 /**

@@ -1,4 +1,4 @@
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { KernelDeps } from './cell.ts';
 
 /** `one-for-one` restarts the failed child; `rest-for-one` also those that were started after it. */

@@ -1,4 +1,4 @@
-import type { PresageError } from '../../protocol/errors.ts';
+import type { PresageError } from '../../protocol/core/errors.ts';
 import type { ActorRef, CreateBehavior, MailboxPolicy } from './actor.ts';
 import { Cell, type KernelDeps } from './cell.ts';
 import { type Intensity, type Strategy, Supervisor } from './supervisor.ts';

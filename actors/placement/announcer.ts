@@ -1,15 +1,15 @@
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { PopId, RegionId } from '../../protocol/core/ids.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import {
   ANNOUNCEMENT_TOPIC,
   ANNOUNCEMENTS_MAX,
   type Announcement,
 } from '../../protocol/demand/announcement.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId, RegionId } from '../../protocol/ids.ts';
-import type { ReportedDemand } from '../../protocol/placement/replica-worth.ts';
-import { ANNOUNCED_S } from '../../protocol/placement/worth.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import type { Gossip } from '../../protocol/ports/gossip.ts';
+import type { ReportedDemand } from '../../protocol/placement/replica-utility.ts';
+import { ANNOUNCED_S } from '../../protocol/placement/utility.ts';
 import type { Name, Names } from '../../protocol/sites/resources.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';

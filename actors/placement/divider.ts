@@ -1,5 +1,11 @@
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import { tagOf } from '../../protocol/core/ports/entries.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
+import { sliceOf } from '../../protocol/core/slices.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
-import type { Key16, PopId } from '../../protocol/ids.ts';
 import type { Location } from '../../protocol/placement/location.ts';
 import {
   type FileUse,
@@ -11,13 +17,7 @@ import {
   USES_PER_CALL,
   type Whereabouts,
 } from '../../protocol/placement/location-messages.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import { tagOf } from '../../protocol/ports/entries.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
-import type { Replica } from '../../protocol/replica.ts';
-import { sliceOf } from '../../protocol/slices.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 

@@ -1,4 +1,4 @@
-import type { Key16, PopId } from '../../protocol/ids.ts';
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import {
   DEMAND_PROTOCOL,
   type LearnedDemand,

@@ -1,5 +1,5 @@
-import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+import type { Key16, PopId, ResourceKey } from '../../protocol/core/ids.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { NAME_PROTOCOL, NAMES_MAX } from '../../protocol/replication/messages.ts';
 
 const DEADLINE_MS = 2_000;

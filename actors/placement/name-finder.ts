@@ -1,6 +1,6 @@
-import type { Key16, PopId, ResourceKey } from '../../protocol/ids.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+import type { Key16, PopId, ResourceKey } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import { NameCalls } from './name-calls.ts';
 

@@ -1,17 +1,17 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { coded, codeOf } from '../../protocol/core/errors.ts';
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import type { Table, TableWrite } from '../../protocol/core/ports/database.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import {
   LISTINGS_MAX,
   type Listing,
   PUBLICATION_PROTOCOL,
   type Publication,
 } from '../../protocol/demand/publication.ts';
-import { coded, codeOf } from '../../protocol/errors.ts';
-import type { Key16, PopId } from '../../protocol/ids.ts';
 import { type Families, NEW_FILES_MAX, NEW_S, type NewFile } from '../../protocol/placement/families.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import type { Table, TableWrite } from '../../protocol/ports/database.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 

@@ -1,11 +1,7 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import { type Key16, key16Of, type SiteId } from '../../protocol/ids.ts';
-import { key16OfPurge, type PurgeNotice } from '../../protocol/invalidation/purge.ts';
-import { SiteScopes } from '../../protocol/invalidation/scopes.ts';
-import { SETTLE_MS } from '../../protocol/placement/warming.ts';
-import type { Replica } from '../../protocol/replica.ts';
-import { isShadowKey } from '../../protocol/sites/tried-rules.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import { type Key16, key16Of, type SiteId } from '../../protocol/core/ids.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
 import {
   fileOfHead,
   SLICE_BYTES,
@@ -13,7 +9,11 @@ import {
   sliceCount,
   sliceKey,
   sliceOf,
-} from '../../protocol/slices.ts';
+} from '../../protocol/core/slices.ts';
+import { SETTLE_MS } from '../../protocol/placement/warming.ts';
+import { key16OfPurge, type PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
+import { isShadowKey } from '../../protocol/sites/shadow-rules.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import { type Loss, type SiteProgress, SiteWarming, type SiteWarmingMessage } from './site-warming.ts';

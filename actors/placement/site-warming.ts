@@ -1,15 +1,15 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { SiteId } from '../../protocol/ids.ts';
-import { isDistress } from '../../protocol/origin-statuses.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
+import { isDistress } from '../../protocol/core/origin-statuses.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
+import type { SlicedFile } from '../../protocol/core/slices.ts';
 import { OriginPace } from '../../protocol/placement/origin-pace.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
-import type { Replica } from '../../protocol/replica.ts';
-import type { SlicedFile } from '../../protocol/slices.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
-import type { CopyResult, Pace } from './copy-queue.ts';
+import type { CopyResult, Pace } from './replication-queue.ts';
 import {
   copyFromPeers,
   holdersOf,

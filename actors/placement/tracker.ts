@@ -1,12 +1,11 @@
+import type { Key16, PopId, SiteId } from '../../protocol/core/ids.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
-import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
-import type { Audience } from '../../protocol/sites/audience.ts';
 import {
   TRAIL_KEY_MAX,
   TRAIL_PROTOCOL,
   type TrailReply,
   type TrailRequest,
-} from '../../protocol/trails/messages.ts';
+} from '../../protocol/placement/sequences/messages.ts';
 import {
   type Likely,
   NO_STRETCH,
@@ -14,7 +13,8 @@ import {
   type Step,
   type TrailSurroundings,
   Trails,
-} from '../../protocol/trails/trails.ts';
+} from '../../protocol/placement/sequences/sequences.ts';
+import type { Audience } from '../../protocol/sites/audience.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import type { NameFinderDeps } from './name-finder.ts';
 

@@ -1,7 +1,7 @@
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
 import { DEMAND_PROTOCOL, type LearnedDemand } from '../../protocol/placement/demand-transfer.ts';
+import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
 import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';

@@ -1,16 +1,16 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import type { Key16, PopId, SiteId } from '../../protocol/ids.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import type { Key16, PopId, SiteId } from '../../protocol/core/ids.ts';
+import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import { sleep as delay } from '../../protocol/core/ports/waiting.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
-import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
-import { sleep as delay } from '../../protocol/ports/waiting.ts';
-import type { Replica } from '../../protocol/replica.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
-import type { CopyResult, Fetch, Pace } from './copy-queue.ts';
+import type { CopyResult, Fetch, Pace } from './replication-queue.ts';
 
 /** How the origin has responded to a copy. */
 export interface OriginReply {

@@ -1,8 +1,8 @@
-import type { Charter } from '../../protocol/charter/charter.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import type { Certificate } from '../../protocol/cluster/membership/certificate.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
-import type { Certificate } from '../../protocol/membership/certificate.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
 import { Hysteresis } from '../../protocol/routing/health.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';

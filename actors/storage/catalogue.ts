@@ -1,15 +1,15 @@
-import type { CatalogueChange } from '../../protocol/catalogue/change.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Gossip } from '../../protocol/core/ports/gossip.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import type { CatalogueChange } from '../../protocol/replication/catalogue/change.ts';
 import {
   CatalogueExchange,
   type ExchangeEffect,
   type ExchangeInput,
   type IsAllowed,
-} from '../../protocol/catalogue/exchange.ts';
-import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/catalogue/messages.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Gossip } from '../../protocol/ports/gossip.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+} from '../../protocol/replication/catalogue/exchange.ts';
+import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/replication/catalogue/messages.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 import { MachineShell, type Performers } from '../kernel/machine.ts';

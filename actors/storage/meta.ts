@@ -1,6 +1,6 @@
-import type { Database, TableSpec } from '../../protocol/ports/database.ts';
-import { decode, encode } from '../../protocol/wire/codec.ts';
-import { uint } from '../../protocol/wire/schemas.ts';
+import type { Database, TableSpec } from '../../protocol/core/ports/database.ts';
+import { decode, encode } from '../../protocol/core/wire/codec.ts';
+import { uint } from '../../protocol/core/wire/schemas.ts';
 
 /** Numbers that a PoP must not use again after a restart. */
 export const META: TableSpec<number> = {

@@ -1,27 +1,27 @@
 import * as v from 'valibot';
-import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import { Ledger, type LedgerOptions } from '../../protocol/notices/ledger.ts';
-import {
-  MAX_NOTICE_BYTES,
-  type Notice,
-  SIGNATURE_BYTES,
-  type UnverifiedNotice,
-  unverifiedOf,
-} from '../../protocol/notices/notice.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
 import {
   type Database,
   RECOVER_MS,
   type Table,
   type TableSpec,
   type TableWrite,
-} from '../../protocol/ports/database.ts';
-import type { Disk } from '../../protocol/ports/disk.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
-import { decode, encode, type MessageSpec } from '../../protocol/wire/codec.ts';
-import { bytes, uint } from '../../protocol/wire/schemas.ts';
+} from '../../protocol/core/ports/database.ts';
+import type { Disk } from '../../protocol/core/ports/disk.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import { decode, encode, type MessageSpec } from '../../protocol/core/wire/codec.ts';
+import { bytes, uint } from '../../protocol/core/wire/schemas.ts';
+import { Ledger, type LedgerOptions } from '../../protocol/purge/notices/ledger.ts';
+import {
+  MAX_NOTICE_BYTES,
+  type Notice,
+  SIGNATURE_BYTES,
+  type UnverifiedNotice,
+  unverifiedOf,
+} from '../../protocol/purge/notices/notice.ts';
 import { Witness } from './witness.ts';
 
 /** Key of the summary, after those of all notices. */

@@ -1,25 +1,30 @@
-import { codeOf, PresageError } from '../../protocol/errors.ts';
-import type { PopId, SiteId } from '../../protocol/ids.ts';
-import { PURGE_RATES } from '../../protocol/invalidation/budget.ts';
-import type { PurgeNotice } from '../../protocol/invalidation/purge.ts';
-import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
-import type { Acknowledged } from '../../protocol/notices/acknowledgments.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId, SiteId } from '../../protocol/core/ids.ts';
+import type { Gossip } from '../../protocol/core/ports/gossip.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import { PURGE_RATES } from '../../protocol/purge/invalidation/budget.ts';
+import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
+import type { Acknowledged } from '../../protocol/purge/notices/acknowledgments.ts';
 import {
   expectReply,
   NOTICES_PROTOCOL,
   NOTICES_TOPIC,
   type NoticesCall,
   type NoticesReply,
-} from '../../protocol/notices/messages.ts';
-import { isOfKind, type Notice, type UnverifiedNotice, type Verify } from '../../protocol/notices/notice.ts';
-import { NOTICES_TICK_MS, Notices } from '../../protocol/notices/notices.ts';
-import { LedgerRepair } from '../../protocol/notices/repair.ts';
-import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/notices/steps.ts';
-import type { Gossip } from '../../protocol/ports/gossip.ts';
-import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
+} from '../../protocol/purge/notices/messages.ts';
+import {
+  isOfKind,
+  type Notice,
+  type UnverifiedNotice,
+  type Verify,
+} from '../../protocol/purge/notices/notice.ts';
+import { NOTICES_TICK_MS, Notices } from '../../protocol/purge/notices/notices.ts';
+import { LedgerRepair } from '../../protocol/purge/notices/repair.ts';
+import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/purge/notices/steps.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';

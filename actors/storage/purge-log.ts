@@ -1,15 +1,15 @@
-import type { PopId } from '../../protocol/ids.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Database, Table, TableWrite } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import {
   LOGGED_PURGE,
   type LoggedPurge,
   MAX_LISTED_BYTES,
   MAX_TARGET_LENGTH,
   type PurgeQuery,
-} from '../../protocol/invalidation/purge-log.ts';
-import type { Receipts } from '../../protocol/notices/receipts.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Database, Table, TableWrite } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+} from '../../protocol/purge/invalidation/purge-log.ts';
+import type { Receipts } from '../../protocol/purge/notices/receipts.ts';
 import { META } from './meta.ts';
 
 const KEEP_MS = 7 * 86_400_000;

@@ -1,29 +1,29 @@
-import { BriefMap } from '../../protocol/brief-map.ts';
-import { Catalogue } from '../../protocol/catalogue/catalogue.ts';
-import type { CatalogueChange, Moment } from '../../protocol/catalogue/change.ts';
-import { HeldReplica } from '../../protocol/catalogue/held-replica.ts';
-import { type VariantId, variantHash, variantId } from '../../protocol/catalogue/versions.ts';
-import { codeOf, type ErrorCode, PresageError } from '../../protocol/errors.ts';
-import type { HybridClock } from '../../protocol/hybrid-clock.ts';
-import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/ids.ts';
-import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
-import type { Estimates, SitePolicy, WorthExplanation } from '../../protocol/placement/replica-worth.ts';
-import type { Blobs } from '../../protocol/ports/blobs.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
-import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/ports/entries.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import type { Trust } from '../../protocol/provenance/trust.ts';
+import { BriefMap } from '../../protocol/core/brief-map.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
+import type { HybridClock } from '../../protocol/core/hybrid-clock.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/core/ids.ts';
+import type { Blobs } from '../../protocol/core/ports/blobs.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/core/ports/entries.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type {
   FetchedResponse,
   FetchTicket,
   Replica,
   ReplicaIndex,
   Validity,
-} from '../../protocol/replica.ts';
+} from '../../protocol/core/replica.ts';
+import type { Estimates, SitePolicy, WorthExplanation } from '../../protocol/placement/replica-utility.ts';
+import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
+import { Catalogue } from '../../protocol/replication/catalogue/catalogue.ts';
+import type { CatalogueChange, Moment } from '../../protocol/replication/catalogue/change.ts';
+import { HeldReplica } from '../../protocol/replication/catalogue/held-replica.ts';
+import { type VariantId, variantHash, variantId } from '../../protocol/replication/catalogue/versions.ts';
+import type { Trust } from '../../protocol/replication/provenance/trust.ts';
 import { nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
 import { CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
-import { WorthArchive } from './worth-archive.ts';
+import { WorthArchive } from './utility-archive.ts';
 
 /** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;

@@ -1,12 +1,12 @@
-import { key16OfVariant, type VariantId } from '../../protocol/catalogue/versions.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Key16, SiteId } from '../../protocol/ids.ts';
-import type { Blobs } from '../../protocol/ports/blobs.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Entries, ScannedBatch, ScannedEntry } from '../../protocol/ports/entries.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
-import type { Replica } from '../../protocol/replica.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Key16, SiteId } from '../../protocol/core/ids.ts';
+import type { Blobs } from '../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Entries, ScannedBatch, ScannedEntry } from '../../protocol/core/ports/entries.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
+import { key16OfVariant, type VariantId } from '../../protocol/replication/catalogue/versions.ts';
 import { replicaOf } from './tables.ts';
 
 /** Shortest time between two scrubs, real ms. */

@@ -1,6 +1,4 @@
 import * as v from 'valibot';
-import type { CatalogueWrite } from '../../protocol/catalogue/change.ts';
-import type { Version } from '../../protocol/catalogue/versions.ts';
 import {
   blobHashFromBytes,
   idBytes,
@@ -8,17 +6,23 @@ import {
   type PopId,
   type ResourceKey,
   type SiteId,
-} from '../../protocol/ids.ts';
-import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
-import type { Database, Table, TableSpec, TableWrite } from '../../protocol/ports/database.ts';
-import { type Entry, MAX_RECORD_BYTES } from '../../protocol/ports/entries.ts';
-import { packSignature, SOURCES_MAX, signatureSchema } from '../../protocol/provenance/signature.ts';
-import type { Provenance, Replica } from '../../protocol/replica.ts';
+} from '../../protocol/core/ids.ts';
+import { type Blobs, chunkHashOf } from '../../protocol/core/ports/blobs.ts';
+import type { Database, Table, TableSpec, TableWrite } from '../../protocol/core/ports/database.ts';
+import { type Entry, MAX_RECORD_BYTES } from '../../protocol/core/ports/entries.ts';
+import type { Provenance, Replica } from '../../protocol/core/replica.ts';
+import { decode, decodeOwn, encode } from '../../protocol/core/wire/codec.ts';
+import { replicaFields, replicaStatus, replicaTags } from '../../protocol/core/wire/http-metadata.ts';
+import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/core/wire/schemas.ts';
+import type { CatalogueWrite } from '../../protocol/replication/catalogue/change.ts';
+import type { Version } from '../../protocol/replication/catalogue/versions.ts';
 import { packedHeaders } from '../../protocol/replication/client-headers.ts';
-import { RECIPE_LENGTH } from '../../protocol/sites/ruling.ts';
-import { decode, decodeOwn, encode } from '../../protocol/wire/codec.ts';
-import { replicaFields, replicaStatus, replicaTags } from '../../protocol/wire/http-metadata.ts';
-import { blobHash, bytes, key16, popId, rows, text, uint } from '../../protocol/wire/schemas.ts';
+import {
+  packSignature,
+  SOURCES_MAX,
+  signatureSchema,
+} from '../../protocol/replication/provenance/signature.ts';
+import { RECIPE_LENGTH } from '../../protocol/sites/effective-rules.ts';
 
 const MAX_FENCE = 4_096;
 

@@ -1,4 +1,6 @@
-import type { PopId } from '../../protocol/ids.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import {
   type PurgeToken,
   receivedFrom,
@@ -7,9 +9,7 @@ import {
   type TokenSet,
   type TokensCall,
   type TokensReply,
-} from '../../protocol/invalidation/tokens.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+} from '../../protocol/purge/invalidation/tokens.ts';
 import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
+import type { Disk, DiskFile } from '../../protocol/core/ports/disk.ts';
 
 /** `CRC-32 (4) | mark (3 × 8)`. It fits into one sector, which a disk writes atomically. */
 const RECORD_BYTES = 28;

@@ -1,19 +1,19 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Catalogue } from '../../protocol/catalogue/catalogue.ts';
-import type { Holder } from '../../protocol/catalogue/holdings.ts';
-import { variantId } from '../../protocol/catalogue/versions.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Key16 } from '../../protocol/ids.ts';
-import type { Purge } from '../../protocol/invalidation/purge.ts';
-import type { PurgeSet } from '../../protocol/invalidation/purge-set.ts';
-import type { SiteScopes } from '../../protocol/invalidation/scopes.ts';
-import { STEM_LENGTH_MAX } from '../../protocol/invalidation/stems.ts';
-import { type Change, DUE_MAX, type Write } from '../../protocol/invalidation/writes.ts';
-import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Key16 } from '../../protocol/core/ids.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { HEAD_STATUS } from '../../protocol/core/slices.ts';
+import { TokenBucket } from '../../protocol/core/token-bucket.ts';
+import type { Purge } from '../../protocol/purge/invalidation/purge.ts';
+import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
+import type { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
+import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
+import { type Change, DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
+import type { Catalogue } from '../../protocol/replication/catalogue/catalogue.ts';
+import type { Holder } from '../../protocol/replication/catalogue/holdings.ts';
+import { variantId } from '../../protocol/replication/catalogue/versions.ts';
 import { plainSpelling } from '../../protocol/sites/spellings.ts';
-import { HEAD_STATUS } from '../../protocol/slices.ts';
-import { TokenBucket } from '../../protocol/token-bucket.ts';
 
 /** Purges for writes. They are a small part of `PURGE_RATES`, so that the operator's purges always have room. */
 const URL_RATE = { perSecond: 20, burst: 2_000 };

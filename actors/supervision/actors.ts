@@ -1,5 +1,5 @@
-import type { PresageError } from '../../protocol/errors.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { PresageError } from '../../protocol/core/errors.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
@@ -10,10 +10,10 @@ import { INTENSITY } from './intensity.ts';
 import { dividerOf } from './location.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
+import { releasesOf } from './preloads.ts';
 import { createReferences, type References } from './references.ts';
-import { releasesOf } from './releases.ts';
+import { trackerOf } from './sequences.ts';
 import { superviseStorage } from './storage.ts';
-import { trackerOf } from './trails.ts';
 
 /** The running actors. */
 export interface Actors extends References {

@@ -1,4 +1,4 @@
-import { createKeeper } from '../certificates/keeper.ts';
+import { createKeeper } from '../certificates/renewer.ts';
 import type { PopParts } from './parts.ts';
 
 /** Connects the keeper of certificates to the other parts of its PoP. */

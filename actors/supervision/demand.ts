@@ -1,20 +1,20 @@
 import type { PlannerHandle, PlannerThread } from '../../forecasting/planner/thread.ts';
 import { BurstDetector, FAST_BURSTS } from '../../forecasting/signals/bursts.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { newestReplica } from '../../protocol/replica.ts';
-import { type AgreementMachine, createAgreement } from '../demand/agreement.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { newestReplica } from '../../protocol/core/replica.ts';
+import { type AgreementMachine, createAgreement } from '../demand/consensus.ts';
 import { createForecaster } from '../demand/forecaster.ts';
 import { createObserver } from '../demand/observer.ts';
 import { createSentinel } from '../demand/sentinel.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
-import { createCopier } from '../placement/copier.ts';
+import { createCopier } from '../placement/replicator.ts';
 import { preferredKey } from '../routing/router.ts';
-import { copierDeps } from './copying.ts';
 import { INTENSITY } from './intensity.ts';
 import { type AgreementMembership, membersOf, type PopParts } from './parts.ts';
 import type { References } from './references.ts';
+import { copierDeps } from './replication.ts';
 import { warmerOf } from './warming.ts';
 
 /**

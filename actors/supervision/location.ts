@@ -1,4 +1,4 @@
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { createDivider } from '../placement/divider.ts';
 import type { PopParts } from './parts.ts';
 

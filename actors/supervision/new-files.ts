@@ -1,13 +1,13 @@
+import { key16Of } from '../../protocol/core/ids.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { sliceOf } from '../../protocol/core/slices.ts';
 import { familyOf, type Listing } from '../../protocol/demand/publication.ts';
-import { key16Of } from '../../protocol/ids.ts';
 import type { NewFile } from '../../protocol/placement/families.ts';
-import type { World } from '../../protocol/ports/world.ts';
 import { STORED_KEY_MAX } from '../../protocol/sites/key.ts';
-import { sliceOf } from '../../protocol/slices.ts';
 import { createNewFiles } from '../placement/new-files.ts';
-import { learnName } from './copying.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';
+import { learnName } from './replication.ts';
 
 /** Connects the actor for new files to the other parts of its PoP. */
 export function newFilesOf({ copier }: References, parts: PopParts, { demand }: World) {

@@ -1,5 +1,5 @@
-import type { IsAllowed } from '../../protocol/catalogue/exchange.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import type { IsAllowed } from '../../protocol/replication/catalogue/exchange.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createCatalogue } from '../storage/catalogue.ts';

@@ -1,4 +1,4 @@
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { createWarmer } from '../placement/warmer.ts';
 import type { PopParts } from './parts.ts';
 import type { References } from './references.ts';

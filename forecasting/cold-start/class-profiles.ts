@@ -1,5 +1,5 @@
+import type { RegionId } from '../../protocol/core/ids.ts';
 import type { History, RegionDemand, ResourceDemand } from '../../protocol/demand/history.ts';
-import type { RegionId } from '../../protocol/ids.ts';
 import type { DemandHistory } from '../demand/history.ts';
 import { demandHistory } from '../demand/history.ts';
 

@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import type { RegionId } from '../../protocol/core/ids.ts';
 import { fade, type ResourceDemand } from '../../protocol/demand/history.ts';
-import type { RegionId } from '../../protocol/ids.ts';
 
 /** Short enough for the shares to follow the day around the globe, ms. */
 const HALF_LIFE_MS = 3 * 3_600_000;

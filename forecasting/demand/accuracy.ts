@@ -1,5 +1,5 @@
+import type { Key16, RegionId } from '../../protocol/core/ids.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../protocol/ids.ts';
 import type { DemandForecast } from './history.ts';
 
 /** Accuracy of forecasts for one time span. */

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { type DemandRequest, endOf, type HorizonForecast, integral, type Ring } from './history.ts';
 
 /** The result of fitting models to a series. It holds until another step of the series is complete. */

@@ -1,6 +1,6 @@
+import type { Key16 } from '../../protocol/core/ids.ts';
 import type { History, RegionDemand } from '../../protocol/demand/history.ts';
 import type { RingName } from '../../protocol/demand/rings.ts';
-import type { Key16 } from '../../protocol/ids.ts';
 
 /** Counts of complete steps, oldest first, or a curve of expected counts. `start` is demand time, ms. */
 export interface Ring {

@@ -1,5 +1,5 @@
+import type { Key16, RegionId } from '../../protocol/core/ids.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../protocol/ids.ts';
 
 /** Number of recent windows. Forecasts are scored two windows later, or more if decisions are late. */
 const WINDOWS_KEPT = 6;

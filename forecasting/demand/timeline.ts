@@ -1,5 +1,5 @@
+import type { Key16, RegionId } from '../../protocol/core/ids.ts';
 import type { History, RegionDemand } from '../../protocol/demand/history.ts';
-import type { Key16, RegionId } from '../../protocol/ids.ts';
 import {
   type DemandForecast,
   type DemandHistory,

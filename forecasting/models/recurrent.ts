@@ -1,4 +1,4 @@
-import type { Random } from '../../protocol/ports/random.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
 import type { Model } from './model.ts';
 
 /** Number of hidden units. */

@@ -1,7 +1,7 @@
+import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import type { ResourceDemand } from '../../protocol/demand/history.ts';
 import { ReportedVolumes } from '../../protocol/demand/reported-volumes.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
 import type { TargetPop } from '../../protocol/placement/targets.ts';
 import { RecentDemand } from '../demand/recent.ts';
 import type { Member } from './messages.ts';

@@ -1,8 +1,8 @@
-import type { VectorRegion } from '../../protocol/decision/demand-vector.ts';
-import type { AgreementStatus, DecidedResource } from '../../protocol/decision/participant.ts';
+import type { VectorRegion } from '../../protocol/consensus/decision/demand-vector.ts';
+import type { AgreementStatus, DecidedResource } from '../../protocol/consensus/decision/participant.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
-import type { Forecast } from '../../protocol/placement/replica-worth.ts';
+import type { Forecast } from '../../protocol/placement/replica-utility.ts';
 import type { Exclusion, Targets } from '../../protocol/placement/targets.ts';
 import type { AccuracyChanges, AccuracyRow, AccuracyTally } from '../demand/accuracy.ts';
 import type { DemandForecast } from '../demand/history.ts';

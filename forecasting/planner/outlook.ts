@@ -1,8 +1,8 @@
-import { EXPECTED_MIN, type VectorRegion } from '../../protocol/decision/demand-vector.ts';
+import { EXPECTED_MIN, type VectorRegion } from '../../protocol/consensus/decision/demand-vector.ts';
+import type { Key16, RegionId } from '../../protocol/core/ids.ts';
 import { History, type RegionDemand, type ResourceDemand } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../protocol/ids.ts';
 import { ShortSeries } from '../cold-start/class-profiles.ts';
 import { RegionShares } from '../cold-start/region-shares.ts';
 import { YoungDemand } from '../cold-start/young-demand.ts';

@@ -1,23 +1,23 @@
-import type { AgreementInput } from '../../protocol/agreement/steps.ts';
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import type { LocalForecast } from '../../protocol/decision/application.ts';
-import { expectedRequests, type VectorResource } from '../../protocol/decision/demand-vector.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import type { AgreementInput } from '../../protocol/consensus/agreement/steps.ts';
+import type { LocalForecast } from '../../protocol/consensus/decision/application.ts';
+import { expectedRequests, type VectorResource } from '../../protocol/consensus/decision/demand-vector.ts';
 import {
   type AgreementSetup,
   type MachineEffect,
   type MachineVerdict,
   Participant,
-} from '../../protocol/decision/participant.ts';
-import { Plan, popsOf } from '../../protocol/decision/plan.ts';
-import type { DecidedState } from '../../protocol/decision/state.ts';
+} from '../../protocol/consensus/decision/participant.ts';
+import { Plan, popsOf } from '../../protocol/consensus/decision/plan.ts';
+import type { DecidedState } from '../../protocol/consensus/decision/state.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
+import { sizeOfClass } from '../../protocol/core/math/size-class.ts';
 import type { History, HistoryRow } from '../../protocol/demand/history.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId } from '../../protocol/ids.ts';
-import { sizeOfClass } from '../../protocol/math/size-class.ts';
-import type { Forecast } from '../../protocol/placement/replica-worth.ts';
+import type { Forecast } from '../../protocol/placement/replica-utility.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
 import { Accuracy } from '../demand/accuracy.ts';
 import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/history.ts';

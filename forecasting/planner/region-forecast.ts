@@ -1,7 +1,7 @@
-import type { ProposedRegion, ProposedResource } from '../../protocol/decision/proposal.ts';
-import type { Key16, RegionId, SiteId } from '../../protocol/ids.ts';
-import { byBytes } from '../../protocol/math/integers.ts';
-import { sizeClassOf } from '../../protocol/math/size-class.ts';
+import type { ProposedRegion, ProposedResource } from '../../protocol/consensus/decision/proposal.ts';
+import type { Key16, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import { byBytes } from '../../protocol/core/math/integers.ts';
+import { sizeClassOf } from '../../protocol/core/math/size-class.ts';
 import type { DemandForecast } from '../demand/history.ts';
 
 /** Expected requests of one region for one resource. */

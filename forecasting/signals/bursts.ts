@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { AggregateRate } from './aggregate-rate.ts';
 
 export interface BurstOptions {

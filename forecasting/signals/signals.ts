@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import type { Key16, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, RegionId, SiteId } from '../../protocol/ids.ts';
 import type { DemandForecast, DemandRequest } from '../demand/history.ts';
 import { countQuantile } from '../series/count-quantile.ts';
 import { type SignalOutcome, SourceTrust, type SourceTrustRow } from './trust.ts';

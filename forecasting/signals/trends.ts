@@ -1,7 +1,7 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { isSlice, type Key16, type PopId, type RegionId } from '../../protocol/core/ids.ts';
 import { isFamily } from '../../protocol/demand/publication.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
-import { isSlice, type Key16, type PopId, type RegionId } from '../../protocol/ids.ts';
 import type { BurstDetector } from './bursts.ts';
 
 /** A resource with rising demand in a region. */

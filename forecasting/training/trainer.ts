@@ -1,11 +1,11 @@
 import * as v from 'valibot';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
 import type { History } from '../../protocol/demand/history.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Table } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
-import type { Random } from '../../protocol/ports/random.ts';
 import { trimmed } from '../demand/history.ts';
 import { NETWORK_LEAST, seasonalForecast } from '../demand/seasonal.ts';
 import { backward, forward, newStep, normalized, PARAMETERS, type Step } from '../models/recurrent.ts';

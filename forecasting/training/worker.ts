@@ -2,7 +2,7 @@ import { setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { count } from '../demand/history.ts';
 import { freshNetwork } from '../models/recurrent.ts';
 import { EVALUATION_HOURS, evaluateNetwork, type TrainingWorker, trainNetwork } from './trainer.ts';

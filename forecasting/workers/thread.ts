@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { type Transferable, Worker } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 
 /** Space for new objects. By default, V8 lets it grow to 128 MB of resident memory in every busy thread. */
 const YOUNG_MB = 24;

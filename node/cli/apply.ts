@@ -1,22 +1,22 @@
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { TRIAL_MAX_MS, TRIAL_MIN_MS } from '../../protocol/changes/reports.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
-import { loggedRequests } from '../apply/logged-requests.ts';
-import { type Progress, type RunResult, runChange } from '../apply/run.ts';
-import { StandaloneTarget } from '../apply/standalone.ts';
-import type { Target } from '../apply/target.ts';
-import { outcomeLines, planLines, trialLines } from '../apply/text.ts';
+import { TRIAL_MAX_MS, TRIAL_MIN_MS } from '../../protocol/admin/canary/reports.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { openCharterKey } from '../cluster/charter-keys.ts';
 import { readText } from '../cluster/files.ts';
 import { openOperator } from '../cluster/issue.ts';
 import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
 import { readToml, type TomlFile } from '../config/toml.ts';
-import { LOG_FORMATS } from '../ingest/formats/names.ts';
-import type { LogFormat } from '../ingest/log-reader.ts';
+import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
+import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
+import { loggedRequests } from './apply/logged-requests.ts';
+import { type Progress, type RunResult, runChange } from './apply/run.ts';
+import { StandaloneTarget } from './apply/standalone.ts';
+import type { Target } from './apply/target.ts';
+import { outcomeLines, planLines, trialLines } from './apply/text.ts';
 import { type DaemonOptions, dataDirOf, duration } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
@@ -196,8 +196,8 @@ async function targetOf(file: string, toml: TomlFile, options: ApplyOptions, io:
     key || options.key ? openCharterKey(key ?? '', where) : await openOperator(resolve(cwd, options.dir));
   // Imported on demand, because libp2p loads slowly.
   const [{ ClusterTarget }, { connect }] = await Promise.all([
-    import('../apply/cluster.ts'),
-    import('../apply/signer.ts'),
+    import('./apply/cluster.ts'),
+    import('./apply/signer.ts'),
   ]);
   return new ClusterTarget(await connect(signer, options.via), signer, { run, file, table, on: options.on });
 }

@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { issuedPops, openOperator, standingCertificate } from '../cluster/issue.ts';
-import type { Approval } from '../joining/approval.ts';
-import { peerAddress } from '../joining/invitations.ts';
+import type { Approval } from '../p2p/joining/approval.ts';
+import { peerAddress } from '../p2p/joining/invitations.ts';
 import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,
@@ -42,7 +42,7 @@ export function approveCommand(command: Command, io: CommandIo): void {
     .option('--force', 'Approve even if another PoP has the name, and retire that PoP')
     .action(async (wanted: string[], options: ApproveOptions) => {
       // Imported on demand, because libp2p loads slowly.
-      const { Approval } = await import('../joining/approval.ts');
+      const { Approval } = await import('../p2p/joining/approval.ts');
       const approval = await Approval.open(await openOperator(options.dir), options.via);
       try {
         await (wanted.length === 0 ? list(approval, options, io) : approve(approval, wanted, options, io));

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander';
-import type { Certificate } from '../../protocol/membership/certificate.ts';
+import type { Certificate } from '../../protocol/cluster/membership/certificate.ts';
 import { type PopFields, splitAddresses } from '../cluster/issue.ts';
 import { parseRate, parseSize } from '../config/units.ts';
 import { fields, instant } from '../platform/terminal.ts';

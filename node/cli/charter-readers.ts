@@ -1,4 +1,4 @@
-import { ERRORS } from '../../protocol/errors.ts';
+import { ERRORS } from '../../protocol/core/errors.ts';
 import type { CharterFile } from '../cluster/issue.ts';
 
 /** Longest wait for the local PoP, ms. Signing must also work where none runs. */
@@ -47,7 +47,7 @@ interface Reader {
 }
 
 async function popsOf(cluster: string, dataDir: () => string): Promise<Reader[] | undefined> {
-  const { rpcClient } = await import('../rpc/client.ts');
+  const { rpcClient } = await import('../admin/rpc/client.ts');
   const client = rpcClient(dataDir());
   if ((await client.call('status', {}, { timeoutMs: ASK_MS })).cluster !== cluster) return undefined;
   const { peers } = await client.call('peers', {}, { timeoutMs: ASK_MS });

@@ -1,16 +1,16 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
-import { coded, ERRORS, type PresageError } from '../../protocol/errors.ts';
+import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts';
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
-import { LOG_FORMATS } from '../ingest/formats/names.ts';
+import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
-import { releaseCommand } from './release-command.ts';
+import { releaseCommand } from './preload-command.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -190,8 +190,8 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     .option('--keep', "Keep the directory with the PoPs' data and logs")
     .option('--verbose', 'Print more figures, and every promise')
     .option('--json', 'Print the report as JSON', false)
-    .action(async (options: import('../demo/demo.ts').DemoOptions) => {
-      const { demo } = await import('../demo/demo.ts');
+    .action(async (options: import('./demo/demo.ts').DemoOptions) => {
+      const { demo } = await import('./demo/demo.ts');
       exit(await demo(options, io));
     });
 }
@@ -273,7 +273,7 @@ function dashboardCommand(program: Command, io: CommandIo): void {
   withDaemon(program.command('dashboard').summary('Print the dashboard URL with its access token'))
     .description('Print the dashboard URL with its access token. The daemon needs `rpc.listen` (--rpc).')
     .action(async (options: DaemonOptions) => {
-      const { dashboardLink } = await import('../rpc/dashboard-link.ts');
+      const { dashboardLink } = await import('../admin/rpc/dashboard-link.ts');
       const link = await dashboardLink(dataDirOf(options, io));
       io.stdout.write(`${options.json ? jsonText({ link }) : link}\n`);
     });
@@ -307,7 +307,7 @@ function configCommand(program: Command, io: CommandIo): void {
         const { sites } = (await import('../cluster/standalone.ts')).previewCharter(explained.config);
         (await import('../../protocol/sites/warnings.ts')).siteWarnings(sites).forEach(warn);
       }
-      const { print = jsonText } = (await import('../rpc/methods/config.ts')).config;
+      const { print = jsonText } = (await import('../admin/rpc/methods/config.ts')).config;
       if (options.running) {
         await ask(io, { dataDir: explained.config.dataDir, ...(json && { json }) }, 'config', {}, print);
         return;

@@ -1,9 +1,9 @@
 import { type Command, InvalidArgumentError } from 'commander';
+import type { Call, MethodName, Result } from '../admin/rpc/methods/methods.ts';
 import { loadConfig } from '../config/config.ts';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
-import type { Call, MethodName, Result } from '../rpc/methods/methods.ts';
 
 export const DAEMON_COMMANDS = 'Commands for the running daemon:';
 
@@ -36,7 +36,7 @@ export async function ask<M extends MethodName>(
   params: Call<M>,
   print: (result: Result<M>) => string,
 ): Promise<Result<M>> {
-  const { rpcClient } = await import('../rpc/client.ts');
+  const { rpcClient } = await import('../admin/rpc/client.ts');
   const result = await rpcClient(dataDirOf(options, io)).call(method, params);
   io.stdout.write(`${options.json ? jsonText(result) : print(result)}\n`);
   return result;

@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { coded } from '../../protocol/errors.ts';
+import { coded } from '../../protocol/core/errors.ts';
 import { createCharterKey } from '../cluster/charter-keys.ts';
 import { type OperatorFiles, openOperator, revocationsOf } from '../cluster/issue.ts';
 import { CHARTER_KEY_VARIABLE } from '../config/config.ts';
-import { knownAddresses } from '../operator/addresses.ts';
+import { knownAddresses } from '../p2p/operator/addresses.ts';
 import { type CommandIo, fields, instant, jsonText, printable } from '../platform/terminal.ts';
 import { duration } from './daemon-options.ts';
 import { type ViaOptions, withVia } from './via.ts';
@@ -60,7 +60,7 @@ async function findAddresses(operator: OperatorFiles, { via }: ViaOptions) {
     return { addresses: [], warnings: ['no address of a PoP is known, so `apply` will need --via'] };
   try {
     // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('../operator/link.ts');
+    const { ClusterLink } = await import('../p2p/operator/link.ts');
     const link = await ClusterLink.open(operator, { via, guess: false });
     await link.close();
     return { addresses: link.addresses, warnings: [] };

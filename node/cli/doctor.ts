@@ -1,11 +1,11 @@
 import { Resolver } from 'node:dns/promises';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { rpcClient } from '../admin/rpc/client.ts';
 import { type Config, type Explained, loadConfig } from '../config/config.ts';
 import { flagOf } from '../config/keys.ts';
-import { type Diagnosis, diagnose, failedCheck } from '../doctor/doctor.ts';
-import { warning } from '../doctor/finding.ts';
 import { type CommandIo, jsonText, printable, table } from '../platform/terminal.ts';
-import { rpcClient } from '../rpc/client.ts';
+import { type Diagnosis, diagnose, failedCheck } from './doctor/doctor.ts';
+import { warning } from './doctor/finding.ts';
 
 export interface DoctorOptions {
   readonly resolver?: string;

@@ -1,9 +1,9 @@
 import { resolve } from 'node:path';
-import { PresageError } from '../../protocol/errors.ts';
-import type { LogEntry } from '../ingest/formats/entry.ts';
-import { type LogFormat, readLog, readLogFile } from '../ingest/log-reader.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { rpcClient } from '../admin/rpc/client.ts';
+import type { LogEntry } from '../ingest/logs/formats/entry.ts';
+import { type LogFormat, readLog, readLogFile } from '../ingest/logs/log-reader.ts';
 import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
-import { rpcClient } from '../rpc/client.ts';
 import { type DaemonOptions, dataDirOf } from './daemon-options.ts';
 
 /** Observations sent in one call. */

@@ -1,10 +1,10 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import * as v from 'valibot';
-import { PresageError } from '../../protocol/errors.ts';
-import { popName } from '../../protocol/membership/certificate.ts';
+import { popName } from '../../protocol/cluster/membership/certificate.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { openOperator, type PopFields, splitAddresses } from '../cluster/issue.ts';
-import { approveInAdvance } from '../joining/advance-approval.ts';
-import { invite, peerAddress } from '../joining/invitations.ts';
+import { approveInAdvance } from '../p2p/joining/advance-approval.ts';
+import { invite, peerAddress } from '../p2p/joining/invitations.ts';
 import { type CommandIo, instant, jsonText, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,

@@ -3,20 +3,20 @@ import { once } from 'node:events';
 import { join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
-import { PresageError } from '../../protocol/errors.ts';
 import {
   type ApprovedToken,
   isApprovedToken,
   openApprovedToken,
-} from '../../protocol/joining/approved-token.ts';
-import { checkExpiry, openToken, type Token } from '../../protocol/joining/invitation.ts';
-import { signRequest } from '../../protocol/joining/request.ts';
-import { renews } from '../../protocol/membership/certificate.ts';
-import { popIdOf } from '../../protocol/membership/pop-key.ts';
+} from '../../protocol/cluster/joining/approved-token.ts';
+import { checkExpiry, openToken, type Token } from '../../protocol/cluster/joining/invitation.ts';
+import { signRequest } from '../../protocol/cluster/joining/request.ts';
+import { renews } from '../../protocol/cluster/membership/certificate.ts';
+import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { exists, type Membership, writePrivate } from '../cluster/files.ts';
 import { type Config, loadConfig } from '../config/config.ts';
-import { peerAddress } from '../joining/invitations.ts';
-import { CONFIG_FILE, configurationFor, PopDirectory } from '../joining/pop-directory.ts';
+import { peerAddress } from '../p2p/joining/invitations.ts';
+import { CONFIG_FILE, configurationFor, PopDirectory } from '../p2p/joining/pop-directory.ts';
 import { type CommandIo, instant, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
@@ -162,7 +162,7 @@ async function joinOnRequest(
   report(`On the operator's machine, run: presage keys approve ${name}`);
 
   // Imported on demand, because libp2p loads slowly.
-  const { requestGrant } = await import('../joining/applicant.ts');
+  const { requestGrant } = await import('../p2p/joining/applicant.ts');
   const grant = await requestGrant({ token, key, request, listen: settings.p2p.listen, timeoutMs, report });
   const membership = await directory.install(grant);
   await directory.markUsed(invitation);

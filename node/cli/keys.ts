@@ -1,15 +1,15 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import { prefetchesFromOrigin } from '../../protocol/charter/charter.ts';
-import { openCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import { inspectCertificate } from '../../protocol/membership/certificate.ts';
-import { verifyFounders } from '../../protocol/membership/founders.ts';
-import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
-import { verifyMembers } from '../../protocol/membership/members.ts';
-import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { verifyRevocations } from '../../protocol/membership/revocation.ts';
-import { REVOKE_CALL } from '../../protocol/operator/calls.ts';
+import { REVOKE_CALL } from '../../protocol/admin/operator/calls.ts';
+import { prefetchesFromOrigin } from '../../protocol/cluster/charter/charter.ts';
+import { openCharter } from '../../protocol/cluster/charter/document.ts';
+import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
+import { verifyFounders } from '../../protocol/cluster/membership/founders.ts';
+import { decodeCluster, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { verifyMembers } from '../../protocol/cluster/membership/members.ts';
+import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { delegationIn } from '../cluster/charter-keys.ts';
 import { decodeCertificateFile, fromPem, readDocument, readPrivateKey, readText } from '../cluster/files.ts';
 import {

@@ -1,10 +1,10 @@
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import { quorumOf } from '../../protocol/agreement/quorum.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { Certificate } from '../../protocol/membership/certificate.ts';
-import type { RetiredPop } from '../../protocol/membership/members.ts';
+import type { Certificate } from '../../protocol/cluster/membership/certificate.ts';
+import type { RetiredPop } from '../../protocol/cluster/membership/members.ts';
+import { quorumOf } from '../../protocol/consensus/agreement/quorum.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { exists, MEMBERS_FILE, toPem } from '../cluster/files.ts';
 import {
   createPop,
@@ -14,7 +14,7 @@ import {
   openOperator,
   regionWarnings,
 } from '../cluster/issue.ts';
-import { type Reception, Reform, type SignedReform } from '../operator/reform.ts';
+import { type Reception, Reform, type SignedReform } from '../p2p/operator/reform.ts';
 import {
   type CertificateOptions,
   fieldsOf,

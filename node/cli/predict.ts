@@ -1,9 +1,9 @@
 import * as v from 'valibot';
 import { predictSeries } from '../../forecasting/series/prediction.ts';
 import { VALUES_MAX } from '../../forecasting/series/series.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
-import { parseTime } from '../ingest/formats/time.ts';
-import { linesOf } from '../ingest/lines.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
+import { parseTime } from '../ingest/logs/formats/time.ts';
+import { linesOf } from '../ingest/logs/lines.ts';
 import { systemClock } from '../platform/clock.ts';
 import { jsonText } from '../platform/terminal.ts';
 

@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { BOOTSTRAP_MAX } from '../../protocol/joining/invitation.ts';
+import { BOOTSTRAP_MAX } from '../../protocol/cluster/joining/invitation.ts';
 import { draftCertificate, fieldsIn, issuedPops, saveCertificate } from '../cluster/issue.ts';
 import { createSuccessor } from '../cluster/recovery.ts';
-import { approveInAdvance } from '../joining/advance-approval.ts';
-import { peerAddress } from '../joining/invitations.ts';
+import { approveInAdvance } from '../p2p/joining/advance-approval.ts';
+import { peerAddress } from '../p2p/joining/invitations.ts';
 import { table } from '../platform/terminal.ts';
 import { several } from './certificate-options.ts';
 import type { Common, Print } from './keys-output.ts';

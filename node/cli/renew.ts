@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { readCertificate } from '../cluster/files.ts';
 import { draftCertificate, type OperatorFiles, openOperator, regionWarnings } from '../cluster/issue.ts';
-import { guessedAddresses, knownAddresses } from '../operator/addresses.ts';
-import type { ClusterLink } from '../operator/link.ts';
-import { install, type Renewal, renewAll } from '../operator/renewal.ts';
+import { guessedAddresses, knownAddresses } from '../p2p/operator/addresses.ts';
+import type { ClusterLink } from '../p2p/operator/link.ts';
+import { install, type Renewal, renewAll } from '../p2p/operator/renewal.ts';
 import { type CommandIo, instant, jsonText, table } from '../platform/terminal.ts';
 import {
   type CertificateOptions,
@@ -116,7 +116,7 @@ async function connect(
   if (!hasAddress && !(guess && (await guessedAddresses(operator)).length > 0)) return { warnings: [] };
   try {
     // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('../operator/link.ts');
+    const { ClusterLink } = await import('../p2p/operator/link.ts');
     return { link: await ClusterLink.open(operator, { via, guess }), warnings: [] };
   } catch (error) {
     return { warnings: hasAddress ? [coded(error).message] : [] };

@@ -1,10 +1,16 @@
 import { type Argument, type Command, Option } from 'commander';
+import type { MethodView } from '../admin/rpc/methods/method.ts';
+import {
+  type Call,
+  isMethodName,
+  METHODS,
+  type MethodName,
+  type Result,
+} from '../admin/rpc/methods/methods.ts';
+import { type JsonSchema, jsonSchema } from '../admin/rpc/openrpc.ts';
 import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
-import type { MethodView } from '../rpc/methods/method.ts';
-import { type Call, isMethodName, METHODS, type MethodName, type Result } from '../rpc/methods/methods.ts';
-import { type JsonSchema, jsonSchema } from '../rpc/openrpc.ts';
 import {
   ask,
   DAEMON_COMMANDS,

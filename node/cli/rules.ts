@@ -2,12 +2,19 @@ import { generateKeyPairSync } from 'node:crypto';
 import { dirname, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import * as v from 'valibot';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import { rulesOf } from '../../protocol/sites/ruling.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { rulesOf } from '../../protocol/sites/effective-rules.ts';
+import { candidateOf, markedRules } from '../../protocol/sites/shadow-rules.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
-import { candidateOf, markedRules } from '../../protocol/sites/tried-rules.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
+import { splitUrl } from '../admin/rpc/results/names.ts';
+import {
+  type DescribedRequest,
+  explainRules,
+  REQUEST_OPTIONS,
+  REQUEST_PARAMS,
+} from '../admin/rpc/results/rules.ts';
 import { charterFromTable } from '../cluster/charter-toml.ts';
 import { readText } from '../cluster/files.ts';
 import { presetNames, presetText } from '../cluster/presets.ts';
@@ -16,13 +23,6 @@ import { inFile, inlineToml } from '../cluster/toml-issues.ts';
 import { loadConfig } from '../config/config.ts';
 import { readToml } from '../config/toml.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
-import { splitUrl } from '../rpc/results/names.ts';
-import {
-  type DescribedRequest,
-  explainRules,
-  REQUEST_OPTIONS,
-  REQUEST_PARAMS,
-} from '../rpc/results/rules.ts';
 import { repeated } from './daemon-options.ts';
 import { signedSites } from './sign.ts';
 

@@ -1,10 +1,10 @@
 import { join, resolve } from 'node:path';
-import type { AccessKey, Site } from '../../protocol/charter/charter.ts';
-import { openCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { SiteId } from '../../protocol/ids.ts';
-import { decodeCluster, genesisOf } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
+import type { AccessKey, Site } from '../../protocol/cluster/charter/charter.ts';
+import { openCharter } from '../../protocol/cluster/charter/document.ts';
+import { decodeCluster, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
 import type { SigningKey } from '../../protocol/sites/access-key.ts';
 import { canonicalHost, canonicalTarget } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';

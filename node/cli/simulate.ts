@@ -1,21 +1,21 @@
 import { writeFile } from 'node:fs/promises';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
 import { parseDuration, parseRate, parseSize } from '../config/units.ts';
-import { type LogFormat, readLogFile } from '../ingest/log-reader.ts';
+import { type LogFormat, readLogFile } from '../ingest/logs/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
 import { bytes, type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
-import { comparePolicies } from '../simulation/comparison.ts';
-import { describeLayout, type Layout, readLayout } from '../simulation/layout.ts';
-import { byLongitude } from '../simulation/longitudes.ts';
-import { referrerOf } from '../simulation/parts.ts';
-import { guessPublished, readPublished, withPublished } from '../simulation/published.ts';
-import type { ReplayOptions } from '../simulation/replay.ts';
-import { htmlReport, textReport, verdict } from '../simulation/report.ts';
-import { retiredFields } from '../simulation/retired.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../simulation/trace.ts';
+import { comparePolicies } from './simulation/comparison.ts';
+import { describeLayout, type Layout, readLayout } from './simulation/layout.ts';
+import { byLongitude } from './simulation/longitudes.ts';
+import { referrerOf } from './simulation/parts.ts';
+import { guessPublished, readPublished, withPublished } from './simulation/published.ts';
+import type { ReplayOptions } from './simulation/replay.ts';
+import { htmlReport, textReport, verdict } from './simulation/report.ts';
+import { retiredFields } from './simulation/retired.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from './simulation/trace.ts';
 
 export interface SimulateOptions {
   readonly log: readonly string[];

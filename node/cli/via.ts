@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { coded } from '../../protocol/errors.ts';
-import type { OperatorCall } from '../../protocol/operator/calls.ts';
+import type { OperatorCall } from '../../protocol/admin/operator/calls.ts';
+import { coded } from '../../protocol/core/errors.ts';
 import type { OperatorFiles } from '../cluster/issue.ts';
-import { peerAddress } from '../joining/invitations.ts';
-import { knownAddresses } from '../operator/addresses.ts';
+import { peerAddress } from '../p2p/joining/invitations.ts';
+import { knownAddresses } from '../p2p/operator/addresses.ts';
 import { several } from './certificate-options.ts';
 
 export interface ViaOptions {
@@ -38,7 +38,7 @@ export async function deliver<Request>(
   try {
     if (!via && (await knownAddresses(operator)).length === 0) return { ...undelivered, warnings: [] };
     // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('../operator/link.ts');
+    const { ClusterLink } = await import('../p2p/operator/link.ts');
     const link = await ClusterLink.open(operator, { via, guess: false });
     const answers = await link.callAll(call, request).finally(() => link.close());
     const delivered = answers.flatMap(({ pop, error }) => (error ? [] : [pop.name]));

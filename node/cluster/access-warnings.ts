@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
+import type { AccessKey, Charter, Site } from '../../protocol/cluster/charter/charter.ts';
 
 /** Returns what the operator should know about the access keys of a charter that replaces `previous`. */
 export function accessWarnings(charter: Charter, previous: Charter | undefined): string[] {

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { LETS_ENCRYPT, NAMES_MAX } from '../../protocol/charter/acme.ts';
-import type { Acme } from '../../protocol/charter/charter.ts';
-import { secretName } from '../../protocol/charter/origin-settings.ts';
-import { listOf, textLike } from '../../protocol/charter/rule-settings.ts';
+import { LETS_ENCRYPT, NAMES_MAX } from '../../protocol/cluster/charter/acme.ts';
+import type { Acme } from '../../protocol/cluster/charter/charter.ts';
+import { secretName } from '../../protocol/cluster/charter/origin-settings.ts';
+import { listOf, textLike } from '../../protocol/cluster/charter/rule-settings.ts';
 
 /** The table `[acme]`. */
 export const acmeTable = v.pipe(

@@ -1,21 +1,21 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { join } from 'node:path';
-import { coded, PresageError } from '../../protocol/errors.ts';
 import {
   DELEGATE_NAME,
   type Delegation,
   issueDelegation,
   openDelegation,
-} from '../../protocol/membership/delegation.ts';
+} from '../../protocol/cluster/membership/delegation.ts';
 import {
   type Cluster,
   decodeCluster,
   encodeCluster,
   type Genesis,
   genesisOf,
-} from '../../protocol/membership/genesis.ts';
-import { isPeerAddress } from '../../protocol/membership/peer-record.ts';
-import { popIdOf } from '../../protocol/membership/pop-key.ts';
+} from '../../protocol/cluster/membership/genesis.ts';
+import { isPeerAddress } from '../../protocol/cluster/membership/peer-record.ts';
+import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { exists, fromPem, readText, toPem, writePrivate } from './files.ts';
 
 /**

@@ -2,17 +2,22 @@ import { createPrivateKey, hkdfSync, type KeyObject } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
-import { SITES_MAX } from '../../protocol/charter/features.ts';
-import { minuteOf } from '../../protocol/charter/hours.ts';
-import { duration, listOf, readBy, textLike } from '../../protocol/charter/rule-settings.ts';
-import { NETWORKS_MAX } from '../../protocol/charter/size.ts';
-import { COMMITTEE_MAX, COMMITTEE_SIZE, EPOCH_MAX_MS, EPOCH_MIN_MS } from '../../protocol/charter/terms.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
-import type { RegionId } from '../../protocol/ids.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { parseNetwork } from '../../protocol/networks.ts';
+import type { AccessKey, Charter, Site } from '../../protocol/cluster/charter/charter.ts';
+import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
+import { minuteOf } from '../../protocol/cluster/charter/hours.ts';
+import { duration, listOf, readBy, textLike } from '../../protocol/cluster/charter/rule-settings.ts';
+import { NETWORKS_MAX } from '../../protocol/cluster/charter/size.ts';
+import {
+  COMMITTEE_MAX,
+  COMMITTEE_SIZE,
+  EPOCH_MAX_MS,
+  EPOCH_MIN_MS,
+} from '../../protocol/cluster/charter/terms.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { RegionId } from '../../protocol/core/ids.ts';
+import { parseNetwork } from '../../protocol/core/networks.ts';
 import { parseRate, printDuration } from '../config/units.ts';
 import { acmeTable } from './acme-toml.ts';
 import { chosenSecretOf, FIRST_ACCESS_KEY, withInherited } from './delegated-secrets.ts';

@@ -1,17 +1,22 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { CHARTER_BYTES, openCharter, type SignedCharter, termsOf } from '../../protocol/charter/document.ts';
-import type { WantedDocument } from '../../protocol/charter/messages.ts';
-import type { Standing } from '../../protocol/charter/standing.ts';
-import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
-import { encodeOperation } from '../../protocol/decision/roster.ts';
-import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
-import type { Profile } from '../../protocol/membership/profile.ts';
-import type { Database, Table, TableSpec } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import {
+  CHARTER_BYTES,
+  openCharter,
+  type SignedCharter,
+  termsOf,
+} from '../../protocol/cluster/charter/document.ts';
+import type { WantedDocument } from '../../protocol/cluster/charter/messages.ts';
+import type { Standing } from '../../protocol/cluster/charter/standing.ts';
+import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import type { Profile } from '../../protocol/cluster/membership/profile.ts';
+import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
+import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { loadCharter } from './files.ts';
 import type { Gated } from './upgrade-gate.ts';

@@ -1,6 +1,6 @@
 import { createHmac, hash, type KeyObject } from 'node:crypto';
-import type { AccessKey, Charter, Site } from '../../protocol/charter/charter.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import type { AccessKey, Charter, Site } from '../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 
 /**
  * A charter key cannot derive secrets as `operator.key` does: its holder would keep that power after a revocation. It

@@ -1,11 +1,11 @@
 import type { ActorContext, Behavior } from '../../actors/kernel/actor.ts';
 import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
-import { DOCUMENT_PROTOCOL, type WantedDocument } from '../../protocol/charter/messages.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Random } from '../../protocol/ports/random.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+import { DOCUMENT_PROTOCOL, type WantedDocument } from '../../protocol/cluster/charter/messages.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 
 /** Timeout of a request, real ms. It allows for 512 KiB over a slow connection. */
 const DEADLINE_MS = 15_000;

@@ -2,12 +2,12 @@ import type { ActorRef } from '../../actors/kernel/actor.ts';
 import type { Supervisor } from '../../actors/kernel/supervisor.ts';
 import type { ActorSystem } from '../../actors/kernel/system.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { WantedDocument } from '../../protocol/charter/messages.ts';
-import type { Standing } from '../../protocol/charter/standing.ts';
-import { coded, type PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
+import type { WantedDocument } from '../../protocol/cluster/charter/messages.ts';
+import type { Standing } from '../../protocol/cluster/charter/standing.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { coded, type PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
 import {
   Courier,
   type CourierDeps,

@@ -1,6 +1,5 @@
 import type { ActorContext, Behavior, Reply } from '../../actors/kernel/actor.ts';
 import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
-import type { BoundedMap } from '../../protocol/bounded-map.ts';
 import {
   type Enclosures,
   FAREWELL_PROTOCOL,
@@ -8,11 +7,12 @@ import {
   STANDING_PROTOCOL,
   type Standing,
   type StandingMessage,
-} from '../../protocol/charter/standing.ts';
-import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
+} from '../../protocol/cluster/charter/standing.ts';
+import type { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 
 /** Timeout of a call, real ms. It allows for 512 KiB over a slow connection. */
 export const CALL_MS = 15_000;

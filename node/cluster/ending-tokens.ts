@@ -1,6 +1,6 @@
-import type { PopId } from '../../protocol/ids.ts';
-import type { PurgeToken, TokenSet } from '../../protocol/invalidation/tokens.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
+import type { PurgeToken, TokenSet } from '../../protocol/purge/invalidation/tokens.ts';
 import { instant } from '../platform/terminal.ts';
 
 /** How long before its end a token is announced, ms. A customer needs time to install the next one. */

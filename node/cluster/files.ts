@@ -2,28 +2,28 @@ import { createPrivateKey, type KeyObject } from 'node:crypto';
 import { mkdir, open, readFile, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import * as v from 'valibot';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/charter/document.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { CHARTER_BYTES, openCharter, type SignedCharter } from '../../protocol/cluster/charter/document.ts';
 import {
   CERTIFICATE_BYTES,
   type Certificate,
   CLOCK_TOLERANCE_MS,
   inspectCertificate,
-} from '../../protocol/membership/certificate.ts';
-import { type Founder, verifyFounders } from '../../protocol/membership/founders.ts';
+} from '../../protocol/cluster/membership/certificate.ts';
+import { type Founder, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
 import {
   type Cluster,
   decodeCluster,
   encodeCluster,
   type Genesis,
   genesisOf,
-} from '../../protocol/membership/genesis.ts';
-import { isLater, type MemberList, verifyMembers } from '../../protocol/membership/members.ts';
-import { popIdOf } from '../../protocol/membership/pop-key.ts';
-import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/membership/revocation.ts';
-import { decode, encode } from '../../protocol/wire/codec.ts';
-import { bytes } from '../../protocol/wire/schemas.ts';
+} from '../../protocol/cluster/membership/genesis.ts';
+import { isLater, type MemberList, verifyMembers } from '../../protocol/cluster/membership/members.ts';
+import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
+import { REVOCATION_BYTES, verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import { decode, encode } from '../../protocol/core/wire/codec.ts';
+import { bytes } from '../../protocol/core/wire/schemas.ts';
 import { readWritten } from '../config/written-text.ts';
 
 /**

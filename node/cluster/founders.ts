@@ -1,9 +1,9 @@
-import { NO_CHARTER } from '../../protocol/charter/terms.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import { type Founder, verifyFounders } from '../../protocol/membership/founders.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+import { NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
+import { type Founder, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import type { ClusterGenesis } from './identity.ts';

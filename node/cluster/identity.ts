@@ -2,23 +2,27 @@ import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:cryp
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AgreementMembership } from '../../actors/supervision/parts.ts';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { type CharterTerms, NO_CHARTER } from '../../protocol/charter/terms.ts';
-import type { Decision } from '../../protocol/decision/decision.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
+import {
+  inspectCertificate,
+  issueCertificate,
+  renews,
+} from '../../protocol/cluster/membership/certificate.ts';
+import type { Founder } from '../../protocol/cluster/membership/founders.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import {
   chainIdOf,
   encodeOperation,
   type LaterGeneration,
   leaveStatement,
-} from '../../protocol/decision/roster.ts';
-import { sign } from '../../protocol/ed25519.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId, RegionId } from '../../protocol/ids.ts';
-import { inspectCertificate, issueCertificate, renews } from '../../protocol/membership/certificate.ts';
-import type { Founder } from '../../protocol/membership/founders.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import type { Random } from '../../protocol/ports/random.ts';
+} from '../../protocol/consensus/decision/roster.ts';
+import { sign } from '../../protocol/core/ed25519.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { PopId, RegionId } from '../../protocol/core/ids.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
 import type { Config } from '../config/config.ts';
 import { loadMembership, type Membership, readCertificate } from './files.ts';
 import { standaloneCharter, standaloneGenesis } from './standalone.ts';

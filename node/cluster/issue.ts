@@ -3,30 +3,30 @@ import { readdir, rm } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId, RegionId } from '../../protocol/ids.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/cluster/charter/document.ts';
 import {
   type Certificate,
   inspectCertificate,
   issueCertificate,
-} from '../../protocol/membership/certificate.ts';
-import { type Founder, issueFounders, verifyFounders } from '../../protocol/membership/founders.ts';
+} from '../../protocol/cluster/membership/certificate.ts';
+import { type Founder, issueFounders, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
 import {
   type Cluster,
   decodeCluster,
   encodeCluster,
   type Genesis,
   genesisOf,
-} from '../../protocol/membership/genesis.ts';
-import { type MemberList, retires } from '../../protocol/membership/members.ts';
-import { popIdOf, rawPublicKey } from '../../protocol/membership/pop-key.ts';
+} from '../../protocol/cluster/membership/genesis.ts';
+import { type MemberList, retires } from '../../protocol/cluster/membership/members.ts';
+import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import {
   issueRevocations,
   type RevocationList,
   verifyRevocations,
-} from '../../protocol/membership/revocation.ts';
+} from '../../protocol/cluster/membership/revocation.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { PopId, RegionId } from '../../protocol/core/ids.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { accessWarnings } from './access-warnings.ts';
 import { delegationIn } from './charter-keys.ts';

@@ -1,8 +1,5 @@
-import { GENERATION_PROTOCOL } from '../../protocol/agreement/channel.ts';
-import { NO_CHARTER } from '../../protocol/charter/terms.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
+import { NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
 import {
   FIRST_GENERATION,
   type Generation,
@@ -10,10 +7,13 @@ import {
   type MemberList,
   retires,
   verifyMembers,
-} from '../../protocol/membership/members.ts';
-import type { Profile } from '../../protocol/membership/profile.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+} from '../../protocol/cluster/membership/members.ts';
+import type { Profile } from '../../protocol/cluster/membership/profile.ts';
+import { GENERATION_PROTOCOL } from '../../protocol/consensus/agreement/channel.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { type MembersPaths, readMembers } from './files.ts';

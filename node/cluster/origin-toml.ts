@@ -1,9 +1,9 @@
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
-import type { Charter, Site } from '../../protocol/charter/charter.ts';
-import { type Rule, SITE_RULE } from '../../protocol/charter/rule.ts';
+import type { Charter, Site } from '../../protocol/cluster/charter/charter.ts';
+import { type Rule, SITE_RULE } from '../../protocol/cluster/charter/rule.ts';
+import { type RuledSite, rulesOf } from '../../protocol/sites/effective-rules.ts';
 import { type Route, routesOf } from '../../protocol/sites/origins.ts';
-import { type RuledSite, rulesOf } from '../../protocol/sites/ruling.ts';
 import { readWritten } from '../config/written-text.ts';
 import { invalid } from './toml-issues.ts';
 

@@ -1,6 +1,6 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import { memoized } from '../../protocol/memoized.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { memoized } from '../../protocol/core/memoized.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { presetNames, presetText } from './presets.ts';
 import { readPreset } from './site-toml.ts';
 

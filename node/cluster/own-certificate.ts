@@ -1,7 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { PresageError } from '../../protocol/errors.ts';
-import { type Certificate, renews, verifyCertificate } from '../../protocol/membership/certificate.ts';
-import type { Founder } from '../../protocol/membership/founders.ts';
+import {
+  type Certificate,
+  renews,
+  verifyCertificate,
+} from '../../protocol/cluster/membership/certificate.ts';
+import type { Founder } from '../../protocol/cluster/membership/founders.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { Membership } from './files.ts';
 
 type Trust = Pick<Membership, 'operatorKey' | 'genesis'>;

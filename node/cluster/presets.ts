@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 
 /** One TOML file for each preset, with keys of a site. `npm run build` copies the folder. */
 const FOLDER = join(import.meta.dirname, 'presets');

@@ -1,13 +1,13 @@
 import { createHash, randomBytes } from 'node:crypto';
 import type { TokenStore } from '../../actors/storage/token-exchange.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
 import {
   type IsCredible,
   type PurgeToken,
   TOKENS_MAX,
   TokenSet,
-} from '../../protocol/invalidation/tokens.ts';
+} from '../../protocol/purge/invalidation/tokens.ts';
 import { clusterTokensFile, ownTokensFile, readTokens, writeTokens } from './token-files.ts';
 
 /** Lets secret scanners recognize a token. */

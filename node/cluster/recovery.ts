@@ -1,12 +1,12 @@
 import { join } from 'node:path';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { encodeCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import { type Certificate, inspectCertificate } from '../../protocol/membership/certificate.ts';
-import { type Cluster, encodeCluster } from '../../protocol/membership/genesis.ts';
-import { retires, verifyMembers } from '../../protocol/membership/members.ts';
-import { issueRevocations, verifyRevocations } from '../../protocol/membership/revocation.ts';
-import { SURVEY_CALL } from '../../protocol/operator/calls.ts';
+import { SURVEY_CALL } from '../../protocol/admin/operator/calls.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { encodeCharter } from '../../protocol/cluster/charter/document.ts';
+import { type Certificate, inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
+import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
+import { retires, verifyMembers } from '../../protocol/cluster/membership/members.ts';
+import { issueRevocations, verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import {
   charterWithCluster,
   exists,

@@ -1,9 +1,13 @@
-import { operationBytesMax } from '../../protocol/decision/proposal.ts';
-import { encodeOperation } from '../../protocol/decision/roster.ts';
-import { codeOf, PresageError } from '../../protocol/errors.ts';
-import type { Genesis } from '../../protocol/membership/genesis.ts';
-import { isDecidable, type Revocation, verifyRevocations } from '../../protocol/membership/revocation.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
+import {
+  isDecidable,
+  type Revocation,
+  verifyRevocations,
+} from '../../protocol/cluster/membership/revocation.ts';
+import { operationBytesMax } from '../../protocol/consensus/decision/proposal.ts';
+import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
+import { codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { type RevocationPaths, readRevocations } from './files.ts';
 

@@ -1,7 +1,7 @@
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
-import { type Site, VERIFY_RULES } from '../../protocol/charter/charter.ts';
-import { OWN_HOST, origins } from '../../protocol/charter/origin-settings.ts';
+import { type Site, VERIFY_RULES } from '../../protocol/cluster/charter/charter.ts';
+import { OWN_HOST, origins } from '../../protocol/cluster/charter/origin-settings.ts';
 import {
   type Preset,
   RULES_LENGTH_MAX,
@@ -9,7 +9,7 @@ import {
   type Rule,
   ruleNamed,
   SITE_RULE,
-} from '../../protocol/charter/rule.ts';
+} from '../../protocol/cluster/charter/rule.ts';
 import {
   clientAddress,
   duration,
@@ -17,11 +17,11 @@ import {
   SETTING_ENTRIES,
   SETTING_NAMES,
   textLike,
-} from '../../protocol/charter/rule-settings.ts';
-import { HOSTS_MAX } from '../../protocol/charter/size.ts';
-import { watchIntervalMs, watchList } from '../../protocol/charter/watch.ts';
-import type { SiteId } from '../../protocol/ids.ts';
-import { isAddress } from '../../protocol/networks.ts';
+} from '../../protocol/cluster/charter/rule-settings.ts';
+import { HOSTS_MAX } from '../../protocol/cluster/charter/size.ts';
+import { watchIntervalMs, watchList } from '../../protocol/cluster/charter/watch.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
+import { isAddress } from '../../protocol/core/networks.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { presetNames, presetText } from './presets.ts';

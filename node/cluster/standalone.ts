@@ -1,15 +1,15 @@
 import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { dirname } from 'node:path';
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { encodeCharter } from '../../protocol/charter/document.ts';
-import { coded, PresageError } from '../../protocol/errors.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import { type Genesis, genesisOf } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import type { Gossip } from '../../protocol/ports/gossip.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { Streams } from '../../protocol/ports/streams.ts';
-import type { Transfers } from '../../protocol/ports/transfers.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { encodeCharter } from '../../protocol/cluster/charter/document.ts';
+import { type Genesis, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Gossip } from '../../protocol/core/ports/gossip.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
+import type { Transfers } from '../../protocol/core/ports/transfers.ts';
 import type { Config, ConfigPath } from '../config/config.ts';
 import { charterFromTable } from './charter-toml.ts';
 

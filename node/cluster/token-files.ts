@@ -1,9 +1,9 @@
 import { readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
-import { PresageError } from '../../protocol/errors.ts';
-import { hops, type PurgeToken } from '../../protocol/invalidation/tokens.ts';
-import { siteId, text, uint } from '../../protocol/wire/schemas.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { siteId, text, uint } from '../../protocol/core/wire/schemas.ts';
+import { hops, type PurgeToken } from '../../protocol/purge/invalidation/tokens.ts';
 
 /** Version of a token in the files. Tokens without one have version 1. */
 const FORMAT = 1;

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { coded, codeOf, PresageError } from '../../protocol/errors.ts';
+import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { nearest } from '../config/spelling.ts';
 
 /** Maximum length of a value in a message, characters. */

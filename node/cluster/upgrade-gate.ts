@@ -1,7 +1,7 @@
-import type { PopId } from '../../protocol/ids.ts';
-import type { Profile } from '../../protocol/membership/profile.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
+import type { Profile } from '../../protocol/cluster/membership/profile.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 
 /** Time that a PoP has to connect before it counts as dead, real ms. */

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
-import { HARMLESS_ENTRY } from '../../protocol/charter/rule-settings.ts';
-import { isRegionId, type RegionId } from '../../protocol/ids.ts';
-import { FRONT_KINDS } from '../../protocol/invalidation/fronts.ts';
+import { HARMLESS_ENTRY } from '../../protocol/cluster/charter/rule-settings.ts';
+import { isRegionId, type RegionId } from '../../protocol/core/ids.ts';
+import { FRONT_KINDS } from '../../protocol/purge/invalidation/fronts.ts';
 import { parseListener, printListener } from './listeners.ts';
 import {
   type Endpoint,

@@ -1,5 +1,5 @@
 import { parse, TomlError } from 'smol-toml';
-import { coded, PresageError } from '../../protocol/errors.ts';
+import { coded, PresageError } from '../../protocol/core/errors.ts';
 import { unitWarning } from './units.ts';
 import { readWritten, type WrittenText } from './written-text.ts';
 

@@ -1,7 +1,7 @@
 import { isIP } from 'node:net';
-import { AMOUNT } from '../../protocol/durations.ts';
+import { AMOUNT } from '../../protocol/core/durations.ts';
 
-export { parseDuration, parseOffset, printDuration } from '../../protocol/durations.ts';
+export { parseDuration, parseOffset, printDuration } from '../../protocol/core/durations.ts';
 
 /**
  * Parsers and formatters of sizes, rates, durations and endpoints. Parsers throw a plain `Error` with the expected

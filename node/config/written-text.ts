@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { printSize } from './units.ts';
 import { unreadable } from './unreadable.ts';
 

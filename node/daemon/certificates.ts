@@ -1,12 +1,12 @@
 import type { Authority } from '../../actors/certificates/authority.ts';
 import { Holdings } from '../../actors/certificates/holdings.ts';
-import type { CertificateState } from '../../actors/certificates/keeper.ts';
+import type { CertificateState } from '../../actors/certificates/renewer.ts';
 import type { Certifying } from '../../actors/supervision/parts.ts';
 import type { References } from '../../actors/supervision/references.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../cluster/documents.ts';
@@ -15,14 +15,14 @@ import type { Config } from '../config/config.ts';
 import type { ZoneList } from '../dns/zones/list.ts';
 import type { Edge } from '../http/edge.ts';
 import { Secrets, secretsDirectory } from '../http/origins/secrets.ts';
-import type { Network } from '../network/network.ts';
+import type { AcmeClientDeps, Proof } from '../http/tls/acme/client.ts';
+import { inspectChain, isTrusted } from '../http/tls/chain.ts';
+import { challengeZones, nameInZones } from '../http/tls/challenge-zones.ts';
+import { holdingTable } from '../http/tls/holding-table.ts';
+import { httpChallenges } from '../http/tls/http-challenges.ts';
+import { certificateProblems } from '../http/tls/problems.ts';
+import type { Network } from '../p2p/network/network.ts';
 import type { Store } from '../storage/storage.ts';
-import type { AcmeClientDeps, Proof } from '../tls/acme/client.ts';
-import { inspectChain, isTrusted } from '../tls/chain.ts';
-import { challengeZones, nameInZones } from '../tls/challenge-zones.ts';
-import { holdingTable } from '../tls/holding-table.ts';
-import { httpChallenges } from '../tls/http-challenges.ts';
-import { certificateProblems } from '../tls/problems.ts';
 
 /** Time for which PoPs serve a proof, real ms. The validation times out before it ends. */
 const PROOF_MS = 5 * 60_000;
@@ -138,7 +138,7 @@ export function acmeAuthority(config: Config, deps: AcmeClientDeps): Authority {
   const externalAccount = (secret: string) =>
     new Secrets(secretsDirectory(config)).valueOf({ kind: 'acme', secret });
   const client = async () =>
-    new (await import('../tls/acme/client.ts')).AcmeClient({ ...deps, externalAccount });
+    new (await import('../http/tls/acme/client.ts')).AcmeClient({ ...deps, externalAccount });
   return {
     order: async (order) => (await client()).order(order),
     advise: async (held) => (await client()).advise(held),

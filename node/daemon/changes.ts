@@ -1,6 +1,3 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import { openCharter, openDraft, type SignedCharter } from '../../protocol/charter/document.ts';
-import { PresageError } from '../../protocol/errors.ts';
 import {
   CHARTERS_CALL,
   type CharterStanding,
@@ -10,12 +7,15 @@ import {
   RELEASE_CALL,
   STANDING_CALL,
   TRY_CALL,
-} from '../../protocol/operator/change-calls.ts';
-import type { OperatorDesk } from '../../protocol/operator/desk.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { unreachableOrigins } from '../changes/new-origins.ts';
-import { Trials } from '../changes/trials.ts';
+} from '../../protocol/admin/operator/change-calls.ts';
+import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { openCharter, openDraft, type SignedCharter } from '../../protocol/cluster/charter/document.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { Trials } from '../admin/canary/canary.ts';
+import { unreachableOrigins } from '../admin/canary/new-origins.ts';
 import { OPERATOR_DOCUMENTS } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { OnClose, Pop } from './pop.ts';

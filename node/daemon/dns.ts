@@ -1,8 +1,8 @@
 import { isHttpChallengeName } from '../../protocol/certificates/challenges.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import { declareLimit } from '../../protocol/ports/metrics.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { printProblem } from '../../protocol/problems.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import { declareLimit } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { printProblem } from '../../protocol/core/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { type Config, type Explained, isDefault } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';

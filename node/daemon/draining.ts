@@ -1,4 +1,4 @@
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { CLIENTS_LEAVE_MS } from '../../protocol/routing/drains.ts';
 import { announce, WARMING } from './own-notices.ts';
 import type { OnClose, Pop } from './pop.ts';

@@ -1,13 +1,13 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { coded } from '../../protocol/errors.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import { coded } from '../../protocol/core/errors.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
-import { FrontCheck } from '../front/check.ts';
-import { type Front, TEST_PATH } from '../front/front.ts';
-import { parseHitLine } from '../front/hit-line.ts';
-import type { LogDemand } from '../ingest/demand.ts';
-import { LogFollower } from '../ingest/follower.ts';
+import type { LogDemand } from '../http/demand.ts';
+import { FrontCheck } from '../http/front/check.ts';
+import { type Front, TEST_PATH } from '../http/front/front.ts';
+import { parseHitLine } from '../http/front/hit-line.ts';
+import { LogFollower } from '../ingest/logs/follower.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 const POLL_MS = 100;

@@ -3,16 +3,16 @@ import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Holdings } from '../../actors/certificates/holdings.ts';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../actors/placement/copier.ts';
+import type { CopierStatus } from '../../actors/placement/replicator.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
+import type { SiteFailures } from '../admin/monitor/site-failures.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { OriginHealth } from '../http/origins/health.ts';
-import type { SiteFailures } from '../monitor/site-failures.ts';
+import type { EdgeTls } from '../http/tls/certificates.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
-import type { EdgeTls } from '../tls/certificates.ts';
 import type { Pop } from './pop.ts';
 
 /** Longest wait of a scrape for an actor, real ms. */

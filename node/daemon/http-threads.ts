@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Replica } from '../../protocol/replica.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
 import type { Config } from '../config/config.ts';
 import { defaultHttpThreads } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';

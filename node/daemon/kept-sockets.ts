@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { existsSync, renameSync } from 'node:fs';
 import { createServer, isIPv6 } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Log } from '../../protocol/ports/log.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import type { KeptSocket } from '../config/listeners.ts';
 import { type SocketAddress, type SocketCalls, socketCalls } from '../platform/socket-calls.ts';
 import { clearSocket } from '../platform/unix-socket.ts';

@@ -1,4 +1,4 @@
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { ConfigEntry } from '../config/config.ts';
 import { flagOf, specOf } from '../config/keys.ts';
 

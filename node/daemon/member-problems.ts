@@ -1,6 +1,6 @@
-import { warningLeadMs } from '../../protocol/membership/certificate.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import { warningLeadMs } from '../../protocol/cluster/membership/certificate.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Pop } from './pop.ts';
 

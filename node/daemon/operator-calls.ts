@@ -1,4 +1,3 @@
-import { CHARTER_FEATURES } from '../../protocol/charter/features.ts';
 import {
   MEMBERS_CALL,
   REVOKE_CALL,
@@ -6,11 +5,12 @@ import {
   SURVEYED_ADDRESSES,
   SURVEYED_POPS,
   type Survey,
-} from '../../protocol/operator/calls.ts';
-import type { OperatorDesk } from '../../protocol/operator/desk.ts';
+} from '../../protocol/admin/operator/calls.ts';
+import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import { CHARTER_FEATURES } from '../../protocol/cluster/charter/features.ts';
 import type { Membership } from '../cluster/files.ts';
 import type { Identity } from '../cluster/identity.ts';
-import type { Network } from '../network/network.ts';
+import type { Network } from '../p2p/network/network.ts';
 import { VERSION } from '../platform/version.ts';
 import type { Pop } from './pop.ts';
 

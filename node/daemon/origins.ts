@@ -1,7 +1,7 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import type { Tracer } from '../../protocol/ports/tracer.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import type { Tracer } from '../../protocol/core/ports/tracer.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import type { Config } from '../config/config.ts';

@@ -1,6 +1,6 @@
-import type { Site } from '../../protocol/charter/charter.ts';
-import type { SiteId } from '../../protocol/ids.ts';
-import { type Problem, problem } from '../../protocol/problems.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
+import { type Problem, problem } from '../../protocol/core/problems.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { FinishedRequest, RequestRecorder } from '../http/cache/observation.ts';

@@ -1,8 +1,8 @@
 import type { ClientHold } from '../../actors/placement/join-warming.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
-import type { Acknowledged } from '../../protocol/notices/acknowledgments.ts';
-import type { Peers } from '../../protocol/ports/peers.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import type { Acknowledged } from '../../protocol/purge/notices/acknowledgments.ts';
 import type { Drain, Drains } from '../../protocol/routing/drains.ts';
 
 /** Longest wait until a notice is on disk, real ms. */

@@ -1,20 +1,20 @@
 import { once } from 'node:events';
 import { createServer, isIP } from 'node:net';
-import { PresageError } from '../../protocol/errors.ts';
-import { declareLimit } from '../../protocol/ports/metrics.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { declareLimit } from '../../protocol/core/ports/metrics.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { openToken } from '../admin/rpc/auth.ts';
+import { socketPath } from '../admin/rpc/socket.ts';
 import { loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type ConfigPath, type Explained, isDefault } from '../config/config.ts';
 import { httpListeners } from '../config/listeners.ts';
 import { ZoneList } from '../dns/zones/list.ts';
+import { readTls } from '../http/tls/certificates.ts';
+import { readWebhookSecret } from '../ingest/signals/sources.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { fileShortage, openFilesLimit } from '../platform/open-files.ts';
 import { clearSocket } from '../platform/unix-socket.ts';
-import { openToken } from '../rpc/auth.ts';
-import { socketPath } from '../rpc/socket.ts';
-import { readWebhookSecret } from '../signals/sources.ts';
-import { readTls } from '../tls/certificates.ts';
 import type { KeptSockets } from './kept-sockets.ts';
 import { isPortTaken } from './listen-error.ts';
 import { tryPorts } from './ports.ts';
@@ -69,7 +69,7 @@ async function tryFiles(config: Config, world: World & { readonly metrics: Metri
   if (signals.webhook.listen) await readWebhookSecret(signals.webhook.secret);
   if (geo.database !== undefined) await (await import('../platform/geoip.ts')).openGeoip(geo.database);
   if (accessLog.format === 'off') return;
-  const { AccessLog } = await import('../telemetry/access-log.ts');
+  const { AccessLog } = await import('../admin/telemetry/access-log.ts');
   await (await AccessLog.open(config, world)).close();
 }
 

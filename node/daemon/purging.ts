@@ -1,13 +1,13 @@
 import { PurgeLog } from '../../actors/storage/purge-log.ts';
-import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/invalidation/purge-log.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { type LoggedPurge, PURGE_LOG_PROTOCOL } from '../../protocol/purge/invalidation/purge-log.ts';
+import { PurgeApi } from '../admin/purge-api/api.ts';
+import { listenForPurges } from '../admin/purge-api/listener.ts';
+import { PurgeNetworks } from '../admin/purge-api/networks.ts';
+import { type PurgeNeeds, purge } from '../admin/rpc/methods/purge.ts';
+import { type PurgesNeeds, purges } from '../admin/rpc/methods/purges.ts';
 import type { Config } from '../config/config.ts';
-import { PurgeApi } from '../remote/api.ts';
-import { listenForPurges } from '../remote/listener.ts';
-import { PurgeNetworks } from '../remote/networks.ts';
-import { type PurgeNeeds, purge } from '../rpc/methods/purge.ts';
-import { type PurgesNeeds, purges } from '../rpc/methods/purges.ts';
-import { readTls } from '../tls/certificates.ts';
+import { readTls } from '../http/tls/certificates.ts';
 import type { OnClose, Pop } from './pop.ts';
 import { type SharingNeeds, shareTokens } from './tokens.ts';
 

@@ -1,4 +1,4 @@
-import { PROBLEMS } from '../../protocol/problems.ts';
+import { PROBLEMS } from '../../protocol/core/problems.ts';
 import type { Pop } from './pop.ts';
 import { blockingProblems, type Examined } from './problems.ts';
 

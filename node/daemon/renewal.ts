@@ -1,8 +1,8 @@
 import { join } from 'node:path';
-import { coded } from '../../protocol/errors.ts';
-import type { OperatorDesk } from '../../protocol/operator/desk.ts';
-import { RENEW_CALL } from '../../protocol/operator/renewal.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import { RENEW_CALL } from '../../protocol/admin/operator/renewal.ts';
+import { coded } from '../../protocol/core/errors.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { decodeCertificateFile, encodeCertificateFile, readText, writePrivate } from '../cluster/files.ts';
 import { type Identity, RENEWED_FILE } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';

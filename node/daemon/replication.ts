@@ -1,4 +1,4 @@
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../protocol/replication/client-headers.ts';
 import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
 import { hostName } from '../../protocol/sites/key.ts';
@@ -6,11 +6,11 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { serveAsShield } from '../http/cluster/shield/carrier.ts';
 import type { Edge } from '../http/edge.ts';
-import type { Fetchers } from '../replication/fetchers.ts';
-import { OfferValidator } from '../replication/offer-validator.ts';
-import { Puller } from '../replication/puller.ts';
-import { serveReplicas } from '../replication/server.ts';
-import { ReplicaSigner } from '../replication/signer.ts';
+import type { Fetchers } from '../p2p/replication/fetchers.ts';
+import { OfferValidator } from '../p2p/replication/offer-validator.ts';
+import { Puller } from '../p2p/replication/puller.ts';
+import { serveReplicas } from '../p2p/replication/server.ts';
+import { ReplicaSigner } from '../p2p/replication/signer.ts';
 
 import type { PopBase } from './pop-base.ts';
 

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Actors } from '../../actors/supervision/actors.ts';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { codeOf } from '../../protocol/errors.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { ClusterFronts } from '../front/cluster-fronts.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Edge } from '../http/edge.ts';
+import type { ClusterFronts } from '../http/front/cluster-fronts.ts';
 import type { PopBase } from './pop-base.ts';
 import { withNewRules } from './rule-changes.ts';
 import { forgetKeyRules, purgeChangedSites } from './site-purges.ts';

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import type { Log } from '../../protocol/ports/log.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 
 /** Tells systemd that the PoP is ready, if its unit has `Type=notify`. */
 export function notifyReady(log: Log): void {

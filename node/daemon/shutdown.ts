@@ -1,5 +1,5 @@
-import type { Clock } from '../../protocol/ports/clock.ts';
-import type { Log } from '../../protocol/ports/log.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
 
 /** One step of the shutdown, with its deadline in real ms. */
 export interface ShutdownPhase {

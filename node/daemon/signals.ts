@@ -1,8 +1,8 @@
 import type { Signal } from '../../forecasting/signals/signals.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
-import { SignalRelay } from '../signals/relay.ts';
-import { SignalSources } from '../signals/sources.ts';
+import { SignalRelay } from '../ingest/signals/relay.ts';
+import { SignalSources } from '../ingest/signals/sources.ts';
 import type { Pop } from './pop.ts';
 
 /** Opens the sources of signals. The planner receives their signals, and so do the other PoPs. */

@@ -1,7 +1,7 @@
 import { META } from '../../actors/storage/meta.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { hash32 } from '../../protocol/math/rendezvous.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 import { queryRulesOf } from '../../protocol/sites/keying.ts';
 import { routesOf } from '../../protocol/sites/origins.ts';
 import { Sites } from '../../protocol/sites/sites.ts';

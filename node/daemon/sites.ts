@@ -1,6 +1,6 @@
-import type { World } from '../../protocol/ports/world.ts';
-import { SiteFile } from '../changes/site-file.ts';
-import type { Trials } from '../changes/trials.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import type { Trials } from '../admin/canary/canary.ts';
+import { SiteFile } from '../admin/canary/site-file.ts';
 import type { ActiveCharter } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Explained } from '../config/config.ts';

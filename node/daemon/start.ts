@@ -1,6 +1,7 @@
-import type { Charter } from '../../protocol/charter/charter.ts';
-import { codeOf, type PresageError } from '../../protocol/errors.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { codeOf, type PresageError } from '../../protocol/core/errors.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
+import { EventHub } from '../admin/rpc/events.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
 import { systemClock } from '../platform/clock.ts';
@@ -8,7 +9,6 @@ import { tuneCompilers, tuneHeaps } from '../platform/engine.ts';
 import { openLog } from '../platform/log.ts';
 import { collectGarbage, machineBytes } from '../platform/memory.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
-import { EventHub } from '../rpc/events.ts';
 import { openDaemon } from './daemon.ts';
 import { notifyReady } from './service-manager.ts';
 

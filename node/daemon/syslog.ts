@@ -1,7 +1,7 @@
-import type { World } from '../../protocol/ports/world.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
-import type { LogDemand } from '../ingest/demand.ts';
-import { listenSyslog } from '../ingest/syslog.ts';
+import type { LogDemand } from '../http/demand.ts';
+import { listenSyslog } from '../ingest/logs/syslog.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Receives access logs by syslog, if configured. */

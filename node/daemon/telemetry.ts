@@ -1,10 +1,10 @@
-import { NO_TRACER, type Tracer } from '../../protocol/ports/tracer.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import { NO_TRACER, type Tracer } from '../../protocol/core/ports/tracer.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { httpMetrics } from '../admin/telemetry/http-metrics.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { RequestRecorder } from '../http/cache/observation.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
-import { httpMetrics } from '../telemetry/http-metrics.ts';
 import type { OnClose } from './pop.ts';
 
 /** The receivers of a PoP's activity. Parts that are switched off are not even loaded. */
@@ -23,7 +23,7 @@ export async function openTelemetry(
   const accessLog = await openAccessLog(config, world, onClose);
   const traces = await openTraces(config, identity, world, onClose);
   if (config.metrics.listen) {
-    const { serveMetrics } = await import('../telemetry/metrics-server.ts');
+    const { serveMetrics } = await import('../admin/telemetry/metrics-server.ts');
     onClose('metrics', await serveMetrics(config.metrics.listen, world.metrics));
   }
   const tracer = traces ?? NO_TRACER;
@@ -42,7 +42,7 @@ export async function openTelemetry(
 
 async function openAccessLog(config: Config, world: World, onClose: OnClose) {
   if (config.accessLog.format === 'off') return undefined;
-  const { AccessLog } = await import('../telemetry/access-log.ts');
+  const { AccessLog } = await import('../admin/telemetry/access-log.ts');
   const accessLog = await AccessLog.open(config, world);
   const reopen = () => accessLog.reopen();
   process.on('SIGHUP', reopen);
@@ -56,7 +56,7 @@ async function openAccessLog(config: Config, world: World, onClose: OnClose) {
 async function openTraces(config: Config, { name, region }: Identity, world: World, onClose: OnClose) {
   const { endpoint, sample } = config.traces;
   if (endpoint === undefined) return undefined;
-  const { Traces } = await import('../telemetry/traces.ts');
+  const { Traces } = await import('../admin/telemetry/traces.ts');
   const traces = new Traces({ endpoint, sample, name, region }, world);
   onClose('traces', () => traces.close());
   return traces;

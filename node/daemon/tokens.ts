@@ -4,8 +4,8 @@ import {
   type TokenExchangeMessage,
 } from '../../actors/storage/token-exchange.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
-import type { PopId } from '../../protocol/ids.ts';
-import type { World } from '../../protocol/ports/world.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { PurgeTokens } from '../cluster/purge-tokens.ts';
 import type { OnClose, Pop } from './pop.ts';
 

@@ -1,5 +1,5 @@
-import type { ReplicaWorth } from '../../protocol/placement/replica-worth.ts';
-import type { Events } from '../../protocol/ports/events.ts';
+import type { Events } from '../../protocol/core/ports/events.ts';
+import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
 import { isFromStore } from '../http/cache/source.ts';
 

@@ -1,6 +1,6 @@
-import { BriefMap } from '../../protocol/brief-map.ts';
-import { coded } from '../../protocol/errors.ts';
-import type { Key16 } from '../../protocol/ids.ts';
+import { BriefMap } from '../../protocol/core/brief-map.ts';
+import { coded } from '../../protocol/core/errors.ts';
+import type { Key16 } from '../../protocol/core/ids.ts';
 import { mayAct } from '../../protocol/sites/actions.ts';
 import type { Refusal } from './admission/admission.ts';
 import type { Clients } from './admission/client.ts';
@@ -8,7 +8,7 @@ import type { Admitted, Exchange } from './admission/exchange.ts';
 import { type QuotaDeps, Quotas } from './admission/quotas.ts';
 import { isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
-import type { Loan } from './cache/lender.ts';
+import type { Loan } from './cache/lease-issuer.ts';
 import { type Channel, sendInterim } from './delivery/delivery.ts';
 import { abortStalled } from './delivery/stalled-responses.ts';
 import { hasBody } from './messages/messages.ts';

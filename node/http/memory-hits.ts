@@ -1,5 +1,5 @@
-import { PIECE_BYTES } from '../../protocol/ports/blobs.ts';
-import type { Replica } from '../../protocol/replica.ts';
+import { PIECE_BYTES } from '../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
 import type { Admitted } from './admission/exchange.ts';
 import type { EdgeRequest, ResolvedRequest } from './admission/request.ts';
 import type { HitContext } from './cache/context.ts';

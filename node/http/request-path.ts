@@ -1,7 +1,7 @@
 import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
 import type { Admitted } from './admission/exchange.ts';
 import type { Cache } from './cache/cache.ts';
-import type { Loan } from './cache/lender.ts';
+import type { Loan } from './cache/lease-issuer.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
 import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';

@@ -1,17 +1,17 @@
-import { NO_COOKIES, UNCHANGED } from '../../protocol/advice/evidence.ts';
-import type { Entry, Wait, WaitLedger } from '../../protocol/advice/ledger.ts';
-import type { Reason } from '../../protocol/advice/reasons.ts';
-import { fingerprintOf } from '../../protocol/fingerprint.ts';
-import { hash32 } from '../../protocol/math/rendezvous.ts';
+import { NO_COOKIES, UNCHANGED } from '../../protocol/admin/advice/evidence.ts';
+import type { Entry, Wait, WaitLedger } from '../../protocol/admin/advice/ledger.ts';
+import type { Reason } from '../../protocol/admin/advice/reasons.ts';
+import { fingerprintOf } from '../../protocol/core/fingerprint.ts';
+import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
 import type { Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import { Recording } from './checks/samples.ts';
 import type { OpenExchange } from './exchanges.ts';
+import { policyOf } from './semantics/cache-control.ts';
+import { termsOf } from './semantics/cache-policy.ts';
 import { type Fields, linesOf } from './semantics/fields.ts';
-import { policyOf } from './semantics/policy.ts';
-import { termsOf } from './semantics/terms.ts';
 
 /** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
 export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): Reply {

@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import { SITES_MAX } from '../../protocol/charter/features.ts';
-import type { ErrorCode } from '../../protocol/errors.ts';
-import { OtherClock } from '../../protocol/monitoring/clock-check.ts';
-import { SiteEvidence } from '../../protocol/monitoring/site-evidence.ts';
-import type { Clock } from '../../protocol/ports/clock.ts';
+import { OtherClock } from '../../protocol/admin/monitoring/clock-check.ts';
+import { SiteEvidence } from '../../protocol/admin/monitoring/site-evidence.ts';
+import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import type { ErrorCode } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Client } from './admission/client.ts';
 import { type CountedRequest, isPrivate } from './admission/request.ts';
 import type { Served } from './cache/observation.ts';

@@ -1,4 +1,4 @@
-import type { Clock, DemandClock } from '../../protocol/ports/clock.ts';
+import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
 
 /** Maximum delay of `setTimeout`, ms. With a longer one, it fires immediately. */
 const TIMER_MS_MAX = 0x7fff_ffff;

@@ -1,5 +1,5 @@
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { coded } from '../../protocol/errors.ts';
+import { coded } from '../../protocol/core/errors.ts';
 
 /** Minimum size of a body to compress, bytes. Shorter bodies would save almost nothing. */
 const COMPRESSIBLE_MIN = 1_024;

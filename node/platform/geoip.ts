@@ -1,7 +1,7 @@
 import maxmind, { type CountryResponse, type Reader } from 'maxmind';
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { CountryLookup } from '../../protocol/charter/geography.ts';
-import { PresageError } from '../../protocol/errors.ts';
+import type { CountryLookup } from '../../protocol/cluster/charter/geography.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { unreadable } from '../config/unreadable.ts';
 import { addressText } from './address.ts';
 

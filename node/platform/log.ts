@@ -1,7 +1,7 @@
 import { styleText } from 'node:util';
 import { type DestinationStream, pino } from 'pino';
-import { PresageError } from '../../protocol/errors.ts';
-import type { Fields, Log } from '../../protocol/ports/log.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { Fields, Log } from '../../protocol/core/ports/log.ts';
 import { printable } from './terminal.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';

@@ -1,10 +1,10 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { declareLimit, type Limit } from '../../protocol/ports/metrics.ts';
-import { sleep } from '../../protocol/ports/waiting.ts';
-import type { World } from '../../protocol/ports/world.ts';
-import { TokenBucket } from '../../protocol/token-bucket.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
 

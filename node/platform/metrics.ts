@@ -1,5 +1,5 @@
 import { Counter, Gauge, Registry } from 'prom-client';
-import { LIMITS, type LimitGauge, type LimitName } from '../../protocol/ports/limits.ts';
+import { LIMITS, type LimitGauge, type LimitName } from '../../protocol/core/ports/limits.ts';
 import {
   type CounterName,
   type GaugeName,
@@ -9,7 +9,7 @@ import {
   METRICS,
   type MetricName,
   type Metrics,
-} from '../../protocol/ports/metrics.ts';
+} from '../../protocol/core/ports/metrics.ts';
 import { Histogram } from './histogram.ts';
 import { collectProcessMetrics } from './process-metrics.ts';
 import { RecentPeak } from './recent-peak.ts';

@@ -1,6 +1,6 @@
 import { fstatSync, readFileSync, readvSync } from 'node:fs';
-import { PresageError } from '../../protocol/errors.ts';
-import type { ExtentFile, FileStamp, LentFile } from '../../protocol/ports/extents.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { ExtentFile, FileStamp, LentFile } from '../../protocol/core/ports/extents.ts';
 import { isCached } from './page-cache.ts';
 
 const USUAL_FILES_MAX = 1_024;

@@ -1,5 +1,5 @@
-import { SITES_MAX } from '../../protocol/charter/features.ts';
-import type { Labels } from '../../protocol/ports/metrics.ts';
+import { SITES_MAX } from '../../protocol/cluster/charter/features.ts';
+import type { Labels } from '../../protocol/core/ports/metrics.ts';
 
 /** Maximum label combinations per metric. Further ones count as `other`, so external input cannot exhaust memory. */
 const SERIES_MAX = 256;

@@ -1,5 +1,5 @@
 import { endianness } from 'node:os';
-import { PresageError } from '../../protocol/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import type { KeptSocket } from '../config/listeners.ts';
 import { libcFunction } from './libc.ts';
 

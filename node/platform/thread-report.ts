@@ -1,6 +1,6 @@
-import type { LimitGauge, LimitName } from '../../protocol/ports/limits.ts';
-import type { Fields, Log } from '../../protocol/ports/log.ts';
-import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/ports/metrics.ts';
+import type { LimitGauge, LimitName } from '../../protocol/core/ports/limits.ts';
+import type { Fields, Log } from '../../protocol/core/ports/log.ts';
+import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/core/ports/metrics.ts';
 import { Histogram } from './histogram.ts';
 
 /** Maximum number of log lines per report. Further lines are dropped. */

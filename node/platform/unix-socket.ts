@@ -1,6 +1,6 @@
 import { lstat, unlink } from 'node:fs/promises';
 import { createConnection } from 'node:net';
-import { type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
 
 /** Time for a running daemon to accept a connection, ms. */
 const PROBE_MS = 1000;

@@ -1,7 +1,7 @@
 import { fstatSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Disk, DiskFile } from '../../protocol/ports/disk.ts';
+import type { Disk, DiskFile } from '../../protocol/core/ports/disk.ts';
 import { readIfCached } from '../platform/page-cache.ts';
 import { diskError, withFolder, writeExactly } from './blobs/files.ts';
 

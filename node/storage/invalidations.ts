@@ -1,4 +1,4 @@
-import type { Invalidations } from '../../protocol/replica.ts';
+import type { Invalidations } from '../../protocol/core/replica.ts';
 import type { Store } from './storage.ts';
 
 type Parts = Pick<Store, 'replicas' | 'purges' | 'trust' | 'notices'>;

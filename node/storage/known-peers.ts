@@ -1,10 +1,14 @@
 import * as v from 'valibot';
-import type { PopId } from '../../protocol/ids.ts';
-import { inspectCertificate } from '../../protocol/membership/certificate.ts';
-import { certificateIn, type PeerRecord, verifyPeerRecord } from '../../protocol/membership/peer-record.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import { popId } from '../../protocol/wire/schemas.ts';
+import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
+import {
+  certificateIn,
+  type PeerRecord,
+  verifyPeerRecord,
+} from '../../protocol/cluster/membership/peer-record.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import { popId } from '../../protocol/core/wire/schemas.ts';
 import type { Membership } from '../cluster/files.ts';
 import { recordTable } from './record-table.ts';
 

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { type ErrorCode, PresageError } from '../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../protocol/core/errors.ts';
 import {
   type Database,
   RECOVER_MS,
@@ -10,9 +10,9 @@ import {
   type TableWrite,
   VITAL_TABLES,
   type WriteOptions,
-} from '../../protocol/ports/database.ts';
-import type { Log } from '../../protocol/ports/log.ts';
-import type { Metrics } from '../../protocol/ports/metrics.ts';
+} from '../../protocol/core/ports/database.ts';
+import type { Log } from '../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { type LevelOptions, type Opened, openStore, probeRoom, type Store } from './leveldb/directory.ts';
 import { reasonOf, storeError } from './leveldb/errors.ts';
 import { type RawWrite, Reserve } from './leveldb/reserve.ts';

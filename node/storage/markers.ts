@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import * as v from 'valibot';
-import { BoundedMap } from '../../protocol/bounded-map.ts';
-import type { Database, Table } from '../../protocol/ports/database.ts';
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Config } from '../config/config.ts';
 import { recordTable } from './record-table.ts';
 

@@ -1,7 +1,7 @@
 import { Packr } from 'msgpackr';
 import * as v from 'valibot';
-import { PresageError } from '../../protocol/errors.ts';
-import type { TableName, TableSpec } from '../../protocol/ports/database.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import type { TableName, TableSpec } from '../../protocol/core/ports/database.ts';
 
 /** Records carry their own structure, so that each can be read alone and by a later version. */
 const packr = new Packr({

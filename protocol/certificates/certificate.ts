@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
-import { certifiedNames, orderedNames } from '../charter/acme.ts';
-import { type Acme, type Charter, siteAllows } from '../charter/charter.ts';
-import type { PopId, SiteId } from '../ids.ts';
+import { certifiedNames, orderedNames } from '../cluster/charter/acme.ts';
+import { type Acme, type Charter, siteAllows } from '../cluster/charter/charter.ts';
+import type { PopId, SiteId } from '../core/ids.ts';
 
 /** Maximum difference between the clocks of a PoP and the certificate authority, ms. */
 export const CLOCK_TOLERANCE_MS = 5 * 60_000;

@@ -1,11 +1,11 @@
 import * as v from 'valibot';
-import { directoryUrl, nameList } from '../charter/acme.ts';
-import { SITES_MAX } from '../charter/features.ts';
-import { type ErrorCode, isErrorCode } from '../errors.ts';
-import type { SiteId } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { popId, rows, sha256, siteId, text, uint } from '../wire/schemas.ts';
+import { directoryUrl, nameList } from '../cluster/charter/acme.ts';
+import { SITES_MAX } from '../cluster/charter/features.ts';
+import { type ErrorCode, isErrorCode } from '../core/errors.ts';
+import type { SiteId } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { popId, rows, sha256, siteId, text, uint } from '../core/wire/schemas.ts';
 import { type Issued, type SiteCertificate, subjectOf } from './certificate.ts';
 import { DETAIL_MAX, type Fault } from './schedule.ts';
 

@@ -1,6 +1,6 @@
-import type { ErrorCode, PresageError } from '../errors.ts';
-import type { PopId, SiteId } from '../ids.ts';
-import { hash32, rendezvous } from '../math/rendezvous.ts';
+import type { ErrorCode, PresageError } from '../core/errors.ts';
+import type { PopId, SiteId } from '../core/ids.ts';
+import { hash32, rendezvous } from '../core/math/rendezvous.ts';
 import {
   type Issued,
   isAsWanted,

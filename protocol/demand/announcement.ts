@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16, type RegionId } from '../ids.ts';
-import { gossipTopic } from '../ports/gossip.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, regionId, rows, uint } from '../wire/schemas.ts';
+import { idBytes, type Key16, type RegionId } from '../core/ids.ts';
+import { gossipTopic } from '../core/ports/gossip.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, regionId, rows, uint } from '../core/wire/schemas.ts';
 
 /** Future demand that an operator announces, such as that of a release or a live event. */
 export interface Announcement {

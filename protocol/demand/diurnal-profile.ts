@@ -1,4 +1,4 @@
-import type { RegionId } from '../ids.ts';
+import type { RegionId } from '../core/ids.ts';
 
 const HOURS = 24;
 const HOUR_MS = 3_600_000;

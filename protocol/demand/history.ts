@@ -1,4 +1,4 @@
-import type { Key16, PopId, RegionId, SiteId } from '../ids.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { DiurnalProfile, hourOf } from './diurnal-profile.ts';
 import { type Counts, RING_BYTES, type RingName, Rings } from './rings.ts';
 import { type ClientBits, clientsOf, type Summary } from './summary.ts';

@@ -1,10 +1,10 @@
 import * as v from 'valibot';
-import { type Key16, key16Of, type ResourceKey } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import type { Replica } from '../replica.ts';
+import { type Key16, key16Of, type ResourceKey } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import type { Replica } from '../core/replica.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { rows, text, uint } from '../core/wire/schemas.ts';
 import { STORED_KEY_MAX } from '../sites/key.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { rows, text, uint } from '../wire/schemas.ts';
 
 /** A file that has appeared in an index. */
 export interface PublishedFile {

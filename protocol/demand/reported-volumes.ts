@@ -1,4 +1,4 @@
-import type { PopId } from '../ids.ts';
+import type { PopId } from '../core/ids.ts';
 
 /** Time in which the total of a PoP's reported requests halves, s. */
 const HALF_LIFE_S = 23_040;

@@ -1,4 +1,4 @@
-import { TokenBucket } from '../token-bucket.ts';
+import { TokenBucket } from '../core/token-bucket.ts';
 
 /** Requests per second that a PoP counts one by one, and the seconds for which it saves up that allowance. */
 export const COUNTED_PER_SECOND = 250;

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16, type RegionId, type SiteId } from '../ids.ts';
-import { gossipTopic } from '../ports/gossip.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, regionId, rows, siteId, uint } from '../wire/schemas.ts';
+import { idBytes, type Key16, type RegionId, type SiteId } from '../core/ids.ts';
+import { gossipTopic } from '../core/ports/gossip.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, regionId, rows, siteId, uint } from '../core/wire/schemas.ts';
 
 /** How the author received a signal. Messages contain the index, so only append. */
 export const SIGNAL_WAYS = ['webhook', 'rpc'] as const;

@@ -1,11 +1,11 @@
 import * as v from 'valibot';
-import { type ErrorCode, PresageError } from '../errors.ts';
-import { idBytes, type Key16, type PopId, type RegionId, type SiteId } from '../ids.ts';
-import { countBits } from '../math/integers.ts';
-import { gossipTopic } from '../ports/gossip.ts';
-import { encode, messageCodec } from '../wire/codec.ts';
-import { within } from '../wire/limits.ts';
-import { key16, popId, regionId, rows, text, uint } from '../wire/schemas.ts';
+import { type ErrorCode, PresageError } from '../core/errors.ts';
+import { idBytes, type Key16, type PopId, type RegionId, type SiteId } from '../core/ids.ts';
+import { countBits } from '../core/math/integers.ts';
+import { gossipTopic } from '../core/ports/gossip.ts';
+import { encode, messageCodec } from '../core/wire/codec.ts';
+import { within } from '../core/wire/limits.ts';
+import { key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.ts';
 
 /**
  * `drain` (set by the operator) and `sick` (failed health checks) accept no new replicas. Messages contain the index.

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../bounded-map.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
 
 /** Time within which a client's requests belong to the same visit, s: a page, its images, the next page. */
 export const VISIT_S = 60;

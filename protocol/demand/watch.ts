@@ -1,9 +1,9 @@
 import * as v from 'valibot';
-import type { ResourceKey } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
+import type { ResourceKey } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { bytes, rows, text, uint } from '../core/wire/schemas.ts';
 import { STORED_KEY_MAX } from '../sites/key.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { bytes, rows, text, uint } from '../wire/schemas.ts';
 
 /** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
 export interface Watch {

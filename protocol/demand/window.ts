@@ -1,5 +1,5 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../ids.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { SpaceSaving } from './space-saving.ts';
 import { type Capacities, clientBit, type Summary, type SummaryResource } from './summary.ts';
 import { Visits } from './visits.ts';

@@ -1,5 +1,5 @@
 import { ReportedVolumes } from '../demand/reported-volumes.ts';
-import { CompanionCounts } from './companion-counts.ts';
+import { CompanionCounts } from './co-request-counts.ts';
 import { DecayingCounts } from './decaying-counts.ts';
 import { PopSizes } from './pop-sizes.ts';
 import { Sightings } from './sightings.ts';

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16 } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, rows, uint } from '../wire/schemas.ts';
+import { idBytes, type Key16 } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, rows, uint } from '../core/wire/schemas.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
 

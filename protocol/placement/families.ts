@@ -1,10 +1,10 @@
 import * as v from 'valibot';
-import { BoundedMap } from '../bounded-map.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { Key16, RegionId, ResourceKey, SiteId } from '../core/ids.ts';
+import { hash32 } from '../core/math/rendezvous.ts';
+import { SIZE_CLASS_MAX, sizeOfClass } from '../core/math/size-class.ts';
+import type { Replica } from '../core/replica.ts';
 import type { Summary, SummaryResource } from '../demand/summary.ts';
-import type { Key16, RegionId, ResourceKey, SiteId } from '../ids.ts';
-import { hash32 } from '../math/rendezvous.ts';
-import { SIZE_CLASS_MAX, sizeOfClass } from '../math/size-class.ts';
-import type { Replica } from '../replica.ts';
 
 const DAY_S = 86_400;
 /** How long a file counts as new, s. */

@@ -1,5 +1,5 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { PopId, SiteId } from '../ids.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { PopId, SiteId } from '../core/ids.ts';
 import { peerSource, type Source, transferMs } from './miss-cost.ts';
 
 /** Weight of the newest fetch in the moving averages. */

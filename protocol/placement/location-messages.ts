@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16, type SiteId } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, rows, siteId, text, uint } from '../wire/schemas.ts';
+import { idBytes, type Key16, type SiteId } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, rows, siteId, text, uint } from '../core/wire/schemas.ts';
 
 /** Maximum number of files in a call. */
 export const USES_PER_CALL = 256;

@@ -1,6 +1,6 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { Key16, PopId, SiteId } from '../ids.ts';
-import { hash32, rendezvousWeight } from '../math/rendezvous.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { Key16, PopId, SiteId } from '../core/ids.ts';
+import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 
 /** Maximum number of files that a PoP keeps in place of their keepers. */
 const RETAINED_MAX = 32_768;

@@ -1,4 +1,4 @@
-import { CHUNK_BYTES } from '../ports/blobs.ts';
+import { CHUNK_BYTES } from '../core/ports/blobs.ts';
 
 /**
  * Bytes that a source sends in its first round trip. After a pause, TCP starts again with ten segments (RFC 6928). The

@@ -1,10 +1,10 @@
-import type { Key16, SiteId } from '../ids.ts';
+import type { Key16, SiteId } from '../core/ids.ts';
 import type { WarmKind } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { type LearnedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
-import type { CopyOrder } from './worth.ts';
-import type { WorthState } from './worth-snapshot.ts';
+import type { CopyOrder } from './utility.ts';
+import type { WorthState } from './utility-snapshot.ts';
 
 /** Time after a purge in which summaries and forecasts still show the requests before it, ms. */
 const AFTER_PURGE_MS = 120_000;

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../bounded-map.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
 
 /** Numbers resources from 0, so that their state fits into arrays. Reuses the numbers of the least recently used. */
 export class ResourceNumbers<Key> {

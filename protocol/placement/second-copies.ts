@@ -1,4 +1,4 @@
-import { SPARE } from '../ports/entries.ts';
+import { SPARE } from '../core/ports/entries.ts';
 
 /** Share of a file's worth that a second copy in the same location has. It saves only the way to the next machine. */
 const SECOND_COPY_SHARE = 1 / 16;

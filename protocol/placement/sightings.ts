@@ -1,6 +1,6 @@
+import { countBits } from '../core/math/integers.ts';
+import { isSizeOfPiece } from '../core/slices.ts';
 import { type ClientBits, KINDS } from '../demand/summary.ts';
-import { countBits } from '../math/integers.ts';
-import { isSizeOfPiece } from '../slices.ts';
 
 /** Files in one summary that only one client wanted, above which that client sweeps: it crawls, mirrors or builds. */
 const SWEEP_FILES = 32;

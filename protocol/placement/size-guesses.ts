@@ -1,5 +1,5 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { SiteId } from '../ids.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { SiteId } from '../core/ids.ts';
 
 const KINDS_MAX = 16_384;
 /** Kinds of URLs that a site must have shown, before their first sizes say something about a further kind. */

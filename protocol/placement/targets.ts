@@ -1,8 +1,8 @@
-import { type Charter, distanceMs, siteAllows } from '../charter/charter.ts';
+import { type Charter, distanceMs, siteAllows } from '../cluster/charter/charter.ts';
+import type { PopId, RegionId, SiteId } from '../core/ids.ts';
+import { quotient } from '../core/math/integers.ts';
+import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 import type { AgreedCapacities } from '../demand/summary.ts';
-import type { PopId, RegionId, SiteId } from '../ids.ts';
-import { quotient } from '../math/integers.ts';
-import { hash32, rendezvousWeight } from '../math/rendezvous.ts';
 
 /** Longest round trip from the clients of a region to a target, ms. */
 const REACH_MS = 250;

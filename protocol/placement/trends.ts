@@ -1,4 +1,4 @@
-import { BoundedMap } from '../bounded-map.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
 
 /** Time for which a resource counts as rising after a report, s. Summaries tell of it soon afterwards. */
 const RISING_S = 10;

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../bounded-map.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
 
 /** Time after which a trial counts half, s: that of the slowest count of requests. */
 const HALF_LIFE_S = 184_320;

@@ -1,4 +1,4 @@
-import { type Rate, TokenBucket } from '../token-bucket.ts';
+import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 
 /** Minimum size of the bucket, bytes, so that it holds a chunk. */
 const BURST_MIN_BYTES = 1 << 20;

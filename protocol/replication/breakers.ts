@@ -1,5 +1,5 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { PopId } from '../ids.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { PopId } from '../core/ids.ts';
 
 /**
  * The work that a PoP does for others: offering stored responses, fetching for the cluster, sending large bodies,

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16 } from '../ids.ts';
-import { gossipTopic } from '../ports/gossip.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, rows, uint } from '../wire/schemas.ts';
+import { idBytes, type Key16 } from '../core/ids.ts';
+import { gossipTopic } from '../core/ports/gossip.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, rows, uint } from '../core/wire/schemas.ts';
 
 /** A burst of requests that one PoP counted within seconds. */
 export interface BurstReport {

@@ -1,9 +1,9 @@
 import * as v from 'valibot';
-import { BoundedMap } from '../bounded-map.ts';
-import { idBytes, type Key16, type PopId } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16, popId, rows, uint } from '../wire/schemas.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import { idBytes, type Key16, type PopId } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16, popId, rows, uint } from '../core/wire/schemas.ts';
 
 /** Maximum number of PoPs that fetch a file for the cluster. A site with `verify = "two"` needs two. */
 const FETCHERS_MAX = 2;

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { text } from '../wire/schemas.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { text } from '../core/wire/schemas.ts';
 
 /** Maximum length of packed request headers, characters. */
 export const PACKED_HEADERS_MAX = 2_048;

@@ -1,6 +1,6 @@
-import type { PopId } from '../ids.ts';
+import type { PopId } from '../core/ids.ts';
+import { CHUNK_BYTES } from '../core/ports/blobs.ts';
 import { isNear, type Source } from '../placement/miss-cost.ts';
-import { CHUNK_BYTES } from '../ports/blobs.ts';
 import { INLINE_BYTES } from './messages.ts';
 
 /** Time for which large bodies may occupy the connection to a peer, ms. Purges and votes wait behind them. */

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { PresageError } from '../errors.ts';
+import { PresageError } from '../core/errors.ts';
 import {
   type BlobHash,
   blobHashFromBytes,
@@ -8,18 +8,18 @@ import {
   type PopId,
   type ResourceKey,
   type SiteId,
-} from '../ids.ts';
-import { CHUNK_BYTES } from '../ports/blobs.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { TRACEPARENT_LENGTH } from '../ports/tracer.ts';
-import { packSignature, signatureSchema } from '../provenance/signature.ts';
-import type { Replica, ReplicaSignature, Stamp } from '../replica.ts';
-import { isWellFormed } from '../slices.ts';
-import { type Codec, messageCodec } from '../wire/codec.ts';
-import { replicaFields, replicaStatus, replicaTags } from '../wire/http-metadata.ts';
-import { within } from '../wire/limits.ts';
-import { blobHash, bytes, key16, popId, rows, text, uint } from '../wire/schemas.ts';
+} from '../core/ids.ts';
+import { CHUNK_BYTES } from '../core/ports/blobs.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { TRACEPARENT_LENGTH } from '../core/ports/tracer.ts';
+import type { Replica, ReplicaSignature, Stamp } from '../core/replica.ts';
+import { isWellFormed } from '../core/slices.ts';
+import { type Codec, messageCodec } from '../core/wire/codec.ts';
+import { replicaFields, replicaStatus, replicaTags } from '../core/wire/http-metadata.ts';
+import { within } from '../core/wire/limits.ts';
+import { blobHash, bytes, key16, popId, rows, text, uint } from '../core/wire/schemas.ts';
 import { packedHeaders } from './client-headers.ts';
+import { packSignature, signatureSchema } from './provenance/signature.ts';
 
 /** Maximum length of a canonical key in messages, characters. Resources with longer keys are not replicated. */
 export const KEY_MAX = 4_096;

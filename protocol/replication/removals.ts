@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { idBytes, type Key16 } from '../ids.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { key16 } from '../wire/schemas.ts';
+import { idBytes, type Key16 } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { key16 } from '../core/wire/schemas.ts';
 
 /**
  * Tells a PoP that the origin lacks a file. If the PoP has a stale replica that may outlive that, it asks the origin itself.

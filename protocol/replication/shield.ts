@@ -1,11 +1,11 @@
 import * as v from 'valibot';
-import type { ResourceKey, SiteId } from '../ids.ts';
+import type { ResourceKey, SiteId } from '../core/ids.ts';
+import { streamProtocol } from '../core/ports/streams.ts';
+import type { Replica } from '../core/replica.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { replicaFields } from '../core/wire/http-metadata.ts';
+import { bytes, siteId, text, uint } from '../core/wire/schemas.ts';
 import type { Source } from '../placement/miss-cost.ts';
-import { streamProtocol } from '../ports/streams.ts';
-import type { Replica } from '../replica.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { replicaFields } from '../wire/http-metadata.ts';
-import { bytes, siteId, text, uint } from '../wire/schemas.ts';
 import { KEY_MAX } from './messages.ts';
 
 /** Maximum part of a body in one reply, bytes. */

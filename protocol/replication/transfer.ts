@@ -1,4 +1,4 @@
-import type { PopId } from '../ids.ts';
+import type { PopId } from '../core/ids.ts';
 
 /** Maximum concurrent chunk requests per holder. Several are needed to keep the connection busy. */
 const WINDOW_PER_SOURCE = 8;

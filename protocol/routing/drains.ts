@@ -1,9 +1,9 @@
 import * as v from 'valibot';
-import { PresageError } from '../errors.ts';
-import type { PopId } from '../ids.ts';
-import type { Notice, NoticeKind } from '../notices/notice.ts';
-import { messageCodec } from '../wire/codec.ts';
-import { popId, text, uint } from '../wire/schemas.ts';
+import { PresageError } from '../core/errors.ts';
+import type { PopId } from '../core/ids.ts';
+import { messageCodec } from '../core/wire/codec.ts';
+import { popId, text, uint } from '../core/wire/schemas.ts';
+import type { Notice, NoticeKind } from '../purge/notices/notice.ts';
 
 /** TTL of a PoP's address records, seconds. It determines how soon clients follow a routing change. */
 export const ANSWER_TTL_SECONDS = 30;

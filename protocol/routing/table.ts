@@ -1,6 +1,6 @@
-import { type Charter, distanceMs } from '../charter/charter.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../ids.ts';
-import { hash32, mix32 } from '../math/rendezvous.ts';
+import { type Charter, distanceMs } from '../cluster/charter/charter.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
+import { hash32, mix32 } from '../core/math/rendezvous.ts';
 import { nextControl, type OverflowState, smoothSchedule, spreadOverflow } from './overflow.ts';
 
 /** Maximum additional distance of a PoP that stores the resource, ms: about one fetch from a peer. */

@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import { PresageError } from '../errors.ts';
-import type { Notice, NoticeKind } from '../notices/notice.ts';
-import { decode, encode, type MessageSpec } from '../wire/codec.ts';
-import { text, uint } from '../wire/schemas.ts';
+import { PresageError } from '../core/errors.ts';
+import { decode, encode, type MessageSpec } from '../core/wire/codec.ts';
+import { text, uint } from '../core/wire/schemas.ts';
+import type { Notice, NoticeKind } from '../purge/notices/notice.ts';
 
 /**
  * A short-lived TXT record of the cluster, such as an ACME client sets for DNS-01 (RFC 8555 §8.4). If it is set again,

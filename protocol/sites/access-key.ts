@@ -1,7 +1,7 @@
 import { createHmac, hash, type KeyObject, timingSafeEqual } from 'node:crypto';
-import { BoundedMap } from '../bounded-map.ts';
-import type { AccessKey, SharedAccessKey } from '../charter/charter.ts';
-import { SIGNATURE_BYTES, sign, verify } from '../ed25519.ts';
+import type { AccessKey, SharedAccessKey } from '../cluster/charter/charter.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import { SIGNATURE_BYTES, sign, verify } from '../core/ed25519.ts';
 
 /** Number of valid Ed25519 signatures that are remembered. A player repeats its signature with every segment. */
 const VERIFIED_MAX = 16_384;

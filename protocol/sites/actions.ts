@@ -1,10 +1,10 @@
-import type { RuleRate } from '../charter/rate.ts';
+import type { RuleRate } from '../cluster/charter/rate.ts';
 import { isNamed, type RuledRequest } from './conditions.ts';
+import { type CompiledRule, filledIn, type Ruling, rulingOfKey, withoutQuery } from './effective-rules.ts';
 import { isCanonicalKey } from './key.ts';
 import { type KeyedSite, keyingOf } from './keying.ts';
 import { actsInOwnName } from './origins.ts';
 import { shortlistOf } from './rule-index.ts';
-import { type CompiledRule, filledIn, type Ruling, rulingOfKey, withoutQuery } from './ruling.ts';
 
 /** What a rule does with a request instead of using the cache. */
 export type Action =

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Site } from '../charter/charter.ts';
-import { PresageError } from '../errors.ts';
+import type { Site } from '../cluster/charter/charter.ts';
+import { PresageError } from '../core/errors.ts';
 import { actionOf, limiterOf } from './actions.ts';
 import type { RuledRequest } from './conditions.ts';
+import { type Ruling, rulesOf, rulingOf, withoutQuery } from './effective-rules.ts';
 import { routesOf } from './origins.ts';
-import { type Ruling, rulesOf, rulingOf, withoutQuery } from './ruling.ts';
 
 /** The settings that decide who gets a response, and from where. */
 const GUARDS = ['origin', 'originHost', 'originAuth', 'authorize', 'requestHeaders', 'rewrite'] as const;

@@ -1,7 +1,7 @@
-import { type Site, siteAllows } from '../charter/charter.ts';
-import type { PopId, SiteId } from '../ids.ts';
-import type { Peers } from '../ports/peers.ts';
-import type { StreamProtocol, Streams } from '../ports/streams.ts';
+import { type Site, siteAllows } from '../cluster/charter/charter.ts';
+import type { PopId, SiteId } from '../core/ids.ts';
+import type { Peers } from '../core/ports/peers.ts';
+import type { StreamProtocol, Streams } from '../core/ports/streams.ts';
 import type { Sites } from './sites.ts';
 
 /** The part of `Audience` that needs no network, for the store and the HTTP edge. */

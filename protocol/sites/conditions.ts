@@ -1,6 +1,6 @@
-import { BoundedMap } from '../bounded-map.ts';
-import { type Conditions, REQUEST_CONDITIONS, type RequestCondition } from '../charter/rule.ts';
-import { addressBytes, networkSet } from '../networks.ts';
+import { type Conditions, REQUEST_CONDITIONS, type RequestCondition } from '../cluster/charter/rule.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import { addressBytes, networkSet } from '../core/networks.ts';
 import {
   covers,
   decoded,

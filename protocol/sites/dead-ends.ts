@@ -1,6 +1,6 @@
-import type { Site } from '../charter/charter.ts';
+import type { Site } from '../cluster/charter/charter.ts';
 import { locationOf } from './actions.ts';
-import { type CompiledRule, type RuledSite, rulesOf, rulingOf } from './ruling.ts';
+import { type CompiledRule, type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
 
 /** Browsers give up after this many redirects. */
 const REDIRECTS_MAX = 20;

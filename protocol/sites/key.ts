@@ -1,6 +1,6 @@
-import type { Normalization } from '../charter/charter.ts';
-import { PresageError } from '../errors.ts';
-import type { ResourceKey } from '../ids.ts';
+import type { Normalization } from '../cluster/charter/charter.ts';
+import { PresageError } from '../core/errors.ts';
+import type { ResourceKey } from '../core/ids.ts';
 import { decoded } from './patterns.ts';
 import { OWN_PARAMETERS, SIGNATURE } from './signed-url.ts';
 import { percentEncoded } from './spellings.ts';

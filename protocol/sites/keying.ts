@@ -1,8 +1,8 @@
-import type { Site } from '../charter/charter.ts';
+import type { Site } from '../cluster/charter/charter.ts';
 import { pairOf } from './conditions.ts';
+import { type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
 import type { Keying } from './key.ts';
 import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
-import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
 
 export type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
 

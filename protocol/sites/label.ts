@@ -1,4 +1,4 @@
-import type { Key16 } from '../ids.ts';
+import type { Key16 } from '../core/ids.ts';
 
 const ALPHABET = 'abcdefghijklmnopqrstuvwxyz234567';
 /** Length of a label: 128 bits, five per character. The last character has two zero bits. */

@@ -1,8 +1,8 @@
-import type { Site } from '../charter/charter.ts';
-import { SITE_RULE, settingsOf } from '../charter/rule.ts';
-import type { Settings } from '../charter/rule-settings.ts';
+import type { Site } from '../cluster/charter/charter.ts';
+import { SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
+import type { Settings } from '../cluster/charter/rule-settings.ts';
+import { type RuledSite, rulesOf } from './effective-rules.ts';
 import { holds, listed, matches, type Pattern, patternOf } from './patterns.ts';
-import { type RuledSite, rulesOf } from './ruling.ts';
 
 /** A list of origins, and how a PoP reaches them. */
 export interface Route extends Pick<Settings, 'originHost' | 'originTls' | 'originAuth'> {

@@ -1,6 +1,6 @@
-import { BoundedMap } from '../bounded-map.ts';
-import type { Charter } from '../charter/charter.ts';
-import type { Key16, ResourceKey, SiteId } from '../ids.ts';
+import type { Charter } from '../cluster/charter/charter.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { Key16, ResourceKey, SiteId } from '../core/ids.ts';
 import { hostName, STORED_KEY_MAX } from './key.ts';
 import { key16OfHost } from './label.ts';
 

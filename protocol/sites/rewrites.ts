@@ -1,6 +1,6 @@
+import { type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
 import { escapeText } from './key.ts';
 import { capturesOf, comparablePath, matches, type Pattern, urlPatternOf } from './patterns.ts';
-import { type RuledSite, rulesOf, rulingOf } from './ruling.ts';
 
 const CAPTURE = /\$[1-9]/g;
 

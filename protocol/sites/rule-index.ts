@@ -1,4 +1,4 @@
-import type { Conditions } from '../charter/rule.ts';
+import type { Conditions } from '../cluster/charter/rule.ts';
 import { literalParameters, parameterTexts, type RuledRequest } from './conditions.ts';
 import type { Listed, Pattern } from './patterns.ts';
 

@@ -1,7 +1,8 @@
 /** Finds rules that are spelled correctly, but that an earlier rule or their own redirect defeats. */
 
-import { CONDITIONS, type Rule } from '../charter/rule.ts';
-import { SETTING_NAMES, SETTINGS, type SettingName } from '../charter/rule-settings.ts';
+import { CONDITIONS, type Rule } from '../cluster/charter/rule.ts';
+import { SETTING_NAMES, SETTINGS, type SettingName } from '../cluster/charter/rule-settings.ts';
+import { type RuledSite, rulingOf } from './effective-rules.ts';
 import {
   capturesOf,
   comparablePath,
@@ -12,7 +13,6 @@ import {
   withCaptures,
 } from './patterns.ts';
 import { RuleIndex } from './rule-index.ts';
-import { type RuledSite, rulingOf } from './ruling.ts';
 
 /** Maximum number of earlier rules that one is compared with, and of the patterns in a comparison. */
 const COMPARED_MAX = 64;

@@ -1,4 +1,4 @@
-import type { AccessKey } from '../charter/charter.ts';
+import type { AccessKey } from '../cluster/charter/charter.ts';
 import { isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Names of the query parameters of a signed URL. They are not part of the resource's key. */

@@ -1,5 +1,5 @@
-import type { Site } from '../charter/charter.ts';
-import type { ResourceKey, SiteId } from '../ids.ts';
+import type { Site } from '../cluster/charter/charter.ts';
+import type { ResourceKey, SiteId } from '../core/ids.ts';
 
 /** Finds the sites of the active charter by host name and by id. */
 export class Sites<S extends Pick<Site, 'id' | 'hosts'> = Site> {

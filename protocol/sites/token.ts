@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { AccessKey } from '../charter/charter.ts';
+import type { AccessKey } from '../cluster/charter/charter.ts';
 import { algorithmOf, isSignedBy, type SigningKey, signText } from './access-key.ts';
 
 /** Maximum length of a token, characters. */

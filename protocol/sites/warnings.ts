@@ -1,8 +1,8 @@
 import * as v from 'valibot';
-import type { Site } from '../charter/charter.ts';
-import { OWN_HOST, originHost, origins } from '../charter/origin-settings.ts';
-import { CONDITIONS, type Rule, SITE_RULE } from '../charter/rule.ts';
-import { networkSet, parseNetwork } from '../networks.ts';
+import type { Site } from '../cluster/charter/charter.ts';
+import { OWN_HOST, originHost, origins } from '../cluster/charter/origin-settings.ts';
+import { CONDITIONS, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
+import { networkSet, parseNetwork } from '../core/networks.ts';
 import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
   type Check,
@@ -21,7 +21,7 @@ import {
 } from './misspellings.ts';
 import { matches, patternOf } from './patterns.ts';
 import { isLoop, shadowsIn } from './rule-order.ts';
-import { candidateOf } from './tried-rules.ts';
+import { candidateOf } from './shadow-rules.ts';
 
 type CheckedSite = Omit<Site, 'secret' | 'accessKeys'>;
 

@@ -1,5 +1,5 @@
-import type { Site } from '../charter/charter.ts';
-import type { ResourceKey } from '../ids.ts';
+import type { Site } from '../cluster/charter/charter.ts';
+import type { ResourceKey } from '../core/ids.ts';
 import { canonicalHost, canonicalTarget } from './key.ts';
 import { keyingOf } from './keying.ts';
 import { comparablePath, matches, type Pattern, urlPatternOf } from './patterns.ts';

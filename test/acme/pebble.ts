@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect, type PeerCertificate } from 'node:tls';
 import { until } from '../e2e/daemon.ts';
-import { freePort } from '../ports.ts';
-import { selfSigned } from '../self-signed.ts';
+import { freePort } from '../support/ports.ts';
+import { selfSigned } from '../support/self-signed.ts';
 
 /** Pebble, the test authority of Let's Encrypt. */
 export interface Pebble {

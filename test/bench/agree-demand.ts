@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
-import type { LocalForecast } from '../../protocol/decision/application.ts';
+import type { LocalForecast } from '../../protocol/consensus/decision/application.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import { sizeClassOf } from '../../protocol/core/math/size-class.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { fitSummary, type Summary } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
-import { sizeClassOf } from '../../protocol/math/size-class.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
 
 /** Number of resources that each PoP forecasts. Their popularity follows Zipf's law. */
 export const RESOURCES = 1_000;

@@ -1,11 +1,11 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { AGREEMENT_TOPIC } from '../../protocol/agreement/messages.ts';
+import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { AGREEMENT_TOPIC } from '../../protocol/consensus/agreement/messages.ts';
+import type { GossipTopic } from '../../protocol/core/ports/gossip.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
-import { genesisOf } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import type { GossipTopic } from '../../protocol/ports/gossip.ts';
-import { founderOf, Member } from '../integration/agreement/member.ts';
-import type { Operator } from '../integration/network/cluster.ts';
+import { founderOf, Member } from '../integration/consensus/agreement/member.ts';
+import type { Operator } from '../integration/p2p/network/cluster.ts';
 import { summaryOf, viewOf } from './agree-demand.ts';
 
 /** A command from the benchmark to a process that runs some of the PoPs. */

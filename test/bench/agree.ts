@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { certify, createOperator, newKey } from '../integration/network/cluster.ts';
+import { certify, createOperator, newKey } from '../integration/p2p/network/cluster.ts';
 import { RESOURCES } from './agree-demand.ts';
 import { type Bytes, type Command, type Messages, monotonicMs, type Report } from './agree-pops.ts';
 

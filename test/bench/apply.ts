@@ -8,7 +8,7 @@ import { request } from 'undici';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
-import { freePort } from '../ports.ts';
+import { freePort } from '../support/ports.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 export const USAGE = 'npm run bench -- apply [bad] [killed] [good]';

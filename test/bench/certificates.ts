@@ -4,15 +4,15 @@ import { get } from 'node:https';
 import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createSecureContext, type TLSSocket } from 'node:tls';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { ranking } from '../../protocol/certificates/schedule.ts';
-import type { PopId, SiteId } from '../../protocol/ids.ts';
+import type { PopId, SiteId } from '../../protocol/core/ids.ts';
 import { httpsOf, type Pebble, startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
-import { freePort } from '../ports.ts';
+import { freePort } from '../support/ports.ts';
 import type { BenchResult } from './bench.ts';
 
 /**

@@ -3,11 +3,11 @@ import {
   type ProposedResource,
   proposalBytesMax,
   resourceBytes,
-} from '../../protocol/decision/proposal.ts';
-import { committeesOf, type DecidedState } from '../../protocol/decision/state.ts';
-import type { RegionId } from '../../protocol/ids.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
-import { genesisStateOf, key16, proposal, SITES } from '../property/decision/cluster.ts';
+} from '../../protocol/consensus/decision/proposal.ts';
+import { committeesOf, type DecidedState } from '../../protocol/consensus/decision/state.ts';
+import type { RegionId } from '../../protocol/core/ids.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { genesisStateOf, key16, proposal, SITES } from '../property/consensus/decision/cluster.ts';
 
 const REGIONS = Array.from({ length: 30 }, (_, i) => `region-${String(i).padStart(2, '0')}` as RegionId);
 /** Number of regions with demand per resource. */

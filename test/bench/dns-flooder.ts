@@ -1,6 +1,6 @@
 import { createSocket } from 'node:dgram';
 import * as packets from 'dns-packet';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 
 /**
  * `dns-flooder.ts PORT PER_SECOND SECONDS` sends malformed DNS packets to a local port and prints their number. They

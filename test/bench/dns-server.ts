@@ -1,10 +1,10 @@
 import { ZoneKey } from '../../node/dns/records/key.ts';
 import { createDnsServer } from '../../node/dns/server/server.ts';
-import { Geography } from '../../protocol/charter/geography.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { Geography } from '../../protocol/cluster/charter/geography.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
-import { CountingMetrics, silentLog } from '../step-clock.ts';
+import { CountingMetrics, silentLog } from '../support/step-clock.ts';
 
 /**
  * The DNS server of the benchmark, in its own process so that it can have its own core. It prints its port. Half of the

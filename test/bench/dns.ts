@@ -5,7 +5,7 @@ import { cpus, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { Key16 } from '../../protocol/ids.ts';
+import type { Key16 } from '../../protocol/core/ids.ts';
 import { labelOfKey16 } from '../../protocol/sites/label.ts';
 import type { BenchResult } from './bench.ts';
 import { VerifyingClients } from './dns-clients.ts';

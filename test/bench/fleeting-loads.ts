@@ -1,5 +1,5 @@
-import { type LoggedRequest, type Trace, TraceBuilder } from '../../node/simulation/trace.ts';
-import { type Random, seededRandom } from '../../protocol/ports/random.ts';
+import { type LoggedRequest, type Trace, TraceBuilder } from '../../node/cli/simulation/trace.ts';
+import { type Random, seededRandom } from '../../protocol/core/ports/random.ts';
 import { arrivals, below, sizeOf, zipfRank } from './race/loads/load.ts';
 
 /** Generates traffic in which files die young or are read once. `scale` multiplies its length. */

@@ -4,7 +4,7 @@ import {
   FAST_BURSTS,
   MINUTE_BURSTS,
 } from '../../forecasting/signals/bursts.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { absent, nabCounts, nabWindows, nasaSeconds, type Sample, summed } from './forecast-data.ts';
 
 const say = (line: string) => process.stdout.write(`${line}\n`);

@@ -1,10 +1,10 @@
 import { ShortSeries } from '../../forecasting/cold-start/class-profiles.ts';
 import { forecastDemand } from '../../forecasting/demand/forecast.ts';
-import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
+import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import { History } from '../../protocol/demand/history.ts';
 import { groupOfKey, kindOfPath, type Summary, type SummaryResource } from '../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
 import { absent, dataPath } from './forecast-data.ts';
 
 const WINDOW_MS = 60_000;

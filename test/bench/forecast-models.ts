@@ -9,7 +9,7 @@ import {
   type NetworkEvaluation,
   trainNetwork,
 } from '../../forecasting/training/trainer.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import type { Sample } from './forecast-data.ts';
 import { type Forecaster, HORIZON, scoreM4 } from './forecast-m4.ts';
 

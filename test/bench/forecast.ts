@@ -5,8 +5,8 @@ import { initSync, MSTL } from '@bsull/augurs/mstl';
 import { CurveMemo } from '../../forecasting/demand/curves.ts';
 import { forecastDemand } from '../../forecasting/demand/forecast.ts';
 import type { DemandHistory } from '../../forecasting/demand/history.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { RING_BYTES } from '../../protocol/demand/rings.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
 import { absent, m4Hourly } from './forecast-data.ts';
 import {
   type Forecaster,

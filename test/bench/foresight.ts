@@ -1,7 +1,7 @@
-import { ringLayout } from '../../node/simulation/layout.ts';
-import { PresagePolicy } from '../../node/simulation/presage.ts';
-import { type Policy, Replay } from '../../node/simulation/replay.ts';
-import type { Trace } from '../../node/simulation/trace.ts';
+import { ringLayout } from '../../node/cli/simulation/layout.ts';
+import { PresagePolicy } from '../../node/cli/simulation/presage.ts';
+import { type Policy, Replay } from '../../node/cli/simulation/replay.ts';
+import type { Trace } from '../../node/cli/simulation/trace.ts';
 import type { BenchOptions } from './bench.ts';
 import { type Publisher, publishingSite, readAudience } from './publisher.ts';
 

@@ -9,8 +9,8 @@ import { table } from '../../node/platform/terminal.ts';
 import { openLevel } from '../../node/storage/level.ts';
 import { ACCURACY, HISTORY, LEARNED } from '../../node/storage/storage.ts';
 import { History } from '../../protocol/demand/history.ts';
-import { PLANNER, steadyMinute } from '../steady-demand.ts';
-import { CountingMetrics, silentLog } from '../step-clock.ts';
+import { PLANNER, steadyMinute } from '../support/steady-demand.ts';
+import { CountingMetrics, silentLog } from '../support/step-clock.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 const FILES = 4_000;

@@ -1,4 +1,4 @@
-import { startEdge } from '../edge-under-test.ts';
+import { startEdge } from '../support/edge-under-test.ts';
 
 /** `node http-edge.ts ORIGIN` runs the edge without the rest of the daemon, and prints its port. */
 const origin = process.argv[2];

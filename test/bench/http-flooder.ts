@@ -1,6 +1,6 @@
 import { connect } from 'node:net';
-import { seededRandom } from '../../protocol/ports/random.ts';
-import { httpGarbage } from '../http-garbage.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { httpGarbage } from '../support/http-garbage.ts';
 
 /**
  * `http-flooder.ts PORT PER_SECOND SECONDS` sends malformed requests to a local port, each on a new connection, and

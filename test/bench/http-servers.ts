@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { ONE } from '../integration/http/certificates.ts';
-import { freePort } from '../ports.ts';
+import { freePort } from '../support/ports.ts';
 
 /** Size of the memory cache of Presage and Varnish if one request is repeated, MiB. */
 export const MEMORY_MB = 256;

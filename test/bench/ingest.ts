@@ -2,8 +2,8 @@ import { createReadStream, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 
 /** Number of requests in the log. It has about 40 MB and is read from the page cache. */
 const LINES = 200_000;

@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
-import { createOperator } from '../integration/network/cluster.ts';
+import { createOperator } from '../integration/p2p/network/cluster.ts';
 import type { Call, InForce, Pops, Purged, Reply } from './invalidate-pops.ts';
 
 /** Maximum number of PoPs per process. With more, garbage collection dominates. */

@@ -1,13 +1,13 @@
 import { createPrivateKey } from 'node:crypto';
 import { join } from 'node:path';
-import type { PopId } from '../../protocol/ids.ts';
-import { genesisOf } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { openPop, type Pop } from '../integration/invalidation/pop.ts';
-import { type Operator, startPop, type TestPop, until } from '../integration/network/cluster.ts';
-import { freePort } from '../ports.ts';
-import { RAW_PROTOCOLS } from '../raw-messages.ts';
-import { keyOf, url } from '../unit/invalidation/pops.ts';
+import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import { type Operator, startPop, type TestPop, until } from '../integration/p2p/network/cluster.ts';
+import { openPop, type Pop } from '../integration/purge/invalidation/pop.ts';
+import { freePort } from '../support/ports.ts';
+import { RAW_PROTOCOLS } from '../support/raw-messages.ts';
+import { keyOf, url } from '../unit/purge/invalidation/pops.ts';
 import { Delay } from './invalidate-delay.ts';
 
 /** Timeout for PoPs to connect and reconcile. */

@@ -1,4 +1,4 @@
-import { withDirectory } from '../integration/invalidation/pop.ts';
+import { withDirectory } from '../integration/purge/invalidation/pop.ts';
 import { absent, dataPath } from './forecast-data.ts';
 import { Cluster } from './invalidate-cluster.ts';
 import type { Purged } from './invalidate-pops.ts';

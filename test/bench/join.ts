@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../e2e/daemon.ts';
-import { canCreateMachines, Machines } from '../machines.ts';
-import { install, pack, ROOT } from '../package.ts';
+import { canCreateMachines, Machines } from '../support/machines.ts';
+import { install, pack, ROOT } from '../support/package.ts';
 import { blocksOf } from '../system/docs/page.ts';
 import type { BenchResult } from './bench.ts';
 

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { table } from '../../node/platform/terminal.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch } from '../e2e/daemon.ts';
-import { FileOrigin } from '../file-origin.ts';
+import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 export const USAGE = `npm run bench -- many-sites [--sites N] [--json]

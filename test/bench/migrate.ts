@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startDaemon } from '../e2e/daemon.ts';
-import { execute, ROOT } from '../package.ts';
-import { freePort } from '../ports.ts';
-import { FINISHED, killRepeatedly, STARTED, Starting } from '../system/upgrade/kills.ts';
+import { execute, ROOT } from '../support/package.ts';
+import { freePort } from '../support/ports.ts';
+import { FINISHED, killRepeatedly, STARTED, Starting } from '../system/migrations/kills.ts';
 import type { BenchResult } from './bench.ts';
 
 const RELEASE = '429bf85';

@@ -1,9 +1,9 @@
-import { Plan, popsOf } from '../../protocol/decision/plan.ts';
-import { decodeProposal, proposalBytesMax } from '../../protocol/decision/proposal.ts';
-import { decodeState, encodeState } from '../../protocol/decision/state-codec.ts';
-import { transition } from '../../protocol/decision/transition.ts';
-import { charterOf } from '../property/decision/charter.ts';
-import { trust } from '../property/decision/cluster.ts';
+import { Plan, popsOf } from '../../protocol/consensus/decision/plan.ts';
+import { decodeProposal, proposalBytesMax } from '../../protocol/consensus/decision/proposal.ts';
+import { decodeState, encodeState } from '../../protocol/consensus/decision/state-codec.ts';
+import { transition } from '../../protocol/consensus/decision/transition.ts';
+import { charterOf } from '../property/consensus/decision/charter.ts';
+import { trust } from '../property/consensus/decision/cluster.ts';
 import { decisionLoad } from './decision-load.ts';
 
 const RESOURCES = 20_000;

@@ -1,8 +1,8 @@
 import { Agent, request } from 'node:http';
-import { localLayout } from '../../node/simulation/layout.ts';
-import { PresagePolicy } from '../../node/simulation/presage.ts';
-import { Replay } from '../../node/simulation/replay.ts';
-import { type Random, seededRandom } from '../../protocol/ports/random.ts';
+import { localLayout } from '../../node/cli/simulation/layout.ts';
+import { PresagePolicy } from '../../node/cli/simulation/presage.ts';
+import { Replay } from '../../node/cli/simulation/replay.ts';
+import { type Random, seededRandom } from '../../protocol/core/ports/random.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';

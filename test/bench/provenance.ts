@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { Pool } from 'undici';
-import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
-import { rendezvous } from '../../protocol/math/rendezvous.ts';
+import { key16Of, type ResourceKey } from '../../protocol/core/ids.ts';
+import { rendezvous } from '../../protocol/core/math/rendezvous.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';

@@ -1,7 +1,7 @@
-import { byLongitude } from '../../node/simulation/longitudes.ts';
-import { type Listed, withPublished } from '../../node/simulation/published.ts';
-import { type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
-import { type Random, seededRandom } from '../../protocol/ports/random.ts';
+import { byLongitude } from '../../node/cli/simulation/longitudes.ts';
+import { type Listed, withPublished } from '../../node/cli/simulation/published.ts';
+import { type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
+import { type Random, seededRandom } from '../../protocol/core/ports/random.ts';
 import { readLog } from './traces.ts';
 
 const HOUR_S = 3_600;

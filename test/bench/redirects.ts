@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { table } from '../../node/platform/terminal.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
-import { FileOrigin } from '../file-origin.ts';
+import { FileOrigin } from '../support/file-origin.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 import { byWrk } from './http-load.ts';
 import { median } from './processes.ts';

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, type HttpResponse, http } from '../e2e/daemon.ts';
 import { bodyOf } from '../e2e/origin.ts';

@@ -2,8 +2,8 @@ import { strict as assert } from 'node:assert';
 import { fields, bytes as formatBytes } from '../../node/platform/terminal.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../e2e/daemon.ts';
-import { FileOrigin, MIB } from '../file-origin.ts';
-import { BASE, missesOn, progressOn, publish, release, sizesOf, sumsOf } from '../system/release/stage.ts';
+import { FileOrigin, MIB } from '../support/file-origin.ts';
+import { BASE, missesOn, progressOn, publish, release, sizesOf, sumsOf } from '../system/preload/stage.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 export const USAGE = 'npm run bench -- release [--files N] [--mib N] [--pops N] [--json]';

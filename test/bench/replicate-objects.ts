@@ -7,24 +7,30 @@ import { setImmediate } from 'node:timers/promises';
 import { connect, createServer } from 'node:tls';
 import { REPLICA_RECORD, replicaOf } from '../../actors/storage/tables.ts';
 import { standaloneNetwork } from '../../node/cluster/standalone.ts';
-import { ReplicaRequests } from '../../node/replication/replica-requests.ts';
-import { serveReplicas } from '../../node/replication/server.ts';
-import { ReplicaSigner } from '../../node/replication/signer.ts';
+import type { TransferCertificate } from '../../node/http/transfer/certificate.ts';
+import { ReplicaRequests } from '../../node/p2p/replication/replica-requests.ts';
+import { serveReplicas } from '../../node/p2p/replication/server.ts';
+import { ReplicaSigner } from '../../node/p2p/replication/signer.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
 import { SegmentStore } from '../../node/storage/segments/store.ts';
-import type { TransferCertificate } from '../../node/transfer/certificate.ts';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
-import { genesisOf } from '../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../protocol/membership/pop-key.ts';
-import { type Blobs, chunkHashOf } from '../../protocol/ports/blobs.ts';
-import { SignatureVerifier } from '../../protocol/provenance/signature.ts';
-import type { Replica, ReplicaIndex } from '../../protocol/replica.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
+import { type Key16, key16Of, type PopId, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
+import { type Blobs, chunkHashOf } from '../../protocol/core/ports/blobs.ts';
+import type { Replica, ReplicaIndex } from '../../protocol/core/replica.ts';
+import { SignatureVerifier } from '../../protocol/replication/provenance/signature.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
-import { audienceOf } from '../audience.ts';
-import { usePolicy } from '../entry-policy.ts';
-import { realClock, startPop, systemRandom, type TestPop, until } from '../integration/network/cluster.ts';
-import { CountingMetrics, silentLog } from '../step-clock.ts';
+import {
+  realClock,
+  startPop,
+  systemRandom,
+  type TestPop,
+  until,
+} from '../integration/p2p/network/cluster.ts';
+import { audienceOf } from '../support/audience.ts';
+import { usePolicy } from '../support/entry-policy.ts';
+import { CountingMetrics, silentLog } from '../support/step-clock.ts';
 
 /** Number of concurrent replica requests, as in the daemon. */
 const AT_ONCE = 256;

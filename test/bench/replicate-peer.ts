@@ -4,11 +4,11 @@ import { open, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
-import type { BlobHash, PopId } from '../../protocol/ids.ts';
-import type { Manifest } from '../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
-import { startEdge } from '../edge-under-test.ts';
-import { manifestAt, openTransferPop, pull } from '../integration/transfer/pop.ts';
+import type { BlobHash, PopId } from '../../protocol/core/ids.ts';
+import type { Manifest } from '../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { manifestAt, openTransferPop, pull } from '../integration/http/transfer/pop.ts';
+import { startEdge } from '../support/edge-under-test.ts';
 import { ObjectPeer } from './replicate-objects.ts';
 
 /** One PoP of the benchmark `replicate`, in its own process. It replies to each message of its parent. */

@@ -3,7 +3,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { Agent, createServer, get } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import type { PopId } from '../../protocol/ids.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
 import { median, say } from './processes.ts';
 import type { Orders } from './replicate-peer.ts';
 

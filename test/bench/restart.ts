@@ -2,14 +2,14 @@ import { once } from 'node:events';
 import { Agent, get } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { HEALTH_PATH } from '../../node/http/admission/probes.ts';
-import type { Result } from '../../node/rpc/methods/methods.ts';
 import { ANSWER_TTL_SECONDS } from '../../protocol/routing/drains.ts';
 import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { resolve } from '../e2e/resolver.ts';
-import { freePort } from '../ports.ts';
+import { freePort } from '../support/ports.ts';
 import type { BenchResult } from './bench.ts';
 
 const POPS = 5;

@@ -1,19 +1,19 @@
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
+import type { Trace } from '../../node/cli/simulation/trace.ts';
 import { loadIdentity } from '../../node/cluster/identity.ts';
 import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';
-import type { Trace } from '../../node/simulation/trace.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
 import { openBlobFiles, openDatabase, openStore, type Store } from '../../node/storage/storage.ts';
-import { type Key16, key16Of, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
-import { chunkHashOf } from '../../protocol/ports/blobs.ts';
-import type { DemandClock } from '../../protocol/ports/clock.ts';
-import { MAX_BODY_BYTES } from '../../protocol/ports/entries.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { type Key16, key16Of, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
+import { chunkHashOf } from '../../protocol/core/ports/blobs.ts';
+import type { DemandClock } from '../../protocol/core/ports/clock.ts';
+import { MAX_BODY_BYTES } from '../../protocol/core/ports/entries.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { bodyOf } from '../e2e/origin.ts';
-import { CountingMetrics, silentLog } from '../step-clock.ts';
+import { CountingMetrics, silentLog } from '../support/step-clock.ts';
 import { readLog } from './traces.ts';
 
 const BUDGETS_MIB = [5, 10, 20];

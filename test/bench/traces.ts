@@ -1,9 +1,9 @@
 import { resolve } from 'node:path';
-import { readLogFile } from '../../node/ingest/log-reader.ts';
-import { ringLayout } from '../../node/simulation/layout.ts';
-import { referrerOf } from '../../node/simulation/parts.ts';
-import type { ReplayOptions } from '../../node/simulation/replay.ts';
-import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/simulation/trace.ts';
+import { ringLayout } from '../../node/cli/simulation/layout.ts';
+import { referrerOf } from '../../node/cli/simulation/parts.ts';
+import type { ReplayOptions } from '../../node/cli/simulation/replay.ts';
+import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
+import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
 
 export const POPS = 5;
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { startDaemon } from '../e2e/daemon.ts';
-import { selfSigned } from '../self-signed.ts';
+import { selfSigned } from '../support/self-signed.ts';
 import type { BenchResult } from './bench.ts';
 import { say } from './processes.ts';
 

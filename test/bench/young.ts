@@ -1,7 +1,7 @@
 import { LEVEL, Outlook } from '../../forecasting/planner/outlook.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { DemandWindow } from '../../protocol/demand/window.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/ids.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
 
 const WINDOW_MS = 10_000;
 const SERIES = 10;

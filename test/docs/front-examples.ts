@@ -1,6 +1,6 @@
-import { ADAPTERS } from '../../node/front/settings.ts';
-import { frontConfig } from '../../node/rpc/methods/front.ts';
-import type { FrontKind } from '../../protocol/invalidation/fronts.ts';
+import { frontConfig } from '../../node/admin/rpc/methods/front.ts';
+import { ADAPTERS } from '../../node/http/front/settings.ts';
+import type { FrontKind } from '../../protocol/purge/invalidation/fronts.ts';
 
 function example(kind: FrontKind): string {
   const { log, configure } = ADAPTERS[kind];

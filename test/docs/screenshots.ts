@@ -1,15 +1,15 @@
 /** Takes screenshots of the dashboard of five real PoPs, with a flash crowd, purges, a drained PoP and a lost one. */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { Clients } from '../../node/demo/cluster/clients.ts';
-import { Cluster } from '../../node/demo/cluster/cluster.ts';
-import { ORIGIN_PACE, startOrigin } from '../../node/demo/cluster/origin.ts';
-import { demandTime, pause, play } from '../../node/demo/cluster/player.ts';
-import { Resolver } from '../../node/demo/cluster/resolver.ts';
-import { DEMO_HOST, itemAt, type LoadRequest } from '../../node/demo/load/load.ts';
-import { zipfLoad } from '../../node/demo/load/zipf.ts';
-import { rpcClient } from '../../node/rpc/client.ts';
-import { launchBrowser, openView } from '../browser.ts';
+import { rpcClient } from '../../node/admin/rpc/client.ts';
+import { Clients } from '../../node/cli/demo/cluster/clients.ts';
+import { Cluster } from '../../node/cli/demo/cluster/cluster.ts';
+import { ORIGIN_PACE, startOrigin } from '../../node/cli/demo/cluster/origin.ts';
+import { demandTime, pause, play } from '../../node/cli/demo/cluster/player.ts';
+import { Resolver } from '../../node/cli/demo/cluster/resolver.ts';
+import { DEMO_HOST, itemAt, type LoadRequest } from '../../node/cli/demo/load/load.ts';
+import { zipfLoad } from '../../node/cli/demo/load/zipf.ts';
+import { launchBrowser, openView } from '../support/browser.ts';
 
 const POPS = 5;
 const CLIP = '/clips/goal.mp4';

@@ -7,7 +7,7 @@ import {
   SETTINGS,
   type SettingName,
   type Settings,
-} from '../../protocol/charter/rule-settings.ts';
+} from '../../protocol/cluster/charter/rule-settings.ts';
 import { code, page, table } from './markdown.ts';
 
 /** The reference of sites and charters. Keys and defaults come from the schemas. A key without a meaning does not compile. */

@@ -8,8 +8,8 @@ import {
   createPop,
   revoke,
 } from '../../node/cluster/issue.ts';
-import { popIdOf } from '../../protocol/membership/pop-key.ts';
-import { freePort } from '../ports.ts';
+import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
+import { freePort } from '../support/ports.ts';
 import { type Daemon, startDaemon, until } from './daemon.ts';
 import type { Links } from './links.ts';
 

@@ -1,7 +1,7 @@
 import { loadConfig } from '../../node/config/config.ts';
 import type { Pop } from '../../node/daemon/pop.ts';
-import type { GossipTopic } from '../../protocol/ports/gossip.ts';
-import type { StreamProtocol } from '../../protocol/ports/streams.ts';
+import type { GossipTopic } from '../../protocol/core/ports/gossip.ts';
+import type { StreamProtocol } from '../../protocol/core/ports/streams.ts';
 import { draw } from '../sim/cluster/draw.ts';
 import { charterOf, credentialsOf, readRevocations } from '../sim/cluster/operator.ts';
 import { Watch } from '../sim/cluster/watch.ts';

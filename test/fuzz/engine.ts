@@ -1,6 +1,6 @@
 import { getHeapStatistics } from 'node:v8';
-import { PresageError } from '../../protocol/errors.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { Mutation } from './mutation.ts';
 import type { Target } from './target.ts';
 

@@ -1,6 +1,6 @@
 import { Unpackr } from 'msgpackr';
-import type { Random } from '../../protocol/ports/random.ts';
-import { encode } from '../../protocol/wire/codec.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
+import { encode } from '../../protocol/core/wire/codec.ts';
 
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsType: 'number' });
 

@@ -1,5 +1,5 @@
-import type { Random } from '../../protocol/ports/random.ts';
-import { encode } from '../../protocol/wire/codec.ts';
+import type { Random } from '../../protocol/core/ports/random.ts';
+import { encode } from '../../protocol/core/wire/codec.ts';
 import { anything, mutateMessage, rawMessage } from './message-pack.ts';
 import { bytesOf, type Target } from './target.ts';
 

@@ -1,16 +1,16 @@
 import { type IncomingMessage, ServerResponse } from 'node:http';
 import { Edge } from '../../node/http/edge.ts';
 import { variantOf, varyNames } from '../../node/http/semantics/vary.ts';
-import type { Site } from '../../protocol/charter/charter.ts';
-import { PresageError } from '../../protocol/errors.ts';
-import { key16Of, type RegionId, type ResourceKey, type SiteId } from '../../protocol/ids.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { key16Of, type RegionId, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
+import type { Blobs } from '../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
 import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
-import type { Blobs } from '../../protocol/ports/blobs.ts';
-import type { Replica } from '../../protocol/replica.ts';
-import { MemoryIndex } from '../memory-index.ts';
-import { START } from '../property/decision/cluster.ts';
-import { CountingMetrics, StepClock, silentLog } from '../step-clock.ts';
-import { virtualMarkers } from '../virtual-markers.ts';
+import { START } from '../property/consensus/decision/cluster.ts';
+import { MemoryIndex } from '../support/memory-index.ts';
+import { CountingMetrics, StepClock, silentLog } from '../support/step-clock.ts';
+import { virtualMarkers } from '../support/virtual-markers.ts';
 import { mustHold } from './target.ts';
 
 const KEY = 'shop.example/a' as ResourceKey;

@@ -1,4 +1,4 @@
-import type { Codec } from '../../protocol/wire/codec.ts';
+import type { Codec } from '../../protocol/core/wire/codec.ts';
 
 /** Input format of a decoder, which selects the mutations. */
 export type Shape = 'messagepack' | 'text' | 'bytes';

@@ -7,13 +7,13 @@ import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
 import { operationTargets } from './targets/operations.ts';
 import { originTargets } from './targets/origins.ts';
-import { releaseTargets } from './targets/release.ts';
+import { releaseTargets } from './targets/preload.ts';
 import { scannerTargets } from './targets/scanners.ts';
+import { trailTargets } from './targets/sequences.ts';
 import { servedTargets } from './targets/served.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
 import { storedTargets } from './targets/stored.ts';
-import { trailTargets } from './targets/trails.ts';
 import { wireTargets } from './targets/wire.ts';
 
 /** All decoders of untrusted input. */

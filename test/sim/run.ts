@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
-import { runAgreement } from './agreement/run.ts';
 import { readFaults, runClusters } from './cluster/run.ts';
+import { runAgreement } from './consensus/run.ts';
 import { runOperations } from './operations/run.ts';
 import { runRules } from './rules/run.ts';
 

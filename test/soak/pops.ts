@@ -5,7 +5,7 @@ import { startCluster, type TestCluster } from '../e2e/cluster.ts';
 import type { Daemon } from '../e2e/daemon.ts';
 import { Links } from '../e2e/links.ts';
 import { ONE } from '../integration/http/certificates.ts';
-import { freePort } from '../ports.ts';
+import { freePort } from '../support/ports.ts';
 import type { Journal } from './journal.ts';
 
 /** With four PoPs, three can still agree. PoP 0 is never disrupted, so that its memory shows leaks. */

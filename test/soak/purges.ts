@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Delivery } from '../../node/rpc/results/delivery.ts';
+import type { Delivery } from '../../node/admin/rpc/results/delivery.ts';
 import type { Journal } from './journal.ts';
 import { POPS, type Pops } from './pops.ts';
 import { FOLDERS, HOST, pathOf, popularId, RESOURCES, type Site, TAGS } from './site.ts';

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Daemon } from '../e2e/daemon.ts';
-import { parseMetrics, scrape } from '../prometheus-text.ts';
+import { parseMetrics, scrape } from '../support/prometheus-text.ts';
 import type { Soak } from './disruptions.ts';
 import { loadPerCore, total } from './journal.ts';
 import { MachineSpeed } from './machine-speed.ts';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { hash32 } from '../../protocol/math/rendezvous.ts';
+import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 
 /** The name in the test certificate. */
 export const HOST = 'one.example';

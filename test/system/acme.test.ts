@@ -10,7 +10,7 @@ import { startResolver } from '../acme/resolver.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
-import { installed } from '../programs.ts';
+import { installed } from '../support/programs.ts';
 
 const run = promisify(execFile);
 const root = resolve(import.meta.dirname, '../..');

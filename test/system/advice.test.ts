@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { METHODS, type Result } from '../../node/rpc/methods/methods.ts';
-import { presage } from '../command.ts';
+import { METHODS, type Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
+import { presage } from '../support/command.ts';
 
 const PROBLEM = 'most requests for the site shop wait for the origin, because the origin states no lifetime';
 

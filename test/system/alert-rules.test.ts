@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../e2e/daemon.ts';
-import { installed } from '../programs.ts';
+import { installed } from '../support/programs.ts';
 
 const RULES = resolve(import.meta.dirname, '../../node/examples/monitoring/rules.yml');
 

@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import type { PeerCertificate } from 'node:tls';
 import { promisify } from 'node:util';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { httpsOf, type Pebble, startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
-import { freePort } from '../ports.ts';
-import { installed } from '../programs.ts';
+import { freePort } from '../support/ports.ts';
+import { installed } from '../support/programs.ts';
 
 /** Starts an origin, a resolver and Pebble, which the daemons of this test trust. */
 async function startWorld() {

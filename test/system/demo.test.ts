@@ -3,9 +3,9 @@ import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { HeldPromise } from '../../node/demo/report/promises.ts';
-import type { Report } from '../../node/demo/report/report.ts';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import type { HeldPromise } from '../../node/cli/demo/report/promises.ts';
+import type { Report } from '../../node/cli/demo/report/report.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 
 const PRESAGE = join(import.meta.dirname, '../../node/presage.ts');
 const SPAN_MS = 1_800_000;

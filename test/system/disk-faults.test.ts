@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
-import { available } from '../programs.ts';
+import { available } from '../support/programs.ts';
 
 const HOST = 'files.example';
 

@@ -2,10 +2,10 @@ import { Resolver } from 'node:dns/promises';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { checkDelegation } from '../../node/doctor/delegation.ts';
-import { presage } from '../command.ts';
+import { checkDelegation } from '../../node/cli/doctor/delegation.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
-import { freePort } from '../ports.ts';
+import { presage } from '../support/command.ts';
+import { freePort } from '../support/ports.ts';
 
 const PARENT_ZONE = `$TTL 60
 @ NS provider

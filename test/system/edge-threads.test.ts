@@ -8,12 +8,12 @@ import type { Worker } from 'node:worker_threads';
 import type { Client } from 'undici';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { chooseAddresses } from '../../node/http/threads/addresses.ts';
-import { key16Of, type ResourceKey } from '../../protocol/ids.ts';
-import { type EdgeUnderTest, realClock, startEdge } from '../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../protocol/core/ids.ts';
 import { ONE } from '../integration/http/certificates.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
 import { ntlmOrigin, visitor } from '../integration/http/origins/ntlm.ts';
-import { connectToEachThread, get } from '../thread-clients.ts';
+import { type EdgeUnderTest, realClock, startEdge } from '../support/edge-under-test.ts';
+import { connectToEachThread, get } from '../support/thread-clients.ts';
 
 const PER_CLIENT = 64;
 const FRESH = { 'cache-control': 'max-age=3600' };

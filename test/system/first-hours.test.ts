@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { METHODS, type Result } from '../../node/rpc/methods/methods.ts';
+import { METHODS, type Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
 
 /** Sends the first segment of the path as Cache-Control. */

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon } from '../e2e/daemon.ts';
-import { selfSigned } from '../self-signed.ts';
+import { selfSigned } from '../support/self-signed.ts';
 
 const directory = scratch(afterAll);
 const files = selfSigned(directory);

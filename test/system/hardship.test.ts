@@ -4,7 +4,7 @@ import { closeSync, fstatSync, openSync, readdirSync, writeFileSync, writeSync }
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { seededRandom } from '../../protocol/ports/random.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../e2e/origin.ts';

@@ -6,9 +6,9 @@ import { promisify } from 'node:util';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
-import { freePort } from '../ports.ts';
-import { installed } from '../programs.ts';
-import { selfSigned } from '../self-signed.ts';
+import { freePort } from '../support/ports.ts';
+import { installed } from '../support/programs.ts';
+import { selfSigned } from '../support/self-signed.ts';
 
 const read = (path: string) => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
 const run = promisify(execFile);

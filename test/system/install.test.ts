@@ -4,12 +4,12 @@ import { appendFileSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFile
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { VERSION } from '../../node/platform/version.ts';
-import { presage } from '../command.ts';
 import { http, scratch } from '../e2e/daemon.ts';
-import { canCreateMachines, Machines } from '../machines.ts';
-import { execute, install, pack, ROOT } from '../package.ts';
-import { freePort } from '../ports.ts';
-import { available, installed } from '../programs.ts';
+import { presage } from '../support/command.ts';
+import { canCreateMachines, Machines } from '../support/machines.ts';
+import { execute, install, pack, ROOT } from '../support/package.ts';
+import { freePort } from '../support/ports.ts';
+import { available, installed } from '../support/programs.ts';
 
 const PYTHON = '/usr/bin/python3';
 /** Tests that install from git, build the image or run the commands of containers take a minute: `npm run test:containers`. */

@@ -2,13 +2,13 @@ import { randomBytes } from 'node:crypto';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Interrupter, type Interruption, STEPS, startInterrupter } from '../acme/interrupter.ts';
 import { httpsOf, type Pebble, startPebble } from '../acme/pebble.ts';
 import { startResolver } from '../acme/resolver.ts';
 import { type Daemon, scratch, startDaemon, until } from '../e2e/daemon.ts';
-import { freePort } from '../ports.ts';
-import { IS_LONG, installed } from '../programs.ts';
+import { freePort } from '../support/ports.ts';
+import { IS_LONG, installed } from '../support/programs.ts';
 
 const NAME = 'www.example.test';
 const HMAC_KEY = randomBytes(32).toString('base64url');

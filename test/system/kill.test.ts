@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
 

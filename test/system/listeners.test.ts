@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { ONE, TWO } from '../integration/http/certificates.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';

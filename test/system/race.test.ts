@@ -3,7 +3,7 @@ import { canRace, runPlan } from '../bench/race/isolation.ts';
 import type { File, Request } from '../bench/race/loads/load.ts';
 import type { Lane } from '../bench/race/plan.ts';
 import { ALL_POPS, POPS, type World } from '../bench/race/worlds.ts';
-import { IS_LONG } from '../programs.ts';
+import { IS_LONG } from '../support/programs.ts';
 
 const BESIDE_ORIGIN = 0;
 const HOLDER = 1;

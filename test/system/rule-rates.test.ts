@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
-import { FileOrigin } from '../file-origin.ts';
+import { FileOrigin } from '../support/file-origin.ts';
 
 it('A rule with a rate counts each request once on HTTP threads, whoever serves it', async () => {
   const origin = new FileOrigin();

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { presage } from '../command.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { http, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../integration/http/origin.ts';
+import { presage } from '../support/command.ts';
 import { isInstalled } from './fronts/programs.ts';
 import { startRig } from './fronts/rig.ts';
 

@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
-import { installed } from '../programs.ts';
+import { installed } from '../support/programs.ts';
 
 const HOST = 'www.example';
 const CMS = '127.0.0.1';

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { HEAD_BYTES } from '../../protocol/slices.ts';
+import { HEAD_BYTES } from '../../protocol/core/slices.ts';
 import { download, HOST, pulledBytes, tagOf, untilStored, withCluster } from '../bench/slices/cluster.ts';
 import { until } from '../e2e/daemon.ts';
-import { MIB } from '../file-origin.ts';
+import { MIB } from '../support/file-origin.ts';
 
 /** A site that excludes a PoP makes the others suspicious of its offers for blobs that they already have. */
 const CLOSED_SITE =

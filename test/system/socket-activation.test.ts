@@ -4,8 +4,8 @@ import { join, resolve } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { awaitReady, http, scratch, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
-import { freePort } from '../ports.ts';
-import { installed } from '../programs.ts';
+import { freePort } from '../support/ports.ts';
+import { installed } from '../support/programs.ts';
 
 const PROGRAM = resolve(import.meta.dirname, '../../node/presage.ts');
 

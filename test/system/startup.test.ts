@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { startCluster } from '../e2e/cluster.ts';
 import { scratch, startDaemon } from '../e2e/daemon.ts';
-import { installed } from '../programs.ts';
+import { installed } from '../support/programs.ts';
 
 const FLAGS = ['--origin', 'http://127.0.0.1:9'];
 

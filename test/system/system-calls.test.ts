@@ -2,8 +2,8 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { ROOT } from '../package.ts';
-import { installed } from '../programs.ts';
+import { ROOT } from '../support/package.ts';
+import { installed } from '../support/programs.ts';
 
 const UNIT = readFileSync(join(ROOT, 'node/examples/systemd/presage.service'), 'utf8');
 

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from 'undici';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../node/rpc/methods/methods.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { bodyOf, startOrigin } from '../e2e/origin.ts';
-import { connectToEachThread, get } from '../thread-clients.ts';
+import { connectToEachThread, get } from '../support/thread-clients.ts';
 
 const directory = scratch(afterAll);
 const PATH = '/news/a';

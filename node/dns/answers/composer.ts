@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Located } from '../../../protocol/charter/geography.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { Located } from '../../../protocol/cluster/charter/geography.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { addressBytes } from '../../platform/address.ts';

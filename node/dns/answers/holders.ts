@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16, PopId } from '../../../protocol/ids.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 
 /** Maximum number of cached resources per thread, about 200 bytes each. */
 const MAX_CACHED = 65_536;

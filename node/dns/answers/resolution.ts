@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import { key16OfLabel } from '../../../protocol/sites/label.ts';
 import { keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';

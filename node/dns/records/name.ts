@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 
 /** Limits of RFC 1035 §2.3.4. */
 const MAX_LABEL = 63;

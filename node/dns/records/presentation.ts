@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { addressBytes } from '../../platform/address.ts';
 
 /** Throws `CONFIG_INVALID`. Callers add the record or line to the message. */

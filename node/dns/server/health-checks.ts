@@ -1,12 +1,12 @@
 import { request as requestHttp } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { connect } from 'node:net';
-import { coded } from '../../../protocol/errors.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { Certificate } from '../../../protocol/membership/certificate.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Certificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { coded } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 
 /** The addresses and ports at which a PoP serves clients. */
 export type CheckTarget = Pick<Certificate, 'pop' | 'addressesV4' | 'addressesV6' | 'ports'>;

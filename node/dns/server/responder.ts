@@ -1,4 +1,4 @@
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Composer, type ComposerDeps } from '../answers/composer.ts';
 import { DROP, FAMILY_V4, HEADER_BYTES, Query, RCODE } from '../answers/query.ts';
 import { ResponseWriter } from '../answers/response-writer.ts';

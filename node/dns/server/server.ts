@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import type { Located } from '../../../protocol/charter/geography.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import type { Located } from '../../../protocol/cluster/charter/geography.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { RequestCounts } from '../../platform/request-counts.ts';
 import { ThreadRecords } from '../../platform/thread-report.ts';

@@ -1,7 +1,7 @@
 import { createServer, type Socket } from 'node:net';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import { declareLimit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { prefixOf, senderAddress } from '../../platform/address.ts';
 import { descriptorOf } from '../../platform/socket-calls.ts';
 import type { Respond } from './responder.ts';

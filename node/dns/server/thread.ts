@@ -1,11 +1,11 @@
 import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { type CountryLookup, Geography } from '../../../protocol/charter/geography.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { type CountryLookup, Geography } from '../../../protocol/cluster/charter/geography.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type RoutingData, RoutingTable } from '../../../protocol/routing/table.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { systemClock } from '../../platform/clock.ts';

@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import * as Comlink from 'comlink';
 import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import type { Key16, PopId } from '../../../protocol/ids.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { overlap } from '../../config/listeners.ts';
 import { publishReport } from '../../platform/thread-report.ts';

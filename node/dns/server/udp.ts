@@ -1,8 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { KeptSocket } from '../../config/listeners.ts';
 import { senderAddress } from '../../platform/address.ts';
 import { descriptorOf } from '../../platform/socket-calls.ts';

@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { decodeWritten, utf16Of } from '../../config/written-text.ts';
 import { nameBytes } from '../records/name.ts';
 import { refuse, seconds } from '../records/presentation.ts';

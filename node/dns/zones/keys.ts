@@ -1,6 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { decodeWritten } from '../../config/written-text.ts';
 import { ZoneKey } from '../records/key.ts';
 import { keyOfText } from '../records/name.ts';

@@ -1,8 +1,8 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { type Problem, problem } from '../../../protocol/problems.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import type { Config } from '../../config/config.ts';
 import { nameBytes } from '../records/name.ts';
 import { parseZoneFile } from './file.ts';

@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { keyOfText, keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE, textRdata } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';

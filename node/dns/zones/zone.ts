@@ -1,6 +1,6 @@
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import { ZoneKey } from '../records/key.ts';
 import { type NameKey, nameBytes, nameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';

@@ -1,5 +1,5 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { checkSignature, type SignatureFault, signatureClaim } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, type TokenFault } from '../../../protocol/sites/token.ts';

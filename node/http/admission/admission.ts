@@ -1,10 +1,10 @@
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { actionOf, limiterOf, queryOf } from '../../../protocol/sites/actions.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
-import { NO_RULING } from '../../../protocol/sites/ruling.ts';
+import { NO_RULING } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';

@@ -1,8 +1,8 @@
 import { createHmac, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import { BlockList, isIP } from 'node:net';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { parseNetwork } from '../../../protocol/charter/geography.ts';
-import type { RegionId } from '../../../protocol/ids.ts';
+import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { RegionId } from '../../../protocol/core/ids.ts';
 import { addressText, isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import type { ClientSocket, HttpRequest } from '../messages/messages.ts';
 import { forEachLine } from '../semantics/fields.ts';

@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { canonicalHost, hostName } from '../../../protocol/sites/key.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import { ACME_CHALLENGE } from './acme-challenge.ts';

@@ -1,10 +1,10 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import { highest } from '../../../protocol/ports/limits.ts';
-import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
-import { sleep } from '../../../protocol/ports/waiting.ts';
-import type { World } from '../../../protocol/ports/world.ts';
-import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { highest } from '../../../protocol/core/ports/limits.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';

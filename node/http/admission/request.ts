@@ -1,13 +1,13 @@
 import type { TLSSocket } from 'node:tls';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
 import { isNamed } from '../../../protocol/sites/conditions.ts';
+import { deciderOf, type Ruling } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
-import { deciderOf, type Ruling } from '../../../protocol/sites/ruling.ts';
 import { addressText, senderAddress } from '../../platform/address.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import { headerOf } from '../messages/messages.ts';

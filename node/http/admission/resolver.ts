@@ -1,10 +1,10 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { key16Of } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalHost, hostName, requestedTarget } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
 import type { Resolved } from './request.ts';
 

@@ -1,7 +1,7 @@
-import type { RuleRate } from '../../../protocol/charter/rate.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
-import { hash32, mix32 } from '../../../protocol/math/rendezvous.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { RuleRate } from '../../../protocol/cluster/charter/rate.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { hash32, mix32 } from '../../../protocol/core/math/rendezvous.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Limiter } from '../../../protocol/sites/actions.ts';
 import { senderAddress } from '../../platform/address.ts';
 import type { Client } from './client.ts';

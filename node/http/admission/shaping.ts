@@ -1,4 +1,4 @@
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { isNamed, pairOf } from '../../../protocol/sites/conditions.ts';
 import { keptCookies } from '../../../protocol/sites/keying.ts';
 

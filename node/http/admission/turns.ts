@@ -1,4 +1,4 @@
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
 /** Bytes for one turn of the event loop. Long turns get more, so that downloads keep 25 MB/s beside any other work. */
 const TURN_BYTES = { least: 64 * 1024, perMs: 25_000, most: 4 * 1024 * 1024 };

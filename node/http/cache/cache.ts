@@ -1,4 +1,4 @@
-import type { Replica } from '../../../protocol/replica.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { EdgeContext } from './context.ts';

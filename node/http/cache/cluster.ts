@@ -1,6 +1,6 @@
-import type { Key16 } from '../../../protocol/ids.ts';
-import type { Audits } from '../../../protocol/provenance/audits.ts';
-import type { ArrivingReplica, NamedPop, ReplicaSource } from '../../../protocol/replica.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { ArrivingReplica, NamedPop, ReplicaSource } from '../../../protocol/core/replica.ts';
+import type { Audits } from '../../../protocol/replication/provenance/audits.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { OriginResponse } from '../origins/origin.ts';

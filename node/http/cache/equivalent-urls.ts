@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16, ResourceKey } from '../../../protocol/ids.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16, ResourceKey } from '../../../protocol/core/ids.ts';
 import { type SearchVariance, significantQuery } from '../semantics/search-variance.ts';
 
 /** Maximum number of paths with No-Vary-Search rules. */

@@ -1,9 +1,9 @@
-import type { Replica } from '../../../protocol/replica.ts';
-import { areStorable } from '../../../protocol/wire/http-metadata.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import type { Resolved } from '../admission/request.ts';
+import { type StoringRequest, whyNotStored } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { type StoringRequest, whyNotStored } from '../semantics/terms.ts';
 import { confirms, freshenedFields } from '../semantics/validators.ts';
 import type { EdgeContext } from './context.ts';
 import { type Fetched, type StoredResponse, storedFields } from './stored-response.ts';

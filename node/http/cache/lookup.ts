@@ -1,4 +1,4 @@
-import type { Validity } from '../../../protocol/replica.ts';
+import type { Validity } from '../../../protocol/core/replica.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 
 /** Maximum number of groups that are remembered. */
 const GROUPS_MAX = 4_096;

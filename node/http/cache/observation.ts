@@ -1,5 +1,5 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { RequestHead } from '../messages/messages.ts';

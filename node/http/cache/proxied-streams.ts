@@ -1,5 +1,5 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Signal } from '../messages/cancellation.ts';
 
 export type StreamKind = 'tunnels' | 'events' | 'grpc' | 'uploads';

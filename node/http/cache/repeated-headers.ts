@@ -1,7 +1,7 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import { unpackClientHeaders } from '../semantics/client-headers.ts';
 import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';

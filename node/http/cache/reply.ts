@@ -1,7 +1,7 @@
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
-import type { SlicedFile } from '../../../protocol/slices.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Body } from '../formats/text.ts';
 import type { OwnResponse } from '../messages/messages.ts';
 import type { Tunnel } from '../messages/origin-call.ts';

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { Action } from '../../../protocol/sites/actions.ts';
 import type { StoredResponse } from './stored-response.ts';
 

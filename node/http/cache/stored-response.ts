@@ -1,4 +1,4 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import {
   CLEARED_FIELD,
   type FetchTicket,
@@ -6,18 +6,23 @@ import {
   type NamedPop,
   type Replica,
   SHARING_RULES,
-} from '../../../protocol/replica.ts';
+} from '../../../protocol/core/replica.ts';
+import { fileOfHead, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
+import {
+  deciderOf,
+  type RuledSite,
+  type Ruling,
+  rulingOfKey,
+} from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
-import { deciderOf, type RuledSite, type Ruling, rulingOfKey } from '../../../protocol/sites/ruling.ts';
-import { fileOfHead, type SlicedFile, sliceOf } from '../../../protocol/slices.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import { bornAtOf, type Rule, type Terms, termsOf } from '../semantics/cache-policy.ts';
 import { isCompressible } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
-import { bornAtOf, type Rule, type Terms, termsOf } from '../semantics/terms.ts';
 import { clearanceOf } from '../semantics/unkeyed.ts';
 import { suits, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';

@@ -1,11 +1,11 @@
-import { CheckLedger } from '../../../protocol/checks/ledger.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import { CheckLedger } from '../../../protocol/admin/checks/ledger.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fills } from '../fills/fills.ts';
 import { Picker } from './picker.ts';
-import { RuleTrials } from './rule-trials.ts';
+import { RuleTrials } from './shadow-mode.ts';
 import { SpotChecks } from './spot-checks.ts';
 
 /** Compares what rules serve, or would serve, with what the origin sends. Runs in the main thread. */

@@ -1,6 +1,6 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Observed } from '../../../protocol/fingerprint.ts';
-import { isDistress } from '../../../protocol/origin-statuses.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Observed } from '../../../protocol/core/fingerprint.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Asked } from '../fills/fill.ts';
 import { Cancellation } from '../messages/cancellation.ts';

@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { patternOfTarget } from '../../../protocol/checks/coverage.ts';
-import { HITS_PER_CHECK } from '../../../protocol/checks/schedule.ts';
-import { deciderOf, rulingOf } from '../../../protocol/sites/ruling.ts';
-import { candidateOf, trialOfRule } from '../../../protocol/sites/tried-rules.ts';
-import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import { patternOfTarget } from '../../../protocol/admin/checks/coverage.ts';
+import { HITS_PER_CHECK } from '../../../protocol/admin/checks/schedule.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import { deciderOf, rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { candidateOf, trialOfRule } from '../../../protocol/sites/shadow-rules.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';

@@ -1,14 +1,14 @@
 import { createHash, hash } from 'node:crypto';
-import type { Sample } from '../../../protocol/checks/noise.ts';
-import { type Traits, traitsOf } from '../../../protocol/checks/traits.ts';
-import { fingerprintOf, type Observed } from '../../../protocol/fingerprint.ts';
-import { bytesOf } from '../../../protocol/ports/extents.ts';
+import type { Sample } from '../../../protocol/admin/checks/noise.ts';
+import { type Traits, traitsOf } from '../../../protocol/admin/checks/traits.ts';
+import { fingerprintOf, type Observed } from '../../../protocol/core/fingerprint.ts';
+import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import { type BodySource, readThrough } from '../cache/reply.ts';
 import { type Body, decompressed } from '../formats/text.ts';
+import type { Terms } from '../semantics/cache-policy.ts';
 import { codingOf } from '../semantics/fields.ts';
-import type { Terms } from '../semantics/terms.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 
 /** Maximum size of a body that is held in memory for a comparison, before and after decoding, bytes. */

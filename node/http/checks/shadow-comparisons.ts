@@ -1,16 +1,16 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Compared } from '../../../protocol/checks/ledger.ts';
-import type { Cause } from '../../../protocol/checks/messages.ts';
-import { partsBetween, type Sample } from '../../../protocol/checks/noise.ts';
-import { type Traits, traitsBetween } from '../../../protocol/checks/traits.ts';
-import { areSame, validatorsAgree } from '../../../protocol/fingerprint.ts';
+import type { Compared } from '../../../protocol/admin/checks/ledger.ts';
+import type { Cause } from '../../../protocol/admin/checks/messages.ts';
+import { partsBetween, type Sample } from '../../../protocol/admin/checks/noise.ts';
+import { type Traits, traitsBetween } from '../../../protocol/admin/checks/traits.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { areSame, validatorsAgree } from '../../../protocol/core/fingerprint.ts';
 import { reuseOf } from '../cache/lookup.ts';
 import type { Source } from '../cache/source.ts';
 import { firstOf } from '../semantics/fields.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 import { isRefusal, traitsOfRequest } from './samples.ts';
+import { comparedOf, count, type Tried } from './shadow-requests.ts';
 import type { Judged, Shadow, Shadows } from './shadows.ts';
-import { comparedOf, count, type Tried } from './tried-requests.ts';
 
 /** Maximum numbers of shadows with differences that wait for their explanation, and of the differences of one. */
 const UNEXPLAINED_MAX = { shadows: 512, differences: 8 };

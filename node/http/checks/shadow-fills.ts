@@ -1,21 +1,21 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { partsBetween } from '../../../protocol/checks/noise.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import type { FetchTicket } from '../../../protocol/replica.ts';
-import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import { partsBetween } from '../../../protocol/admin/checks/noise.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { FetchTicket } from '../../../protocol/core/replica.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { type Asked, withoutCookies, withoutUnkeyed } from '../fills/fill.ts';
 import { clientRequest, detached } from '../fills/requests.ts';
 import { Cancellation } from '../messages/cancellation.ts';
+import { whyNotStored } from '../semantics/cache-policy.ts';
 import { endToEnd } from '../semantics/fields.ts';
-import { whyNotStored } from '../semantics/terms.ts';
 import { hasPersonalCookies, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import { fetchSample, type Recorded } from './origin-samples.ts';
 import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
 import { compare, enterUncompared, explain, type Received, wasHit } from './shadow-comparisons.ts';
+import { comparedOf, count, type Tried } from './shadow-requests.ts';
 import type { Judged, Shadows } from './shadows.ts';
-import { comparedOf, count, type Tried } from './tried-requests.ts';
 
 /** Budgets of a PoP: for shadows, for the requests that only a trial sends, and for the bytes that it hashes. */
 const FILL_RATE: Rate = { perSecond: 20, burst: 2_000 };

@@ -1,18 +1,18 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
 import {
   type CheckLedger,
   type Compared,
   type RuleRecord,
   WITNESSES,
-} from '../../../protocol/checks/ledger.ts';
-import type { Cause } from '../../../protocol/checks/messages.ts';
-import { Noise, type Sample } from '../../../protocol/checks/noise.ts';
-import { Schedule } from '../../../protocol/checks/schedule.ts';
-import { traitsBetween, traitsOf } from '../../../protocol/checks/traits.ts';
-import type { Observed } from '../../../protocol/fingerprint.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+} from '../../../protocol/admin/checks/ledger.ts';
+import type { Cause } from '../../../protocol/admin/checks/messages.ts';
+import { Noise, type Sample } from '../../../protocol/admin/checks/noise.ts';
+import { Schedule } from '../../../protocol/admin/checks/schedule.ts';
+import { traitsBetween, traitsOf } from '../../../protocol/admin/checks/traits.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Observed } from '../../../protocol/core/fingerprint.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
-import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';

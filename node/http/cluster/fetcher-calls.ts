@@ -1,8 +1,8 @@
-import type { PopId } from '../../../protocol/ids.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import { highest } from '../../../protocol/ports/limits.ts';
-import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import type { ArrivingReplica } from '../../../protocol/replica.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { highest } from '../../../protocol/core/ports/limits.ts';
+import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { ArrivingReplica } from '../../../protocol/core/replica.ts';
 import type { PeerFill } from '../cache/cluster.ts';
 
 /** Maximum calls of one network: about half of those that a PoP sends to a fetcher at once. */

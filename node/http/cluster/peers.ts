@@ -1,7 +1,21 @@
 import type { ReplicaStore } from '../../../actors/storage/replicas.ts';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { type Key16, key16Of, type PopId, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import {
+  fileKeyOf,
+  isSizeOfHead,
+  SLICE_BYTES,
+  type SlicedFile,
+  sliceCount,
+  sliceKey,
+  sliceOf,
+} from '../../../protocol/core/slices.ts';
 import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Location } from '../../../protocol/placement/location.ts';
 import {
@@ -11,24 +25,10 @@ import {
   waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
 import type { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { tagOf } from '../../../protocol/ports/entries.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Peers } from '../../../protocol/ports/peers.ts';
-import type { Replica } from '../../../protocol/replica.ts';
 import type { Claim } from '../../../protocol/replication/claims.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
-import {
-  fileKeyOf,
-  isSizeOfHead,
-  SLICE_BYTES,
-  type SlicedFile,
-  sliceCount,
-  sliceKey,
-  sliceOf,
-} from '../../../protocol/slices.ts';
-import type { Fetchers } from '../../replication/fetchers.ts';
-import type { Pull, Puller } from '../../replication/puller.ts';
+import type { Fetchers } from '../../p2p/replication/fetchers.ts';
+import type { Pull, Puller } from '../../p2p/replication/puller.ts';
 import type { PeerFill } from '../cache/cluster.ts';
 import { headersForFetcher } from '../fills/requests.ts';
 import { FetcherCalls } from './fetcher-calls.ts';

@@ -1,10 +1,10 @@
-import type { Catalogue } from '../../../protocol/catalogue/catalogue.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { Peers } from '../../../protocol/ports/peers.ts';
-import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
+import type { Catalogue } from '../../../protocol/replication/catalogue/catalogue.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
-import type { Puller } from '../../replication/puller.ts';
+import type { Puller } from '../../p2p/replication/puller.ts';
 import type { RemovedAtPeers } from '../cache/cluster.ts';
 
 /** Maximum number of PoPs that are asked for one file. */

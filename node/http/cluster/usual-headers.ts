@@ -1,4 +1,4 @@
-import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
 import type { UsualHeadersAtPeers } from '../cache/cluster.ts';

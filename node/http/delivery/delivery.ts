@@ -1,10 +1,10 @@
-import { codeOf, type PresageError } from '../../../protocol/errors.ts';
-import { CLIENT_LEFT } from '../../../protocol/monitoring/response-counts.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { Extent, type Piece } from '../../../protocol/ports/extents.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Loan } from '../cache/lender.ts';
+import { CLIENT_LEFT } from '../../../protocol/admin/monitoring/response-counts.ts';
+import { codeOf, type PresageError } from '../../../protocol/core/errors.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Loan } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
 import {

@@ -1,4 +1,4 @@
-import { ERRORS, type ErrorCode, type PresageError } from '../../../protocol/errors.ts';
+import { ERRORS, type ErrorCode, type PresageError } from '../../../protocol/core/errors.ts';
 import { redirectToHttps } from '../admission/https-redirect.ts';
 import { ownReply, type Reply } from '../cache/reply.ts';
 import type { Forwarded } from '../cache/source.ts';

@@ -1,12 +1,12 @@
-import { CLEARED_FIELD, UNKEYED_FIELD } from '../../../protocol/replica.ts';
+import { CLEARED_FIELD, UNKEYED_FIELD } from '../../../protocol/core/replica.ts';
 import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Loan } from '../cache/lender.ts';
+import type { Loan } from '../cache/lease-issuer.ts';
 import type { Reply } from '../cache/reply.ts';
 import { cacheStatusOf } from '../cache/source.ts';
 import { bodiless } from '../messages/messages.ts';
+import { markPrivate } from '../semantics/cache-control.ts';
 import { withChanges } from '../semantics/fields.ts';
-import { markPrivate } from '../semantics/policy.ts';
 
 /** The names under which this PoP appears in Via and Cache-Status. */
 export type PopNames = Pick<EdgeContext, 'via' | 'pop'>;

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { Piece } from '../../../protocol/ports/extents.ts';
+import type { Piece } from '../../../protocol/core/ports/extents.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import { NO_BODY, type Reply } from '../cache/reply.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';

@@ -1,4 +1,4 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Resolved } from '../admission/request.ts';
 import { bodyInMemory, NO_BODY } from '../cache/reply.ts';
 import { hitOn } from '../cache/source.ts';

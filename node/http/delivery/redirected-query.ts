@@ -1,4 +1,4 @@
-import { REDIRECTS } from '../../../protocol/charter/rule-settings.ts';
+import { REDIRECTS } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { pairOf } from '../../../protocol/sites/conditions.ts';
 import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { Reply } from '../cache/reply.ts';

@@ -1,4 +1,4 @@
-import type { Limit } from '../../../protocol/ports/metrics.ts';
+import type { Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { Permit } from '../admission/quotas.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 

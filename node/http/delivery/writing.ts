@@ -1,5 +1,5 @@
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Extent } from '../../../protocol/ports/extents.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import type { HttpResponse } from '../messages/messages.ts';
 import { Transit } from '../messages/transit.ts';
 

@@ -1,5 +1,5 @@
-import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
 

@@ -1,8 +1,8 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
-import { memoized } from '../../../protocol/memoized.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest, Uncacheable } from './fill.ts';
 

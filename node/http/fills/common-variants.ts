@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { areSame, fingerprintOf } from '../../../protocol/fingerprint.ts';
-import { commonVariant, type Replica } from '../../../protocol/replica.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { areSame, fingerprintOf } from '../../../protocol/core/fingerprint.ts';
+import { commonVariant, type Replica } from '../../../protocol/core/replica.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { type Fields, withoutFields } from '../semantics/fields.ts';

@@ -1,7 +1,7 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import { differences, fingerprintOf } from '../../../protocol/fingerprint.ts';
-import { isDistress } from '../../../protocol/origin-statuses.ts';
-import { HEAD_BYTES } from '../../../protocol/slices.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { differences, fingerprintOf } from '../../../protocol/core/fingerprint.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { FairQueue } from '../../platform/fair-queue.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Cache, Found } from '../cache/cache.ts';

@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
 /** Maximum number of sets of headers, and of their values, that are remembered. */
 const REMEMBERED_MAX = 4_096;

@@ -4,9 +4,9 @@ import {
   chunkHashOf,
   type Follower,
   type StoreOptions,
-} from '../../../protocol/ports/blobs.ts';
-import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
-import type { FetchedResponse } from '../../../protocol/replica.ts';
+} from '../../../protocol/core/ports/blobs.ts';
+import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
+import type { FetchedResponse } from '../../../protocol/core/replica.ts';
 
 /** Collects a response body for the store: in memory up to `MAX_BODY_BYTES`, otherwise as a blob. */
 export class ContentWriter {

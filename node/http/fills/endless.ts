@@ -1,7 +1,7 @@
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { OriginResponse } from '../origins/origin.ts';
+import type { Terms } from '../semantics/cache-policy.ts';
 import { firstOf } from '../semantics/fields.ts';
-import type { Terms } from '../semantics/terms.ts';
 import { hasValidator } from '../semantics/validators.ts';
 
 /** Time for which the origin may delay a body that is not sure to end, real ms. It covers the segments of live video. */

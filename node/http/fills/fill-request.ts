@@ -1,5 +1,5 @@
-import { isRefusal } from '../../../protocol/origin-statuses.ts';
-import { sliceOf } from '../../../protocol/slices.ts';
+import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { PeerUse } from '../cache/cluster.ts';
 import type { Asked, FillDetails, FillRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type Traits } from './purposes.ts';

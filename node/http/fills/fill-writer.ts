@@ -1,9 +1,9 @@
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { bytesOf } from '../../../protocol/ports/extents.ts';
-import { exceeds } from '../../../protocol/ports/metrics.ts';
-import { isParticular, type Replica } from '../../../protocol/replica.ts';
-import { sliceOf } from '../../../protocol/slices.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import { exceeds } from '../../../protocol/core/ports/metrics.ts';
+import { isParticular, type Replica } from '../../../protocol/core/replica.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyIdOf, type Fetched } from '../cache/stored-response.ts';

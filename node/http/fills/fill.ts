@@ -1,6 +1,6 @@
 import type { CopyOptions } from '../../../actors/supervision/parts.ts';
-import { coded, type PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import { coded, type PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import {
   type ArrivingReplica,
   CLEARED_FIELD,
@@ -8,8 +8,8 @@ import {
   type Replica,
   type ReplicaSource,
   UNKEYED_FIELD,
-} from '../../../protocol/replica.ts';
-import type { SlicedFile } from '../../../protocol/slices.ts';
+} from '../../../protocol/core/replica.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Marker } from '../../storage/markers.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -17,14 +17,14 @@ import type { Younger } from '../cache/cluster.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
+import { hasUnkeyedCookies, type NotStored } from '../semantics/cache-policy.ts';
 import type { Directives } from '../semantics/directives.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { hasUnkeyedCookies, type NotStored } from '../semantics/terms.ts';
 import { unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { End } from './endless.ts';
-import type { Patience } from './patience.ts';
+import type { Patience } from './lock-timeout.ts';
 import type { Purpose } from './purposes.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';

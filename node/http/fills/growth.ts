@@ -1,8 +1,8 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { sleep } from '../../../protocol/ports/waiting.ts';
-import type { Replica } from '../../../protocol/replica.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';

@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { type Key16, key16Of } from '../../../protocol/ids.ts';
-import { isFailure } from '../../../protocol/origin-statuses.ts';
-import { bytesOf } from '../../../protocol/ports/extents.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { type Key16, key16Of } from '../../../protocol/core/ids.ts';
+import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { EdgeContext } from '../cache/context.ts';

@@ -1,7 +1,7 @@
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import { isFailure } from '../../../protocol/origin-statuses.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { isFailure } from '../../../protocol/core/origin-statuses.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
-import { SLICE_BYTES } from '../../../protocol/slices.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache, Found } from '../cache/cache.ts';

@@ -1,7 +1,7 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { Resolved } from '../admission/request.ts';
 import { retryDelayMs } from '../semantics/date.ts';

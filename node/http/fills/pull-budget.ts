@@ -1,4 +1,4 @@
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { Served } from '../cache/observation.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';

@@ -1,8 +1,8 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import { arrived, type Replica } from '../../../protocol/replica.ts';
-import { sliceOf } from '../../../protocol/slices.ts';
-import { type Rate, TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
+import { arrived, type Replica } from '../../../protocol/core/replica.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { Lookup } from '../cache/lookup.ts';

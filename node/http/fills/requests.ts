@@ -1,9 +1,9 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { memoized } from '../../../protocol/memoized.ts';
-import { isAddress } from '../../../protocol/networks.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import { isAddress } from '../../../protocol/core/networks.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';

@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { hasValidator, revalidationFields } from '../semantics/validators.ts';

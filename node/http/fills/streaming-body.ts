@@ -1,8 +1,8 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import type { Blobs, Follower } from '../../../protocol/ports/blobs.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import type { Blobs, Follower } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
 import { recycle } from '../messages/piece-pool.ts';
 import type { Fields } from '../semantics/fields.ts';
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';

@@ -1,6 +1,6 @@
-import { sliceOf } from '../../../protocol/slices.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { hasUnkeyedCookies } from '../semantics/terms.ts';
+import { hasUnkeyedCookies } from '../semantics/cache-policy.ts';
 import { unkeyedNames } from '../semantics/variants.ts';
 import type { FillRequest } from './fill.ts';
 import { isOwnRequest } from './fill-request.ts';

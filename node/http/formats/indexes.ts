@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { utf16Of } from '../../config/written-text.ts';
 import { peek } from '../../platform/peek.ts';
 import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';

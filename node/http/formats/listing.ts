@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { TARGET_MAX } from '../../../protocol/sites/key.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { NamedHash } from '../semantics/named-content.ts';

@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { jsonParser } from './json.ts';
 import { hashOf, type IndexParser, listed, MANIFEST_TYPES, parsedInSteps } from './listing.ts';
 import type { Outline } from './outline.ts';

@@ -1,6 +1,6 @@
 import { pipeline, type Transform } from 'node:stream';
 import { constants, createBrotliDecompress, createUnzip, createZstdDecompress } from 'node:zlib';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 
 /** Maximum number of bytes that are read from a body, both before and after decompression. */
 export const TEXT_BYTES_MAX = 1024 * 1024;

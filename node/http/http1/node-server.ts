@@ -1,6 +1,6 @@
 import { createServer, type IncomingMessage, type Server, ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import {
   HEADER_BYTES_MAX,

@@ -1,7 +1,7 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { ERROR, ensure } from './frames.ts';
 
 /** Resets and unnecessary frames of one connection. */

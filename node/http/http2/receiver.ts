@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Limit } from '../../../protocol/ports/metrics.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Limit } from '../../../protocol/core/ports/metrics.ts';
 import {
   checkShape,
   EMPTY,

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import type { FastRequest, Receive } from '../messages/fast-request.ts';
 import { HEADER_BYTES_MAX, type HttpRequest, problemDetails } from '../messages/messages.ts';

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { prefixOf } from '../../platform/address.ts';
 import type { Memory } from '../../platform/memory.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';

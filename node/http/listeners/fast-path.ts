@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import { FastConnection, type FastConnectionDeps } from '../http1/fast-connection.ts';
 import { Pipeline, pipelinePlaces } from '../http1/pipelining.ts';

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { createServer } from 'node:tls';
-import type { Limit } from '../../../protocol/ports/metrics.ts';
-import { Certificates, contextOptions, type EdgeTls } from '../../tls/certificates.ts';
+import type { Limit } from '../../../protocol/core/ports/metrics.ts';
+import { Certificates, contextOptions, type EdgeTls } from '../tls/certificates.ts';
 import { keepWritesShort } from './short-writes.ts';
 
 /** Starts TLS on an accepted connection, and closes the connection if that fails. */

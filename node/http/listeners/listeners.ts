@@ -1,10 +1,10 @@
 import type { Socket } from 'node:net';
-import { codeOf } from '../../../protocol/errors.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
-import type { EdgeTls } from '../../tls/certificates.ts';
 import { NodeServer, type NodeServerDeps } from '../http1/node-server.ts';
 import type { ServedConnection } from '../messages/served-connection.ts';
 import { declareTimeouts } from '../messages/timeouts.ts';
+import type { EdgeTls } from '../tls/certificates.ts';
 import { Acceptors } from './acceptors.ts';
 import { Connections, type ConnectionsDeps } from './connections.ts';
 import { FastPath, type FastPathDeps } from './fast-path.ts';

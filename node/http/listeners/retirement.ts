@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Connection, Connections } from './connections.ts';
 
 /** Time for which an idle connection stays open at shutdown, real ms. A request may already be on its way. */

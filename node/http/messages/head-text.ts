@@ -1,5 +1,5 @@
 import { STATUS_CODES } from 'node:http';
-import { FIELD_VALUE } from '../../../protocol/wire/http-metadata.ts';
+import { FIELD_VALUE } from '../../../protocol/core/wire/http-metadata.ts';
 import { forEachLine } from '../semantics/fields.ts';
 
 const TOKEN = /^[\w!#$%&'*+.^`|~-]+$/;

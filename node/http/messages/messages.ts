@@ -1,6 +1,6 @@
 import { STATUS_CODES } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import type { ErrorCode } from '../../../protocol/errors.ts';
+import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Transit } from './transit.ts';
 

@@ -1,4 +1,4 @@
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 
 /** Smaller pieces cost little to allocate, bytes. */
 const POOLED_BYTES_MIN = 8 * 1024;

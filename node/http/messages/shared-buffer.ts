@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 
 /** Read buffer for all connections of a thread. Sharing is safe because each read is processed synchronously. */
 const LONG_BUFFER = Buffer.alloc(PIECE_BYTES);

@@ -1,4 +1,4 @@
-import { declareLimit, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 
 /** Maximum time for a client to send the header section, real ms. */
 export const HEADERS_TIMEOUT_MS = 10_000;

@@ -1,4 +1,4 @@
-import type { Extent } from '../../../protocol/ports/extents.ts';
+import type { Extent } from '../../../protocol/core/ports/extents.ts';
 
 export interface TransitWatcher {
   /** Called whenever the connection has taken bytes. */

@@ -1,9 +1,9 @@
-import { type OriginTls, OWN_HOST } from '../../../protocol/charter/origin-settings.ts';
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { memoized } from '../../../protocol/memoized.ts';
+import { type OriginTls, OWN_HOST } from '../../../protocol/cluster/charter/origin-settings.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
 import type { OriginRequest, OriginResponse } from './origin.ts';
 
 /** A server to which this PoP connects. */

@@ -1,5 +1,5 @@
-import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
-import type { World } from '../../../protocol/ports/world.ts';
+import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { routed } from './attempt.ts';
 import { ServerConnections } from './connections.ts';
 import { withCredentials } from './credentials.ts';

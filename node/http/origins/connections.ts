@@ -1,9 +1,9 @@
 import { Readable } from 'node:stream';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { highest } from '../../../protocol/ports/limits.ts';
-import { declareLimit, type Limit } from '../../../protocol/ports/metrics.ts';
-import type { World } from '../../../protocol/ports/world.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { highest } from '../../../protocol/core/ports/limits.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';

@@ -1,5 +1,5 @@
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';
 import { discard } from './bodies.ts';

@@ -1,9 +1,9 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { coded, PresageError } from '../../../protocol/errors.ts';
-import { UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
-import type { World } from '../../../protocol/ports/world.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { preferredValidator } from '../semantics/validators.ts';
 import { attemptAt, isRepeatable, type Routed, type Send } from './attempt.ts';

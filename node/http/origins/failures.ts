@@ -1,4 +1,4 @@
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 
 /** Maps system error codes to a Presage code and a Proxy-Status error type (RFC 9209 §2.3). */
 const CAUSES: Readonly<Record<string, readonly [code: ErrorCode, proxyStatus: string]>> = {

@@ -6,8 +6,8 @@ import {
 } from 'node:http2';
 import type { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
-import { PresageError } from '../../../protocol/errors.ts';
-import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { FIELDS_BYTES_MAX } from '../../../protocol/core/wire/http-metadata.ts';
 import { nativeSignal } from '../messages/cancellation.ts';
 import type { OriginCall, RawResponse } from '../messages/origin-call.ts';
 import { hasConnectionToken } from '../messages/sign-in.ts';

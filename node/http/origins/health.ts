@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { coded, type PresageError } from '../../../protocol/errors.ts';
-import { isServerError, UNAVAILABLE } from '../../../protocol/origin-statuses.ts';
-import type { World } from '../../../protocol/ports/world.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, type PresageError } from '../../../protocol/core/errors.ts';
+import { isServerError, UNAVAILABLE } from '../../../protocol/core/origin-statuses.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../protocol/replication/breakers.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Condition, OriginRequest, OriginResponse } from './origin.ts';
 
 const ORIGINS_MAX = 4_096;

@@ -1,8 +1,8 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
+import { type Ruling, rulingOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
-import { type Ruling, rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import { type Attempt, isRepeatable, type Send, withField } from './attempt.ts';

@@ -1,6 +1,6 @@
 import type { Readable } from 'node:stream';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import type { Claim } from '../../platform/fair-queue.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';

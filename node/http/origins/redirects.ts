@@ -1,12 +1,12 @@
 import { hash } from 'node:crypto';
 import { unescape as percentDecoded } from 'node:querystring';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { escapeBytes, hostName } from '../../../protocol/sites/key.ts';
 import { actsInOwnName, followsTo } from '../../../protocol/sites/origins.ts';
+import { markPrivate, OTHER_CACHE_CONTROL, policyOf } from '../semantics/cache-control.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { markPrivate, OTHER_CACHE_CONTROL, policyOf } from '../semantics/policy.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { SURROGATE_KEY_FIELDS } from '../semantics/surrogate-keys.ts';
 import { type Attempt, isRepeatable, type Send } from './attempt.ts';

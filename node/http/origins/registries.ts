@@ -1,10 +1,10 @@
 import { hash } from 'node:crypto';
 import * as v from 'valibot';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { comparablePath } from '../../../protocol/sites/patterns.ts';
-import { withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { codingOf, linesOf } from '../semantics/fields.ts';
 import { type Attempt, type Send, withField } from './attempt.ts';
 import { discard, ownResponse, shortText } from './bodies.ts';

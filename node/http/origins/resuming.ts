@@ -1,9 +1,9 @@
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
+import { policyOf } from '../semantics/cache-control.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
-import { policyOf } from '../semantics/policy.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { ifRangeMatches, preferredValidator } from '../semantics/validators.ts';

@@ -1,8 +1,8 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { sleep } from '../../../protocol/ports/waiting.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import { rulingOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
-import { rulingOf, withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { hasValidator } from '../semantics/validators.ts';

@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { PresageError } from '../../../protocol/errors.ts';
-import { type Problem, printProblem, problem } from '../../../protocol/problems.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { type Problem, printProblem, problem } from '../../../protocol/core/problems.ts';
 import type { Route } from '../../../protocol/sites/origins.ts';
 import type { Config } from '../../config/config.ts';
 import { decodeWritten } from '../../config/written-text.ts';

@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { PRODUCT } from '../semantics/client-headers.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { type Attempt, isRepeatable, type Send } from './attempt.ts';

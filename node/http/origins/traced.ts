@@ -1,4 +1,4 @@
-import { NO_TRACER, type Tracer } from '../../../protocol/ports/tracer.ts';
+import { NO_TRACER, type Tracer } from '../../../protocol/core/ports/tracer.ts';
 import { type Send, withField } from './attempt.ts';
 import type { OriginResponse } from './origin.ts';
 

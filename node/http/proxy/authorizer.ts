@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { followsTo } from '../../../protocol/sites/origins.ts';
-import { withoutQuery } from '../../../protocol/sites/ruling.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';

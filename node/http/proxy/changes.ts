@@ -1,7 +1,7 @@
-import type { Change } from '../../../protocol/invalidation/writes.ts';
+import type { Change } from '../../../protocol/purge/invalidation/writes.ts';
 import { readingsOf } from '../../../protocol/sites/ambiguous-paths.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
-import { withoutQuery } from '../../../protocol/sites/ruling.ts';
 import { usualSpellings } from '../../../protocol/sites/spellings.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';

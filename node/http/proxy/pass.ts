@@ -1,4 +1,4 @@
-import { coded } from '../../../protocol/errors.ts';
+import { coded } from '../../../protocol/core/errors.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { BodySource, Reply, Sent } from '../cache/reply.ts';

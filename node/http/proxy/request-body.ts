@@ -1,6 +1,6 @@
 import { type Readable, Transform, Writable } from 'node:stream';
-import { PresageError } from '../../../protocol/errors.ts';
-import { exceeds } from '../../../protocol/ports/metrics.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { nativeSignal } from '../messages/cancellation.ts';

@@ -1,4 +1,4 @@
-import { FIELD_VALUE, HOP_BY_HOP } from '../../../protocol/wire/http-metadata.ts';
+import { FIELD_VALUE, HOP_BY_HOP } from '../../../protocol/core/wire/http-metadata.ts';
 
 /** Header fields in order, names in lower case; a name may occur more than once. */
 export type Fields = readonly (readonly [name: string, value: string])[];

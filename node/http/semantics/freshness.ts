@@ -1,7 +1,7 @@
+import type { Policy } from './cache-control.ts';
 import { parseDate } from './date.ts';
 import { DELTA_MAX, type Directives, INVALID } from './directives.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
-import type { Policy } from './policy.ts';
 
 /** Parameters of heuristic freshness, for responses without an explicit lifetime (RFC 9111 §4.2.2). */
 export interface Heuristic {

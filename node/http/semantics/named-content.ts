@@ -1,4 +1,4 @@
-import type { Ruling } from '../../../protocol/sites/ruling.ts';
+import type { Ruling } from '../../../protocol/sites/effective-rules.ts';
 import { type Fields, firstOf } from './fields.ts';
 
 /** The hash with which a URL names its content. */

@@ -1,9 +1,9 @@
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { fileKeyOf } from '../../../protocol/slices.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { fileKeyOf } from '../../../protocol/core/slices.ts';
+import { policyOf } from './cache-control.ts';
 import { ageValue, explicitLifetime } from './freshness.ts';
 import { namedHashOf } from './named-content.ts';
-import { policyOf } from './policy.ts';
 import type { ResponseHead } from './variants.ts';
 
 interface Overruling {

@@ -1,5 +1,5 @@
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { withoutQuery } from '../../../protocol/sites/ruling.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
 import { isFallback } from './media-types.ts';

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { UNKEYED_FIELD } from '../../../protocol/replica.ts';
+import { UNKEYED_FIELD } from '../../../protocol/core/replica.ts';
 import { type Fields, firstOf } from './fields.ts';
 import { unkeyedNames, unkeyedPartOf } from './variants.ts';
 import type { RequestLines } from './vary.ts';

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
-import type { Settings } from '../../../protocol/charter/rule-settings.ts';
-import { particularPart } from '../../../protocol/replica.ts';
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { particularPart } from '../../../protocol/core/replica.ts';
 import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { isOtherForm, isSelectedForm } from './page-forms.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';

@@ -1,4 +1,4 @@
-import { memoized } from '../../../protocol/memoized.ts';
+import { memoized } from '../../../protocol/core/memoized.ts';
 import { codingOf, type Fields, linesOf, membersOf } from './fields.ts';
 
 /** Content codings that the edge requests from origins. */

@@ -1,4 +1,4 @@
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 
 /** Scopes share counters by their hash. A collision only makes a thread ask for its copy again. */
 const COUNTERS = 1 << 20;

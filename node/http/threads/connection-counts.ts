@@ -1,5 +1,5 @@
 import { randomInt } from 'node:crypto';
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 
 /** Clients share counters by their hash. */

@@ -1,9 +1,9 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import { plainReplica } from '../../../protocol/catalogue/held-replica.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { plainReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { OnAdmitted } from '../request-path.ts';

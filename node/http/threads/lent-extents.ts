@@ -1,7 +1,7 @@
 // An extent travels to an HTTP thread as the number of its open file. The main thread holds the file until the thread has
 // answered or exited, and reads for it whatever is no longer in the page cache.
-import { codeOf, type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import { Extent } from '../../../protocol/ports/extents.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import { writeExtent } from '../delivery/writing.ts';
 import type { HttpResponse } from '../messages/messages.ts';

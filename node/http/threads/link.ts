@@ -1,6 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
-import type { ErrorCode } from '../../../protocol/errors.ts';
-import type { LentFile } from '../../../protocol/ports/extents.ts';
+import type { ErrorCode } from '../../../protocol/core/errors.ts';
+import type { LentFile } from '../../../protocol/core/ports/extents.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import type { Copy, NamedSite } from './thread-cache.ts';
 

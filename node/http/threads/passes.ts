@@ -1,8 +1,8 @@
-import { coded } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { isServerError } from '../../../protocol/origin-statuses.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { World } from '../../../protocol/ports/world.ts';
+import { coded } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { isServerError } from '../../../protocol/core/origin-statuses.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Admitted, Exchange } from '../admission/exchange.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -16,8 +16,8 @@ import type { OriginOptions } from '../origins/options.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { originRequest } from '../proxy/origin-request.ts';
 import { passedReply } from '../proxy/pass.ts';
+import { isWithheld, termsOf, whyNotStored } from '../semantics/cache-policy.ts';
 import { isEventStream } from '../semantics/media-types.ts';
-import { isWithheld, termsOf, whyNotStored } from '../semantics/terms.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 
 /** Time after a failure of an origin for which the main thread gets all requests, because it judges origins, real ms. */

@@ -1,7 +1,7 @@
 import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/ports/metrics.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Verdict } from '../admission/admission.ts';
 import type { Channel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';

@@ -1,8 +1,8 @@
-import { SAMPLED_PER_SECOND } from '../../../protocol/changes/sample.ts';
+import { SAMPLED_PER_SECOND } from '../../../protocol/admin/canary/sample.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
-import { codeOf } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { FinishedRequest, Served } from '../cache/observation.ts';

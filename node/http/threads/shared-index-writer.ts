@@ -1,10 +1,10 @@
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import { type EntryLocation, prefixOfTag, tagOf } from '../../../protocol/ports/entries.ts';
-import type { Invalidations, Replica } from '../../../protocol/replica.ts';
-import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
-import type { ShelfPaths } from '../../storage/shelf.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { type EntryLocation, prefixOfTag, tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { Invalidations, Replica } from '../../../protocol/core/replica.ts';
+import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import type { ShelfPaths } from '../../storage/disk-reads.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Source } from '../cache/source.ts';

@@ -1,4 +1,4 @@
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 
 /** The words of a slot. `version` is odd while the main thread writes the others. */

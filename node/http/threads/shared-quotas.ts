@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
-import type { Rate } from '../../../protocol/token-bucket.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import type { Rate } from '../../../protocol/core/token-bucket.ts';
 import type { Bucket, SharedQuotas } from '../admission/quotas.ts';
 import { type RateTable, rateTable } from '../admission/rule-rates.ts';
 import { type ConnectionTable, connectionTable, countsOf } from './connection-counts.ts';

@@ -1,5 +1,5 @@
 import { type Remote, startThread, type Thread } from '../../../forecasting/workers/thread.ts';
-import { coded, codeOf } from '../../../protocol/errors.ts';
+import { coded, codeOf } from '../../../protocol/core/errors.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { ListenerPlan, ThreadState } from '../listeners/listeners.ts';
 import { totalsOf } from './connection-counts.ts';

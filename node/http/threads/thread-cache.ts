@@ -1,8 +1,8 @@
 import { LRUCache } from 'lru-cache';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import type { Replica, Validity } from '../../../protocol/replica.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
+import type { Replica, Validity } from '../../../protocol/core/replica.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Coding } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';

@@ -1,6 +1,6 @@
-import { tagOf } from '../../../protocol/ports/entries.ts';
-import type { Replica } from '../../../protocol/replica.ts';
-import { readShelved, type ShelfPaths } from '../../storage/shelf.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { readShelved, type ShelfPaths } from '../../storage/disk-reads.ts';
 import type { Verdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';

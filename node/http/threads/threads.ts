@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { declareLimit } from '../../../protocol/ports/metrics.ts';
-import type { Invalidations } from '../../../protocol/replica.ts';
+import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
+import type { Invalidations } from '../../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/listeners.ts';

@@ -1,11 +1,11 @@
 import { idOf, markOf, Names } from '../../../actors/indexes/names.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import { isExcepted } from '../../../protocol/sites/watching.ts';
-import { keyOf } from '../ahead/reader.ts';
 import type { Listed } from '../formats/listing.ts';
+import { keyOf } from '../prefetch/reader.ts';
 import { isManifest, namedHashOf } from '../semantics/named-content.ts';
 
 /** Maximum number of indexes that are read for a watched one. */

@@ -1,14 +1,14 @@
 import { Readable } from 'node:stream';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { PublishedFile } from '../../../protocol/demand/publication.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
-import { keyOf } from '../ahead/reader.ts';
 import type { Manifests, Pulling } from '../fills/manifests.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { readIndex } from '../formats/indexes.ts';
 import { MANIFEST_TYPES } from '../formats/listing.ts';
 import { discard } from '../origins/bodies.ts';
+import { keyOf } from '../prefetch/reader.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { withDigest } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';

@@ -1,7 +1,7 @@
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { IndexVersion } from '../../../protocol/demand/watch.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
 import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex } from '../formats/indexes.ts';

@@ -1,9 +1,9 @@
 import type { WatcherMessage } from '../../../actors/indexes/watcher.ts';
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
-import { BoundedMap } from '../../../protocol/bounded-map.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { LIST_LENGTH_MAX } from '../../../protocol/demand/watch.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
 import { isWatched, matchesWatch, watchingOf } from '../../../protocol/sites/watching.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Served } from '../cache/observation.ts';

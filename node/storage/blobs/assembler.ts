@@ -1,6 +1,6 @@
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import { isBlobHash } from '../../../protocol/ids.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { isBlobHash } from '../../../protocol/core/ids.ts';
 import {
   type BlobAssembler,
   blobHashOf,
@@ -8,8 +8,8 @@ import {
   type ChunkRequest,
   chunkHashOf,
   type Manifest,
-} from '../../../protocol/ports/blobs.ts';
-import { Extent } from '../../../protocol/ports/extents.ts';
+} from '../../../protocol/core/ports/blobs.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile, stampOf } from '../../platform/open-file.ts';
 import { type ChunkCipher, SALT_BYTES } from './cipher.ts';
 import { diskError, readExactly, withFolder, writeExactly } from './files.ts';

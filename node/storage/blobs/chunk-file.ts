@@ -1,8 +1,8 @@
 import { type FileHandle, open } from 'node:fs/promises';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/ports/blobs.ts';
-import { Extent } from '../../../protocol/ports/extents.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';

@@ -1,8 +1,8 @@
 import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { PresageError } from '../../../protocol/errors.ts';
-import { type BlobHash, isBlobHash } from '../../../protocol/ids.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
 import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
 
 /** Maximum number of damaged files kept for inspection. */

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES, type Manifest, type Tier } from '../../../protocol/ports/blobs.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES, type Manifest, type Tier } from '../../../protocol/core/ports/blobs.ts';
 import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
 
 /**

@@ -1,6 +1,6 @@
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { EvictableMap } from '../../../protocol/placement/least-worth.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
+import { EvictableMap } from '../../../protocol/placement/least-utility.ts';
 
 /** One blob may take at most this share of the tier, so that it cannot displace all others. */
 const BLOB_SHARE = 1 / 8;

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import type { BlobAssembler, Manifest } from '../../../protocol/ports/blobs.ts';
-import type { Extent } from '../../../protocol/ports/extents.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import type { BlobAssembler, Manifest } from '../../../protocol/core/ports/blobs.ts';
+import type { Extent } from '../../../protocol/core/ports/extents.ts';
 import { type AssemblerHost, ChunkAssembler } from './assembler.ts';
 import type { BlobFiles } from './files.ts';
 import { fileBytes } from './format.ts';

@@ -1,8 +1,8 @@
 import { LRUCache } from 'lru-cache';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Extent, Piece } from '../../../protocol/ports/extents.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
 import { type OpenFile, stampOf } from '../../platform/open-file.ts';
 import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';

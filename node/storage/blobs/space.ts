@@ -1,4 +1,4 @@
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 
 /** Maximum rounds of eviction for one reservation. Other writers can take the space that a round frees. */
 const EVICTIONS_MAX = 4;

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto';
 import { close, open, read, writev } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { promisify } from 'node:util';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
 import {
   type BlobWriter,
   blobHashOf,
@@ -11,8 +11,8 @@ import {
   chunkHashOf,
   type Follower,
   type Manifest,
-} from '../../../protocol/ports/blobs.ts';
-import { Extent, type FileStamp } from '../../../protocol/ports/extents.ts';
+} from '../../../protocol/core/ports/blobs.ts';
+import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';

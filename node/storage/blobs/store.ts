@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
 import {
   type BlobAssembler,
   type Blobs,
@@ -11,11 +11,11 @@ import {
   type Manifest,
   type StoreOptions,
   type Tier,
-} from '../../../protocol/ports/blobs.ts';
-import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../protocol/ports/extents.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+} from '../../../protocol/core/ports/blobs.ts';
+import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../protocol/core/ports/extents.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';

@@ -1,7 +1,7 @@
 import { close, closeSync, open } from 'node:fs';
 import { promisify } from 'node:util';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { Extent, type FileStamp } from '../../../protocol/ports/extents.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile, openFilesMax, stampOf } from '../../platform/open-file.ts';
 import { isCached, openIfCached } from '../../platform/page-cache.ts';
 import type { BlobFiles } from './files.ts';

@@ -3,9 +3,9 @@ import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } fro
 import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { Level } from 'level';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { reasonOf, storeError } from './errors.ts';
 import { checkTable } from './table-file.ts';
 

@@ -1,4 +1,4 @@
-import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
+import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
 import { compress, decompress } from '../../platform/compression.ts';
 import { ChunkCipher, SALT_BYTES } from '../blobs/cipher.ts';
 import { COMPRESSED, ENCRYPTED } from './format.ts';

@@ -1,6 +1,6 @@
-import { codeOf } from '../../../protocol/errors.ts';
-import { type EntryPolicy, type EntrySummary, SPARE } from '../../../protocol/ports/entries.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import { type EntryPolicy, type EntrySummary, SPARE } from '../../../protocol/core/ports/entries.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import { decodeEntry, isMarkedSize, type KeyHash, keyAt, UNIT } from './format.ts';
 import type { IndexRow } from './index-file.ts';
 import { positionOf, type SegmentLog } from './log.ts';

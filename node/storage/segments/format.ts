@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { type EntryKey, tagOf } from '../../../protocol/ports/entries.ts';
+import { type EntryKey, tagOf } from '../../../protocol/core/ports/entries.ts';
 
 /**
  * An entry of a segment file, padded with zeros to a multiple of `UNIT` bytes. Numbers are little endian:

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import type { DiskFile } from '../../../protocol/ports/disk.ts';
+import type { DiskFile } from '../../../protocol/core/ports/disk.ts';
 import type { KeyHash } from './format.ts';
 
 /** Location of an entry or a deletion (`size` 0) in its segment. */

@@ -1,9 +1,9 @@
-import { coded, type PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Disk } from '../../../protocol/ports/disk.ts';
-import type { EntryLocation } from '../../../protocol/ports/entries.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Metrics } from '../../../protocol/ports/metrics.ts';
+import { coded, type PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Disk } from '../../../protocol/core/ports/disk.ts';
+import type { EntryLocation } from '../../../protocol/core/ports/entries.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { type KeyHash, UNIT } from './format.ts';
 import { Segment } from './segment.ts';
 

@@ -1,5 +1,5 @@
-import { BriefMap } from '../../../protocol/brief-map.ts';
-import type { Disk, DiskFile } from '../../../protocol/ports/disk.ts';
+import { BriefMap } from '../../../protocol/core/brief-map.ts';
+import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
 import { decodeEntry, hashOf, type KeyHash, sizeOf, statedUnits, UNIT, unitsOfSize } from './format.ts';
 import { type IndexRow, IndexRows, readIndex } from './index-file.ts';
 

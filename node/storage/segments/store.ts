@@ -1,5 +1,5 @@
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import {
   type Entries,
   type Entry,
@@ -13,8 +13,8 @@ import {
   type ScannedEntry,
   type ScanOptions,
   tagOf,
-} from '../../../protocol/ports/entries.ts';
-import { sleep } from '../../../protocol/ports/waiting.ts';
+} from '../../../protocol/core/ports/entries.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { BodyCodec } from './body.ts';
 import { Cleaner, type CleanerOptions } from './cleaner.ts';
 import {

@@ -1,6 +1,6 @@
-import { PresageError } from '../../../protocol/errors.ts';
-import type { EntrySummary } from '../../../protocol/ports/entries.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { EntrySummary } from '../../../protocol/core/ports/entries.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import { isMarkedSize, type KeyHash, UNIT, unitsOfSize } from './format.ts';
 
 /** Maximum load factor. Above it, linear probing becomes slow. */

@@ -1,5 +1,5 @@
-import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
-import { readLogFile } from '../../../node/ingest/log-reader.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
+import { readLogFile } from '../../../node/ingest/logs/log-reader.ts';
 import { type File, HOST } from '../race/loads/load.ts';
 import { POPS } from '../race/worlds.ts';
 

@@ -38,7 +38,7 @@ export interface Builds {
 async function runBuilds({ lane, world, files, projects, out }: Heat): Promise<Builds> {
   execFileSync('mount', ['-t', 'tmpfs', 'builds', SCRATCH]);
   if (lane === 'no-trails')
-    process.env.NODE_OPTIONS = `--import=${import.meta.resolve('./without-trails.ts')}`;
+    process.env.NODE_OPTIONS = `--import=${import.meta.resolve('./without-sequences.ts')}`;
   const name = lane === 'nginx-shield' ? lane : 'presage';
   const load = { files, requests: [] };
   const plan: Plan = {

@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { constants } from 'node:http2';
 import { encode } from 'dns-packet';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { httpGarbage } from '../../http-garbage.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { httpGarbage } from '../../support/http-garbage.ts';
 import { Attacker, get, HOST, ignore } from './attacker.ts';
 
 /** The attacks of the hostile benchmark. As a child process, runs the one that its arguments name. */

@@ -4,7 +4,7 @@ import { connect, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startCluster } from '../../e2e/cluster.ts';
 import type { Daemon } from '../../e2e/daemon.ts';
-import { parseMetrics, scrape } from '../../prometheus-text.ts';
+import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
 import { HOST } from '../../system/real/programs/wordpress.ts';
 import { hitsOf, httpPortOf } from '../../system/real/site.ts';
 import { Stage } from '../../system/real/stage.ts';

@@ -1,5 +1,5 @@
-import { type Trace, TraceBuilder, topLevelDomain } from '../../../node/simulation/trace.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { type Trace, TraceBuilder, topLevelDomain } from '../../../node/cli/simulation/trace.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { arrivals, below, type Request, sizeOf } from '../race/loads/load.ts';
 import { POPS } from '../race/worlds.ts';
 import type { Post } from './policies.ts';

@@ -1,7 +1,7 @@
-import { ringLayout } from '../../../node/simulation/layout.ts';
-import { PresagePolicy } from '../../../node/simulation/presage.ts';
-import { type Policy, Replay, type ReplayOptions } from '../../../node/simulation/replay.ts';
-import type { Trace } from '../../../node/simulation/trace.ts';
+import { ringLayout } from '../../../node/cli/simulation/layout.ts';
+import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
+import { type Policy, Replay, type ReplayOptions } from '../../../node/cli/simulation/replay.ts';
+import type { Trace } from '../../../node/cli/simulation/trace.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { absent, m4Hourly } from '../forecast-data.ts';
 import { networkTrial } from '../forecast-models.ts';

@@ -1,11 +1,11 @@
 import { BurstDetector, FAST_BURSTS } from '../../../forecasting/signals/bursts.ts';
 import { Signals } from '../../../forecasting/signals/signals.ts';
-import type { EvictionOrder } from '../../../node/simulation/eviction-order.ts';
-import { keyOf, resourceOf, SITE } from '../../../node/simulation/forecasts.ts';
-import { PresagePolicy } from '../../../node/simulation/presage.ts';
-import type { Replay } from '../../../node/simulation/replay.ts';
-import type { RegionId } from '../../../protocol/ids.ts';
-import type { CopyOrder, Worth } from '../../../protocol/placement/worth.ts';
+import type { EvictionOrder } from '../../../node/cli/simulation/eviction-order.ts';
+import { keyOf, resourceOf, SITE } from '../../../node/cli/simulation/forecasts.ts';
+import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
+import type { Replay } from '../../../node/cli/simulation/replay.ts';
+import type { RegionId } from '../../../protocol/core/ids.ts';
+import type { CopyOrder, Worth } from '../../../protocol/placement/utility.ts';
 
 /** As in the daemon: the time for which a burst is expected to last, that of its report, the epoch and the horizon, s. */
 const BURST_S = 60;

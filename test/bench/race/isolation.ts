@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { available, installed, PATH } from '../../programs.ts';
+import { available, installed, PATH } from '../../support/programs.ts';
 import type { Outcome, Plan } from './plan.ts';
 
 /** Whether this machine can run a race. */

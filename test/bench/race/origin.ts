@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hash32 } from '../../../protocol/math/rendezvous.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
 import { bodyOf, type File, type Load, versionOf } from './loads/load.ts';
 import type { Network } from './network/network.ts';
 import { siteOf } from './network/ports.ts';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Outcome } from '../../../node/simulation/comparison.ts';
+import type { Outcome } from '../../../node/cli/simulation/comparison.ts';
 import { PRESAGE } from './contenders/presage.ts';
 import { clientAddress, HOST } from './loads/load.ts';
 import { LAST_MILE_MS } from './loads/pages.ts';

@@ -1,4 +1,4 @@
-import { places, roundTripMs } from '../../../node/demo/load/places.ts';
+import { places, roundTripMs } from '../../../node/cli/demo/load/places.ts';
 
 export const POPS = 5;
 /** Sites 0 to 4 are the PoPs, and the next one is the origin. The shield of nginx shares its site. */

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import type { Daemon } from '../../e2e/daemon.ts';
-import { MIB } from '../../file-origin.ts';
+import { MIB } from '../../support/file-origin.ts';
 import { download, HOST, pulledBytes, untilStored, type VideoCluster, withCluster } from './cluster.ts';
 
 const SEGMENT_BYTES = 750_000;

@@ -3,7 +3,7 @@ import { randomBytes, randomFillSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Dispatcher, request } from 'undici';
-import { MIB } from '../../file-origin.ts';
+import { MIB } from '../../support/file-origin.ts';
 import type { BenchResult } from '../bench.ts';
 import { median, say } from '../processes.ts';
 import { download, HOST, open, pulledBytes, untilStored, type VideoCluster, withCluster } from './cluster.ts';

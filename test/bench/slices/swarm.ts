@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../e2e/daemon.ts';
-import { MIB } from '../../file-origin.ts';
+import { MIB } from '../../support/file-origin.ts';
 import { say } from '../processes.ts';
 import { download, HOST, tagOf, untilStored, type VideoCluster, withCluster } from './cluster.ts';
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { type Client, Pool } from 'undici';
 import { bodyOf } from '../../e2e/origin.ts';
-import { connectToEachThread, get } from '../../thread-clients.ts';
+import { connectToEachThread, get } from '../../support/thread-clients.ts';
 import { say } from '../processes.ts';
 import { BYTES, HTTP1, HTTP2, load, onStage, threadsOf } from './stage.ts';
 

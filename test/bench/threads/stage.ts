@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, startDaemon } from '../../e2e/daemon.ts';
 import { startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { ONE } from '../../integration/http/certificates.ts';

@@ -1,22 +1,22 @@
-import { forEachSlot } from '../../../protocol/agreement/bitfield.ts';
-import { blocksOf } from '../../../protocol/agreement/compact-echo.ts';
+import { NO_CHARTER } from '../../../protocol/cluster/charter/terms.ts';
+import { forEachSlot } from '../../../protocol/consensus/agreement/bitfield.ts';
+import { blocksOf } from '../../../protocol/consensus/agreement/compact-echo.ts';
 import {
   type AgreementMessage,
   ECHO_BLOCK_SLOTS,
   encodeAgreement,
   type SlotDigest,
-} from '../../../protocol/agreement/messages.ts';
-import { quorumOf } from '../../../protocol/agreement/quorum.ts';
-import type { Decided } from '../../../protocol/agreement/steps.ts';
-import { NO_CHARTER } from '../../../protocol/charter/terms.ts';
-import { encodeState } from '../../../protocol/decision/state-codec.ts';
+} from '../../../protocol/consensus/agreement/messages.ts';
+import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
+import type { Decided } from '../../../protocol/consensus/agreement/steps.ts';
+import { encodeState } from '../../../protocol/consensus/decision/state-codec.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { genesisOf, TRUST } from '../../sim/agreement/operator.ts';
-import { decodeOnce, popOf, SimulatedPop } from '../../sim/agreement/pop.ts';
-import { Witness } from '../../sim/agreement/witness.ts';
-import { AgreementWorld } from '../../sim/world/agreement-world.ts';
+import { genesisOf, TRUST } from '../../sim/consensus/operator.ts';
+import { decodeOnce, popOf, SimulatedPop } from '../../sim/consensus/pop.ts';
+import { Witness } from '../../sim/consensus/witness.ts';
+import { AgreementWorld } from '../../sim/world/consensus-world.ts';
 import { summaryOf, viewOf } from '../agree-demand.ts';
 import { linksOf, meanSize, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';

@@ -1,6 +1,6 @@
-import type { PopId } from '../../../protocol/ids.ts';
-import { Topology } from '../../../protocol/membership/topology.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { Topology } from '../../../protocol/cluster/membership/topology.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 
 /** Target, minimum and maximum degree of a mesh: the defaults of gossipsub. */
 const MESH = 6;

@@ -1,21 +1,21 @@
 import { createHmac } from 'node:crypto';
-import type { PopId } from '../../../protocol/ids.ts';
-import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
-import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
-import { Ledger } from '../../../protocol/notices/ledger.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
+import type { Acknowledged } from '../../../protocol/purge/notices/acknowledgments.ts';
+import { Ledger } from '../../../protocol/purge/notices/ledger.ts';
 import {
   NOTICES_PROTOCOL,
   NOTICES_TOPIC,
   type NoticesCall,
   type NoticesReply,
-} from '../../../protocol/notices/messages.ts';
-import type { UnverifiedNotice } from '../../../protocol/notices/notice.ts';
-import { NOTICES_TICK_MS, Notices } from '../../../protocol/notices/notices.ts';
-import type { NoticesEffect, NoticesInput } from '../../../protocol/notices/steps.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { popOf } from '../../sim/agreement/pop.ts';
+} from '../../../protocol/purge/notices/messages.ts';
+import type { UnverifiedNotice } from '../../../protocol/purge/notices/notice.ts';
+import { NOTICES_TICK_MS, Notices } from '../../../protocol/purge/notices/notices.ts';
+import type { NoticesEffect, NoticesInput } from '../../../protocol/purge/notices/steps.ts';
+import { popOf } from '../../sim/consensus/pop.ts';
 import { VirtualClock } from '../../sim/world/clock.ts';
-import { SITE, secretOf, url } from '../../unit/invalidation/pops.ts';
+import { SITE, secretOf, url } from '../../unit/purge/invalidation/pops.ts';
 import { linksOf, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';
 import { type Service, WideNetwork } from './wide-network.ts';

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
-import type { Random } from '../../../protocol/ports/random.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 
 /**
  * File with round trips between countries, which is not in the repository. It was derived from RIPE Atlas pings by

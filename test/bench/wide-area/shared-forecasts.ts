@@ -1,14 +1,14 @@
-import { digestOf } from '../../../protocol/agreement/header.ts';
+import { digestOf } from '../../../protocol/consensus/agreement/header.ts';
 import type {
   Application,
   HeightContext,
   Included,
   Proposed,
   Transition,
-} from '../../../protocol/agreement/steps.ts';
-import { ForecastApplication, type LocalForecast } from '../../../protocol/decision/application.ts';
-import type { ClusterTrust } from '../../../protocol/decision/roster.ts';
-import type { PopId } from '../../../protocol/ids.ts';
+} from '../../../protocol/consensus/agreement/steps.ts';
+import { ForecastApplication, type LocalForecast } from '../../../protocol/consensus/decision/application.ts';
+import type { ClusterTrust } from '../../../protocol/consensus/decision/roster.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
 
 /**
  * Validates proposals and computes transitions once for all PoPs, to save time. The simulation of agreement checks

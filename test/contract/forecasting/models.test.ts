@@ -8,7 +8,7 @@ import {
 } from '../../../forecasting/models/candidates.ts';
 import type { Model } from '../../../forecasting/models/model.ts';
 import { freshNetwork, recurrent } from '../../../forecasting/models/recurrent.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const MODELS: readonly Model[] = [
   ...new Map(

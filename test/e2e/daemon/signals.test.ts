@@ -2,9 +2,9 @@ import { writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
-import { signatureOf } from '../../../node/signals/webhook.ts';
-import { freePort } from '../../ports.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { signatureOf } from '../../../node/ingest/signals/webhook.ts';
+import { freePort } from '../../support/ports.ts';
 import { http, scratch, startDaemon, until } from '../daemon.ts';
 import { startOrigin, type TestOrigin } from '../origin.ts';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { connect } from 'node:tls';
 import * as v from 'valibot';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { isMethodName, METHODS, type MethodName } from '../../../node/rpc/methods/methods.ts';
+import { isMethodName, METHODS, type MethodName } from '../../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, type HttpResponse, http, scratch, startDaemon, until } from '../daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../origin.ts';
 import { resolve } from '../resolver.ts';

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../ports.ts';
+import { freePort } from '../../support/ports.ts';
 import { startCluster } from '../cluster.ts';
 import { type Daemon, scratch, until } from '../daemon.ts';
 import { startOrigin } from '../origin.ts';

@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto';
-import { decodeHeader, encodeHeader } from '../../../protocol/agreement/header.ts';
-import { decodeProposal, encodeProposal } from '../../../protocol/decision/proposal.ts';
+import { decodeHeader, encodeHeader } from '../../../protocol/consensus/agreement/header.ts';
+import { decodeProposal, encodeProposal } from '../../../protocol/consensus/decision/proposal.ts';
 import {
   applyOperations,
   decodeOperation,
   encodeOperation,
   type RosterOperation,
-} from '../../../protocol/decision/roster.ts';
-import type { DecidedState } from '../../../protocol/decision/state.ts';
-import { decodeState, encodeState } from '../../../protocol/decision/state-codec.ts';
-import { transition } from '../../../protocol/decision/transition.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { founder, genesisStateOf, randomProposal, trust } from '../../property/decision/cluster.ts';
+} from '../../../protocol/consensus/decision/roster.ts';
+import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
+import { decodeState, encodeState } from '../../../protocol/consensus/decision/state-codec.ts';
+import { transition } from '../../../protocol/consensus/decision/transition.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { founder, genesisStateOf, randomProposal, trust } from '../../property/consensus/decision/cluster.ts';
 import { mustHold, roundTrip, type Shape, type Target } from '../target.ts';
 
 const shape: Shape = 'messagepack';

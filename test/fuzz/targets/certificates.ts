@@ -1,7 +1,7 @@
 import { type SiteCertificate, subjectOf } from '../../../protocol/certificates/certificate.ts';
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../../protocol/certificates/messages.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
-import { founder, START } from '../../property/decision/cluster.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { founder, START } from '../../property/consensus/decision/cluster.ts';
 import { roundTrip, type Target } from '../target.ts';
 
 const site = 'shop' as SiteId;

@@ -33,7 +33,7 @@ import {
   WINDOW_UPDATE,
 } from '../../integration/http/http2/raw-client.ts';
 import { Site } from '../../integration/http/http2/site.ts';
-import { settled } from '../../step-clock.ts';
+import { settled } from '../../support/step-clock.ts';
 import { mustHold, type Target } from '../target.ts';
 
 /** The requests of RFC 7541 C.4.1 and C.4.2. */

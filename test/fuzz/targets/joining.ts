@@ -1,12 +1,12 @@
 import { createPrivateKey } from 'node:crypto';
-import { issueApprovedToken, openApprovedToken } from '../../../protocol/joining/approved-token.ts';
-import { issueToken, openToken } from '../../../protocol/joining/invitation.ts';
-import { JOIN_REPLY, JoinRelay } from '../../../protocol/joining/relay.ts';
-import { signRequest } from '../../../protocol/joining/request.ts';
-import { issueCertificate } from '../../../protocol/membership/certificate.ts';
-import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { decode, encode } from '../../../protocol/wire/codec.ts';
-import { founder } from '../../property/decision/cluster.ts';
+import { issueApprovedToken, openApprovedToken } from '../../../protocol/cluster/joining/approved-token.ts';
+import { issueToken, openToken } from '../../../protocol/cluster/joining/invitation.ts';
+import { JOIN_REPLY, JoinRelay } from '../../../protocol/cluster/joining/relay.ts';
+import { signRequest } from '../../../protocol/cluster/joining/request.ts';
+import { issueCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { popIdOf, rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import { decode, encode } from '../../../protocol/core/wire/codec.ts';
+import { founder } from '../../property/consensus/decision/cluster.ts';
 import { bytesOf, type Target, textOf } from '../target.ts';
 
 /** A fixed key, so that a failure can be repeated. */

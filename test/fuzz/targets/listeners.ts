@@ -4,18 +4,18 @@ import { parseDictionary, parseItem, parseList } from 'structured-headers';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { EdgeRequest } from '../../../node/http/admission/request.ts';
+import { policyOf } from '../../../node/http/semantics/cache-control.ts';
+import { termsOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
 import { parseDate } from '../../../node/http/semantics/date.ts';
 import { Directives } from '../../../node/http/semantics/directives.ts';
 import { endToEnd, type Fields, trailingFields } from '../../../node/http/semantics/fields.ts';
 import { initialAge } from '../../../node/http/semantics/freshness.ts';
-import { policyOf } from '../../../node/http/semantics/policy.ts';
 import { parseRanges } from '../../../node/http/semantics/ranges.ts';
 import {
   type SearchVariance,
   searchVariance,
   significantQuery,
 } from '../../../node/http/semantics/search-variance.ts';
-import { termsOf, whyNotStored } from '../../../node/http/semantics/terms.ts';
 import {
   evaluate,
   freshenedFields,
@@ -23,10 +23,10 @@ import {
   parseTags,
 } from '../../../node/http/semantics/validators.ts';
 import { preferredLanguage, variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
+import { areStorable } from '../../../protocol/core/wire/http-metadata.ts';
 import { canonicalHost, canonicalTarget } from '../../../protocol/sites/key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
-import { areStorable } from '../../../protocol/wire/http-metadata.ts';
 import { STALE_HOST } from '../../sim/cluster/operator.ts';
 import { createWorld, query, subnet } from '../../unit/dns/world.ts';
 import { deliver } from '../cluster.ts';

@@ -1,30 +1,35 @@
-import { planLines, trialLines } from '../../../node/apply/text.ts';
-import { sumOfEffects } from '../../../protocol/changes/effect.ts';
-import { figuresOf } from '../../../protocol/changes/verdict.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16, SiteId } from '../../../protocol/ids.ts';
-import {
-  type PurgeToken,
-  receivedFrom,
-  TOKENS_PROTOCOL,
-  TokenSet,
-} from '../../../protocol/invalidation/tokens.ts';
-import { issueDelegation } from '../../../protocol/membership/delegation.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { TALLIED } from '../../../protocol/monitoring/response-counts.ts';
-import { SiteHistory } from '../../../protocol/monitoring/site-history.ts';
-import { SITES_PROTOCOL } from '../../../protocol/monitoring/site-messages.ts';
-import { MEMBERS_CALL, SURVEY_CALL } from '../../../protocol/operator/calls.ts';
+import { planLines, trialLines } from '../../../node/cli/apply/text.ts';
+import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
+import { figuresOf } from '../../../protocol/admin/canary/verdict.ts';
+import { TALLIED } from '../../../protocol/admin/monitoring/response-counts.ts';
+import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
+import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
+import { MEMBERS_CALL, SURVEY_CALL } from '../../../protocol/admin/operator/calls.ts';
 import {
   CHARTERS_CALL,
   COMMIT_CALL,
   HOLD_CALL,
   PREVIEW_CALL,
   TRY_CALL,
-} from '../../../protocol/operator/change-calls.ts';
-import { FORWARD_PROTOCOL, OrderVerifier, OUTCOME, signOrder } from '../../../protocol/operator/orders.ts';
+} from '../../../protocol/admin/operator/change-calls.ts';
+import {
+  FORWARD_PROTOCOL,
+  OrderVerifier,
+  OUTCOME,
+  signOrder,
+} from '../../../protocol/admin/operator/orders.ts';
+import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
-import { founder, genesis, operator, START } from '../../property/decision/cluster.ts';
+import {
+  type PurgeToken,
+  receivedFrom,
+  TOKENS_PROTOCOL,
+  TokenSet,
+} from '../../../protocol/purge/invalidation/tokens.ts';
+import { founder, genesis, operator, START } from '../../property/consensus/decision/cluster.ts';
 import { codecTarget, mustHold, type Target } from '../target.ts';
 
 const [{ pop, signed }, ci] = [founder(1), founder(2)];

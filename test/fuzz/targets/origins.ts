@@ -1,6 +1,6 @@
 import { ResponseParser } from '../../../node/http/origins/http1/response-parser.ts';
 import { refusalIn } from '../../../node/http/origins/s3-errors.ts';
-import { FIELD_VALUE } from '../../../protocol/wire/http-metadata.ts';
+import { FIELD_VALUE } from '../../../protocol/core/wire/http-metadata.ts';
 import { bytesOf, mustHold, type Target } from '../target.ts';
 
 /** Returns what the parser finds if it gets `step` bytes at a time. */

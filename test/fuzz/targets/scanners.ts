@@ -10,9 +10,9 @@ import { MemberFinder } from '../../../node/http/formats/json-members.ts';
 import { scanLinks } from '../../../node/http/formats/links.ts';
 import { Outline, PARTS_MAX, type Scanner, URL_MAX } from '../../../node/http/formats/outline.ts';
 import { importsOf } from '../../../node/http/formats/scripts.ts';
-import * as indexes from '../../index-samples.ts';
-import { REPOSITORIES, readRepository } from '../../repository-samples.ts';
-import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
+import * as indexes from '../../support/index-samples.ts';
+import { REPOSITORIES, readRepository } from '../../support/repository-samples.ts';
+import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../support/scanner-samples.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 
 const target = (

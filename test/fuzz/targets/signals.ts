@@ -1,11 +1,11 @@
-import { readPost } from '../../../node/signals/jetstream.ts';
-import { SignalValidator } from '../../../node/signals/validator.ts';
+import { readPost } from '../../../node/ingest/signals/jetstream.ts';
+import { SignalValidator } from '../../../node/ingest/signals/validator.ts';
+import type { RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
-import type { RegionId, SiteId } from '../../../protocol/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { key16, START } from '../../property/decision/cluster.ts';
-import { StepClock } from '../../step-clock.ts';
+import { key16, START } from '../../property/consensus/decision/cluster.ts';
+import { StepClock } from '../../support/step-clock.ts';
 import { published } from '../cluster.ts';
 import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
 

@@ -1,27 +1,36 @@
 import { createHash } from 'node:crypto';
 import * as v from 'valibot';
 import { decodeCertificateFile, encodeCertificateFile } from '../../../node/cluster/files.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
-import { Geography } from '../../../protocol/charter/geography.ts';
-import { issueTerms, openTerms } from '../../../protocol/charter/terms.ts';
-import type { RegionId, SiteId } from '../../../protocol/ids.ts';
-import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
-import { inspectCertificate } from '../../../protocol/membership/certificate.ts';
-import { issueDelegation, openDelegation } from '../../../protocol/membership/delegation.ts';
-import { type EnvelopeKind, openEnvelope, signEnvelope } from '../../../protocol/membership/envelope.ts';
-import { issueFounders, verifyFounders } from '../../../protocol/membership/founders.ts';
-import { decodeCluster, encodeCluster } from '../../../protocol/membership/genesis.ts';
-import { signPeerRecord, verifyPeerRecord } from '../../../protocol/membership/peer-record.ts';
-import { rawPublicKey, verifyByPop } from '../../../protocol/membership/pop-key.ts';
-import { issueRevocations, verifyRevocations } from '../../../protocol/membership/revocation.ts';
-import { noticeSigner, readNotice, signNotice, verifyNotice } from '../../../protocol/notices/notice.ts';
-import { OrderVerifier, signOrder } from '../../../protocol/operator/orders.ts';
+import { OrderVerifier, signOrder } from '../../../protocol/admin/operator/orders.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
+import { Geography } from '../../../protocol/cluster/charter/geography.ts';
+import { issueTerms, openTerms } from '../../../protocol/cluster/charter/terms.ts';
+import { inspectCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { issueDelegation, openDelegation } from '../../../protocol/cluster/membership/delegation.ts';
+import {
+  type EnvelopeKind,
+  openEnvelope,
+  signEnvelope,
+} from '../../../protocol/cluster/membership/envelope.ts';
+import { issueFounders, verifyFounders } from '../../../protocol/cluster/membership/founders.ts';
+import { decodeCluster, encodeCluster } from '../../../protocol/cluster/membership/genesis.ts';
+import { signPeerRecord, verifyPeerRecord } from '../../../protocol/cluster/membership/peer-record.ts';
+import { rawPublicKey, verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
+import { issueRevocations, verifyRevocations } from '../../../protocol/cluster/membership/revocation.ts';
+import type { RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { decode, encode } from '../../../protocol/core/wire/codec.ts';
+import { bytes } from '../../../protocol/core/wire/schemas.ts';
+import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
+import {
+  noticeSigner,
+  readNotice,
+  signNotice,
+  verifyNotice,
+} from '../../../protocol/purge/notices/notice.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { decode, encode } from '../../../protocol/wire/codec.ts';
-import { bytes } from '../../../protocol/wire/schemas.ts';
-import { founder, foundersOf, genesis, operator, START } from '../../property/decision/cluster.ts';
+import { founder, foundersOf, genesis, operator, START } from '../../property/consensus/decision/cluster.ts';
 import { bytesOf, roundTrip, type Shape, type Target, textOf } from '../target.ts';
 
 const shape: Shape = 'messagepack';

@@ -1,12 +1,12 @@
 import * as v from 'valibot';
 import { REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
-import { CALL, frameReader, REPLY } from '../../../node/network/frames.ts';
+import { CALL, frameReader, REPLY } from '../../../node/p2p/network/frames.ts';
 import { decodeFrame, encodeFrame } from '../../../node/storage/blobs/format.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
 import { NEW_FILES } from '../../../node/storage/storage.ts';
-import type { TableSpec } from '../../../protocol/ports/database.ts';
+import type { TableSpec } from '../../../protocol/core/ports/database.ts';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
-import { founder, START } from '../../property/decision/cluster.ts';
+import { founder, START } from '../../property/consensus/decision/cluster.ts';
 import { serve } from '../serve.ts';
 import { mustHold, roundTrip, type Shape, type Target } from '../target.ts';
 import { replica } from './wire.ts';

@@ -1,40 +1,44 @@
+import { CHECKS_PROTOCOL, countsOf } from '../../../protocol/admin/checks/messages.ts';
+import { DOCUMENT_PROTOCOL } from '../../../protocol/cluster/charter/messages.ts';
+import { STANDING_PROTOCOL } from '../../../protocol/cluster/charter/standing.ts';
+import { admission } from '../../../protocol/cluster/membership/admission.ts';
+import { CENSUS_PROTOCOL, censusDigest } from '../../../protocol/cluster/membership/census.ts';
+import { verifyCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { FIRST_GENERATION } from '../../../protocol/cluster/membership/members.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import {
   AGREEMENT_TOPIC,
   type AgreementMessage,
   decodeAgreement,
   encodeAgreement,
-} from '../../../protocol/agreement/messages.ts';
-import {
-  CATALOGUE_PROTOCOL,
-  CATALOGUE_TOPIC,
-  type CatalogueDelta,
-} from '../../../protocol/catalogue/messages.ts';
-import { variantId } from '../../../protocol/catalogue/versions.ts';
-import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
-import { STANDING_PROTOCOL } from '../../../protocol/charter/standing.ts';
-import { CHECKS_PROTOCOL, countsOf } from '../../../protocol/checks/messages.ts';
+} from '../../../protocol/consensus/agreement/messages.ts';
+import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { encode } from '../../../protocol/core/wire/codec.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
-import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
-import { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
-import { admission } from '../../../protocol/membership/admission.ts';
-import { CENSUS_PROTOCOL, censusDigest } from '../../../protocol/membership/census.ts';
-import { verifyCertificate } from '../../../protocol/membership/certificate.ts';
-import { FIRST_GENERATION } from '../../../protocol/membership/members.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { NOTICES_PROTOCOL, NOTICES_TOPIC, type NoticesReply } from '../../../protocol/notices/messages.ts';
-import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/notices/notice.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
+import {
+  NOTICES_PROTOCOL,
+  NOTICES_TOPIC,
+  type NoticesReply,
+} from '../../../protocol/purge/notices/messages.ts';
+import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/purge/notices/notice.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import {
+  CATALOGUE_PROTOCOL,
+  CATALOGUE_TOPIC,
+  type CatalogueDelta,
+} from '../../../protocol/replication/catalogue/messages.ts';
+import { variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
-import { encode } from '../../../protocol/wire/codec.ts';
-import { founder, genesis, key16, operator, START } from '../../property/decision/cluster.ts';
-import { SIGNATURE } from '../../signatures.ts';
+import { founder, genesis, key16, operator, START } from '../../property/consensus/decision/cluster.ts';
+import { SIGNATURE } from '../../support/signatures.ts';
 import { called, published } from '../cluster.ts';
 import { serve } from '../serve.ts';
 import { roundTrip, type Shape, type Target } from '../target.ts';

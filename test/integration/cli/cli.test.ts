@@ -9,13 +9,13 @@ import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import * as v from 'valibot';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { EventHub } from '../../../node/admin/rpc/events.ts';
+import { METHODS, type MethodName } from '../../../node/admin/rpc/methods/methods.ts';
+import { createRpc, type RpcServer } from '../../../node/admin/rpc/server.ts';
 import { runCli } from '../../../node/cli/cli.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
-import { EventHub } from '../../../node/rpc/events.ts';
-import { METHODS, type MethodName } from '../../../node/rpc/methods/methods.ts';
-import { createRpc, type RpcServer } from '../../../node/rpc/server.ts';
-import { silentLog } from '../../step-clock.ts';
-import { methodsReturning, SAMPLES } from '../rpc/samples.ts';
+import { silentLog } from '../../support/step-clock.ts';
+import { methodsReturning, SAMPLES } from '../admin/rpc/samples.ts';
 
 const program = resolve(import.meta.dirname, '../../../node/presage.ts');
 const LINE = '192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "agent"\n';

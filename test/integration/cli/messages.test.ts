@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { checkPaths } from '../../../node/front/settings.ts';
+import { METHODS } from '../../../node/admin/rpc/methods/methods.ts';
+import { deliveryTable } from '../../../node/admin/rpc/results/delivery.ts';
+import { siteOfHost } from '../../../node/admin/rpc/results/names.ts';
+import { checkPaths } from '../../../node/http/front/settings.ts';
 import { jsonText } from '../../../node/platform/terminal.ts';
-import { METHODS } from '../../../node/rpc/methods/methods.ts';
-import { deliveryTable } from '../../../node/rpc/results/delivery.ts';
-import { siteOfHost } from '../../../node/rpc/results/names.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { presage } from '../../command.ts';
-import { SAMPLES } from '../rpc/samples.ts';
+import { presage } from '../../support/command.ts';
+import { SAMPLES } from '../admin/rpc/samples.ts';
 
 describe('Output for people', () => {
   it('prints the variant of a replica as header fields', () => {

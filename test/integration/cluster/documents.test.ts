@@ -5,11 +5,11 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { INTENSITY } from '../../../actors/supervision/intensity.ts';
 import { fromPem } from '../../../node/cluster/files.ts';
 import { createFounders, revoke } from '../../../node/cluster/issue.ts';
-import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
-import { type CharterTerms, openTerms } from '../../../protocol/charter/terms.ts';
-import { decodeOperation, encodeOperation } from '../../../protocol/decision/roster.ts';
-import { issueRevocations } from '../../../protocol/membership/revocation.ts';
-import { settled } from '../../step-clock.ts';
+import { DOCUMENT_PROTOCOL } from '../../../protocol/cluster/charter/messages.ts';
+import { type CharterTerms, openTerms } from '../../../protocol/cluster/charter/terms.ts';
+import { issueRevocations } from '../../../protocol/cluster/membership/revocation.ts';
+import { decodeOperation, encodeOperation } from '../../../protocol/consensus/decision/roster.ts';
+import { settled } from '../../support/step-clock.ts';
 import { DocumentCluster, type DocumentPop, NOTHING } from './pops.ts';
 
 let directory: string;

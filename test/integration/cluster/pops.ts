@@ -15,17 +15,17 @@ import {
 } from '../../../node/cluster/issue.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { openLevel } from '../../../node/storage/level.ts';
-import { DOCUMENT_PROTOCOL } from '../../../protocol/charter/messages.ts';
-import { NO_CHARTER } from '../../../protocol/charter/terms.ts';
-import type { Decision } from '../../../protocol/decision/decision.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { Profile } from '../../../protocol/membership/profile.ts';
-import type { Database } from '../../../protocol/ports/database.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { type CallHandler, type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
-import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
+import { DOCUMENT_PROTOCOL } from '../../../protocol/cluster/charter/messages.ts';
+import { NO_CHARTER } from '../../../protocol/cluster/charter/terms.ts';
+import type { Profile } from '../../../protocol/cluster/membership/profile.ts';
+import type { Decision } from '../../../protocol/consensus/decision/decision.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Database } from '../../../protocol/core/ports/database.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { type CallHandler, type Streams, typedStreams } from '../../../protocol/core/ports/streams.ts';
+import { CountingMetrics, StepClock, silentLog } from '../../support/step-clock.ts';
 
 /** A decision without a charter or revocations. */
 export const NOTHING: Pick<Decision, 'charter' | 'banned' | 'certificate' | 'roster'> = {

@@ -3,8 +3,8 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type CheckTarget, ServiceChecks } from '../../../node/dns/server/health-checks.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 async function listen(server: Server): Promise<number> {
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', done));

@@ -9,11 +9,11 @@ import { keysCommand } from '../../../node/cli/keys.ts';
 import { createDnsServer, type DnsServer } from '../../../node/dns/server/server.ts';
 import { readZoneKeys } from '../../../node/dns/zones/keys.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
-import { commandIo } from '../../command.ts';
-import { installed } from '../../programs.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { commandIo } from '../../support/command.ts';
+import { installed } from '../../support/programs.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { zones } from '../../unit/dns/world.ts';
 
 const run = promisify(execFile);

@@ -5,12 +5,12 @@ import { promisify } from 'node:util';
 import * as packets from 'dns-packet';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createDnsServer, type DnsListener, type DnsServer } from '../../../node/dns/server/server.ts';
-import { Geography } from '../../../protocol/charter/geography.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { Geography } from '../../../protocol/cluster/charter/geography.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
-import { installed } from '../../programs.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { installed } from '../../support/programs.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { charter, query, shop, zones } from '../../unit/dns/world.ts';
 
 const run = promisify(execFile);

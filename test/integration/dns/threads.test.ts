@@ -4,10 +4,10 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { DnsListener } from '../../../node/dns/server/server.ts';
 import { DnsThreads, startDnsThread } from '../../../node/dns/server/threads.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { charter, heldInBoston, query, shop, zones } from '../../unit/dns/world.ts';
 
 const pop = (name: string, at: number, n: number, state: RoutingPop['state'] = 'up'): RoutingPop => ({

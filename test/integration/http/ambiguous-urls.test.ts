@@ -1,7 +1,7 @@
 import { parse } from 'smol-toml';
 import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;

@@ -1,8 +1,8 @@
 import { request } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EdgeOptions } from '../../../node/http/cache/context.ts';
-import { type Key16, key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;

@@ -1,4 +1,4 @@
-import type { EdgeTls } from '../../../node/tls/certificates.ts';
+import type { EdgeTls } from '../../../node/http/tls/certificates.ts';
 
 /** Self-signed certificates for `one.example` and `two.example`, for tests only. */
 export const ONE: EdgeTls = {

@@ -3,7 +3,7 @@ import { brotliDecompressSync, createGunzip, gunzipSync, zstdDecompressSync } fr
 import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Memory } from '../../../node/platform/memory.ts';
-import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
 const page = (bytes: number, word = 'one') =>

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import { isParticular } from '../../../protocol/replica.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
 import { http } from '../../e2e/daemon.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, type Seen, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;

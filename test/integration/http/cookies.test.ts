@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { type EdgeSetting, realClock, startEdge } from '../../edge-under-test.ts';
+import { type EdgeSetting, realClock, startEdge } from '../../support/edge-under-test.ts';
 import { siteOf } from './checks/crowd.ts';
 import { type Handler, startOrigin } from './origin.ts';
 

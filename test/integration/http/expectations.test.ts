@@ -4,7 +4,7 @@ import { connect } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { realClock, startEdge } from '../../edge-under-test.ts';
+import { realClock, startEdge } from '../../support/edge-under-test.ts';
 
 const LARGE = 2 * 1024 * 1024;
 /** Keeps a busy machine from ending the wait for the origin. */

@@ -9,8 +9,8 @@ import type { Readable } from 'node:stream';
 import { libcFunction } from '../../../node/platform/libc.ts';
 import { isCached } from '../../../node/platform/page-cache.ts';
 import { HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
-import { blobHashOf, CHUNK_BYTES, chunkHashOf } from '../../../protocol/ports/blobs.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { blobHashOf, CHUNK_BYTES, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 

@@ -1,5 +1,5 @@
 import { afterAll, expect, it, vi } from 'vitest';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { CONNECTIONS, ExtentRig } from './extent-rig.ts';
 
 vi.mock('../../../node/platform/libc.ts', () => ({ libcFunction: async () => undefined }));

@@ -1,7 +1,7 @@
 import { readdirSync, readlinkSync, truncateSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { Extent } from '../../../protocol/ports/extents.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { CONNECTIONS, ExtentRig, type File } from './extent-rig.ts';
 
 const SMALL = 300_000;

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { connect } from 'node:net';
 import { request } from 'undici';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import type { Replica } from '../../../protocol/replica.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, type OriginUnderTest, startOrigin } from './origin.ts';
 
 // The origin and the edge of the current test, between `begin` and `end`.

@@ -3,7 +3,7 @@ import { open } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { begin, digest, end, get, held, keyOf, origin, slowClient, under } from './fill-fixture.ts';
 
 afterEach(end);

@@ -4,9 +4,9 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { Agent, request } from 'undici';
 import { expect, it } from 'vitest';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { startEdge } from '../../edge-under-test.ts';
-import { garbageFrames, httpGarbage } from '../../http-garbage.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
+import { garbageFrames, httpGarbage } from '../../support/http-garbage.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 

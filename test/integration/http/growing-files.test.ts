@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
-import { FileOrigin, MIB } from '../../file-origin.ts';
+import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
 const FILE = randomBytes(3 * MIB);
 

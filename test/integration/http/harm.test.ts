@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import type { Part } from '../../../protocol/placement/replica-worth.ts';
-import { isParticular } from '../../../protocol/replica.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 const FRESH = { 'cache-control': 'max-age=60' };

@@ -5,9 +5,9 @@ import { text } from 'node:stream/consumers';
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { StreamingBody } from '../../../node/http/fills/streaming-body.ts';
 import { MemoryMonitor } from '../../../node/platform/memory.ts';
-import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
-import { CountingMetrics, StepClock } from '../../step-clock.ts';
+import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 

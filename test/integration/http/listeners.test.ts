@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { Acceptors } from '../../../node/http/listeners/acceptors.ts';
 import { http } from '../../e2e/daemon.ts';
-import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { startOrigin } from './origin.ts';
 
 const hasIpv6 = Object.values(networkInterfaces()).some((all) =>

@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Part } from '../../../protocol/placement/replica-worth.ts';
-import { startEdge } from '../../edge-under-test.ts';
-import { StepClock } from '../../step-clock.ts';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
+import { StepClock } from '../../support/step-clock.ts';
 
 it('serves the new version of a live playlist once its new segment is stored', async () => {
   const header = '#EXTM3U\n#EXT-X-TARGETDURATION:20\n';

@@ -3,8 +3,8 @@ import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 

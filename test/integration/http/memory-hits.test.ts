@@ -1,8 +1,8 @@
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { collectGarbage } from '../../collect-garbage.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { collectGarbage } from '../../support/collect-garbage.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const SIZES = { '/small': 500, '/middle': 40_000, '/large': 1_500_000 } as const;

@@ -13,10 +13,10 @@ import { loadConfig } from '../../../node/config/config.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../../node/http/origins/options.ts';
 import type { OriginRequest } from '../../../node/http/origins/origin.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { realClock, startEdge } from '../../edge-under-test.ts';
-import { selfSigned } from '../../self-signed.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { realClock, startEdge } from '../../support/edge-under-test.ts';
+import { selfSigned } from '../../support/self-signed.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 

@@ -1,13 +1,13 @@
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
+import { outageRows } from '../../../node/admin/rpc/results/outages.ts';
 import { Outages } from '../../../node/daemon/outages.ts';
 import type { PeerFill } from '../../../node/http/cache/cluster.ts';
 import { OriginHealth } from '../../../node/http/origins/health.ts';
-import { outageRows } from '../../../node/rpc/results/outages.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { arrived } from '../../../protocol/replica.ts';
-import { type EdgeSetting, realClock } from '../../edge-under-test.ts';
-import { silentLog } from '../../step-clock.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { arrived } from '../../../protocol/core/replica.ts';
+import { type EdgeSetting, realClock } from '../../support/edge-under-test.ts';
+import { silentLog } from '../../support/step-clock.ts';
 import { begin, end, get, held, origin, under } from './fill-fixture.ts';
 import type { Handler } from './origin.ts';
 

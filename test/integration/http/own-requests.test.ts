@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import { afterEach, expect, it } from 'vitest';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import type { Part } from '../../../protocol/placement/replica-worth.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { begin, end, get, keyOf, origin, under } from './fill-fixture.ts';
 
 afterEach(end);

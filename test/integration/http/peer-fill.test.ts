@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import type { PopId } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import {
   arrived,
   CLEARED_FIELD,
@@ -11,10 +11,10 @@ import {
   type FetchTicket,
   type Replica,
   SHARING_RULES,
-} from '../../../protocol/replica.ts';
+} from '../../../protocol/core/replica.ts';
 import { chunkOf, manifestOf } from '../../contract/storage/blobs/contract.ts';
-import type { MemoryIndex } from '../../memory-index.ts';
-import { writeChunk } from '../../write-chunk.ts';
+import type { MemoryIndex } from '../../support/memory-index.ts';
+import { writeChunk } from '../../support/write-chunk.ts';
 import { begin, end, get, origin, under } from './fill-fixture.ts';
 
 afterEach(end);

@@ -1,7 +1,7 @@
 import { request } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;

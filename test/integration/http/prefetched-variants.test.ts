@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Part } from '../../../protocol/placement/replica-worth.ts';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { http } from '../../e2e/daemon.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const BROWSER = { accept: 'image/avif,image/webp,*/*;q=0.8', 'accept-language': 'de' };

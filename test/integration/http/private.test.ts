@@ -1,11 +1,11 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { SharedAccessKey } from '../../../protocol/charter/charter.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import type { SharedAccessKey } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type Scope, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { mintToken } from '../../../protocol/sites/token.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 const NEW: SharedAccessKey = { id: 'new', secret: new Uint8Array(32).fill(1) };

@@ -6,7 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { Listeners } from '../../../node/http/listeners/listeners.ts';
 import { parseProxyHeader } from '../../../node/http/listeners/proxy-protocol.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { CountingMetrics } from '../../step-clock.ts';
+import { CountingMetrics } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
 const binary = (hex: string) => Buffer.from(`0d0a0d0a000d0a515549540a${hex.replaceAll(' ', '')}`, 'hex');

@@ -1,10 +1,10 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { EdgeDependencies } from '../../../node/http/cache/context.ts';
 import { demandClock } from '../../../node/platform/clock.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { http, until } from '../../e2e/daemon.ts';
-import { startEdge } from '../../edge-under-test.ts';
-import { StepClock } from '../../step-clock.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
+import { StepClock } from '../../support/step-clock.ts';
 import { startOrigin } from './origin.ts';
 
 const LIFETIME_MS = 1_000_000;

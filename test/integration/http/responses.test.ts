@@ -1,9 +1,9 @@
 import { parse } from 'smol-toml';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { NO_SITE, talliesBetween } from '../../../protocol/monitoring/response-counts.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { NO_SITE, talliesBetween } from '../../../protocol/admin/monitoring/response-counts.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;

@@ -3,10 +3,10 @@ import { Client } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { FinishedRequest } from '../../../node/http/cache/observation.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { key16Of, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
-import type { Part } from '../../../protocol/placement/replica-worth.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
+import type { Part } from '../../../protocol/placement/replica-utility.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;

@@ -8,8 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { startOrigin } from '../../e2e/origin.ts';
-import { startEdge } from '../../edge-under-test.ts';
-import { silentLog } from '../../step-clock.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
+import { silentLog } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
 /** More than the buffers of a loopback connection hold. */

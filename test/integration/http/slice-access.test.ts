@@ -4,11 +4,11 @@ import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
 import type { Demand } from '../../../node/http/cache/observation.ts';
+import { HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { mintToken } from '../../../protocol/sites/token.ts';
-import { HEAD_BYTES } from '../../../protocol/slices.ts';
-import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
-import { FileOrigin, MIB } from '../../file-origin.ts';
+import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
 const TEXT = 'only for members';
 const FILM = Buffer.alloc(9 * MIB, TEXT);

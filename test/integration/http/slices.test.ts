@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import { HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
-import { FileOrigin, MIB } from '../../file-origin.ts';
+import { HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
 const FILM = randomBytes(9 * MIB + 123);
 

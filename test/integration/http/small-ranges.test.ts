@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import { HEAD_BYTES } from '../../../protocol/slices.ts';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
-import { FileOrigin, MIB } from '../../file-origin.ts';
+import { HEAD_BYTES } from '../../../protocol/core/slices.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
 const TILES = randomBytes(17 * MIB);
 

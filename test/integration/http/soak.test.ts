@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { expect, it } from 'vitest';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { startEdge } from '../../support/edge-under-test.ts';
 import { startOrigin } from './origin.ts';
 
 const PATHS = 24;

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { http } from '../../e2e/daemon.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;

@@ -10,8 +10,8 @@ import { connect as connectHttp2 } from 'node:http2';
 import { type AddressInfo, connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
-import { StepClock } from '../../step-clock.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { StepClock } from '../../support/step-clock.ts';
 import { ONE } from './certificates.ts';
 
 const ignore = () => undefined;

@@ -7,8 +7,8 @@ import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { Agent, request } from 'undici';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { EdgeOptions } from '../../../node/http/cache/context.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { ONE, TWO } from './certificates.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 

@@ -3,7 +3,7 @@ import { createSecureServer } from 'node:http2';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type EdgeSetting, startEdge } from '../../edge-under-test.ts';
+import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
 import { ONE } from './certificates.ts';
 import { rawExchange } from './origin.ts';
 

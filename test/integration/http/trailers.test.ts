@@ -1,6 +1,6 @@
 import { connect as connect2 } from 'node:http2';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type Handler, type OriginUnderTest, startOrigin } from './origin.ts';
 
 const SITE = {

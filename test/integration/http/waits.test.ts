@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import { WaitLedger } from '../../../protocol/advice/ledger.ts';
+import { WaitLedger } from '../../../protocol/admin/advice/ledger.ts';
 import { http } from '../../e2e/daemon.ts';
-import { type EdgeUnderTest, startEdge } from '../../edge-under-test.ts';
+import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;

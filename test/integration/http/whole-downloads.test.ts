@@ -3,10 +3,10 @@ import { buffer } from 'node:stream/consumers';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
-import { arrived } from '../../../protocol/replica.ts';
-import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/slices.ts';
-import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../edge-under-test.ts';
-import { FileOrigin, MIB } from '../../file-origin.ts';
+import { arrived } from '../../../protocol/core/replica.ts';
+import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.ts';
+import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
+import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
 const FILM = randomBytes(12 * MIB + 123);
 /** Localhost has no quotas. */

@@ -1,9 +1,9 @@
 import { appendFileSync, copyFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { LogFollower } from '../../../node/ingest/follower.ts';
+import { LogFollower } from '../../../node/ingest/logs/follower.ts';
 import { scratch } from '../../e2e/daemon.ts';
-import { StepClock } from '../../step-clock.ts';
+import { StepClock } from '../../support/step-clock.ts';
 
 async function follow() {
   const directory = scratch(onTestFinished);

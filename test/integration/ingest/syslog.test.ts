@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
-import { listenSyslog, type SyslogListener } from '../../../node/ingest/syslog.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
+import { listenSyslog, type SyslogListener } from '../../../node/ingest/logs/syslog.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 const LINE = '192.0.2.7 - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "agent"';
 

@@ -1,9 +1,9 @@
 import { loadConfig } from '../../../node/config/config.ts';
 import type { Pop } from '../../../node/daemon/pop.ts';
-import type { Charter, Site } from '../../../protocol/charter/charter.ts';
-import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
-import { rendezvous } from '../../../protocol/math/rendezvous.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import type { PurgeScope } from '../../../protocol/purge/invalidation/scopes.ts';
 import { type Forge, forgeReplies } from '../../sim/cluster/forger.ts';
 import {
   charterOf,

@@ -8,26 +8,30 @@ import { PeerSources } from '../../../node/http/cluster/peers.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
-import { Fetchers } from '../../../node/replication/fetchers.ts';
-import { OfferValidator } from '../../../node/replication/offer-validator.ts';
-import { Puller } from '../../../node/replication/puller.ts';
-import { CATALOGUE_PROTOCOL, type CatalogueRow, SHARDS } from '../../../protocol/catalogue/messages.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { BlobHash, RegionId } from '../../../protocol/ids.ts';
+import { Fetchers } from '../../../node/p2p/replication/fetchers.ts';
+import { OfferValidator } from '../../../node/p2p/replication/offer-validator.ts';
+import { Puller } from '../../../node/p2p/replication/puller.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { BlobHash, RegionId } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import { SignatureVerifier } from '../../../protocol/provenance/signature.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import {
+  CATALOGUE_PROTOCOL,
+  type CatalogueRow,
+  SHARDS,
+} from '../../../protocol/replication/catalogue/messages.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { SignatureVerifier } from '../../../protocol/replication/provenance/signature.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { audienceOf } from '../../audience.ts';
-import { HOSTILE_METADATA, type Metadata } from '../../hostile-metadata.ts';
-import { signedWith } from '../../signatures.ts';
-import { keyOf, resource, SITE, secretOf } from '../../unit/invalidation/pops.ts';
-import { virtualMarkers } from '../../virtual-markers.ts';
+import { audienceOf } from '../../support/audience.ts';
+import { HOSTILE_METADATA, type Metadata } from '../../support/hostile-metadata.ts';
+import { signedWith } from '../../support/signatures.ts';
+import { virtualMarkers } from '../../support/virtual-markers.ts';
+import { keyOf, resource, SITE, secretOf } from '../../unit/purge/invalidation/pops.ts';
 import { ONE } from '../http/certificates.ts';
 import { startOrigin } from '../http/origin.ts';
-import { openPop, quiet, withDirectory } from '../invalidation/pop.ts';
-import { createOperator, realClock, startPop, until } from '../network/cluster.ts';
+import { createOperator, realClock, startPop, until } from '../p2p/network/cluster.ts';
+import { openPop, quiet, withDirectory } from '../purge/invalidation/pop.ts';
 
 const HOST = 'a.example';
 const BODY = Buffer.from('from the peer');

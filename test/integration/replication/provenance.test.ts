@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { auditProblems, auditsOf } from '../../../node/rpc/results/audits.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { fetcherTag } from '../../../protocol/invalidation/scopes.ts';
-import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
-import { printProblem } from '../../../protocol/problems.ts';
+import { auditProblems, auditsOf } from '../../../node/admin/rpc/results/audits.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import { printProblem } from '../../../protocol/core/problems.ts';
+import { fetcherTag } from '../../../protocol/purge/invalidation/scopes.ts';
 import { changed, FORGED, type Forge, signedBy, withBody } from '../../sim/cluster/forger.ts';
 import { key16In } from '../../sim/cluster/operator.ts';
 import { bodyOf } from '../../sim/world/origin.ts';

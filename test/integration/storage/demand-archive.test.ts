@@ -7,8 +7,8 @@ import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { ACCURACY, HISTORY, LEARNED } from '../../../node/storage/storage.ts';
-import { PLANNER, steadyMinute } from '../../steady-demand.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { PLANNER, steadyMinute } from '../../support/steady-demand.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 const FILES = 150;
 const FIRST = steadyMinute(0, FILES);

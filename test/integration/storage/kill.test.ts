@@ -7,9 +7,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 let directory: string;
 beforeEach(async () => {

@@ -1,8 +1,8 @@
 import { openLevel } from '../../../node/storage/level.ts';
-import { codeOf } from '../../../protocol/errors.ts';
-import type { TableSpec } from '../../../protocol/ports/database.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import { CountingMetrics } from '../../step-clock.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import type { TableSpec } from '../../../protocol/core/ports/database.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import { CountingMetrics } from '../../support/step-clock.ts';
 
 /**
  * Writes until the disk is full, and again once the parent process has freed space. Reports the first error code,

@@ -1,7 +1,7 @@
 import * as v from 'valibot';
 import { openLevel } from '../../../node/storage/level.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 /** Writes synced records until it is killed, and reports each durable one to the parent process. */
 const spec = recordTable(

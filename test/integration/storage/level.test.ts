@@ -7,7 +7,7 @@ import * as v from 'valibot';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { openLevel } from '../../../node/storage/level.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 const spec = recordTable(
   'learned',

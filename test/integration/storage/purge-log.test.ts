@@ -1,11 +1,11 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { PurgeLog } from '../../../actors/storage/purge-log.ts';
 import { openLevel } from '../../../node/storage/level.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { Receipts } from '../../../protocol/notices/receipts.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { Receipts } from '../../../protocol/purge/notices/receipts.ts';
 import { scratch } from '../../e2e/daemon.ts';
-import { realClock as clock } from '../../edge-under-test.ts';
-import { CountingMetrics, silentLog as log } from '../../step-clock.ts';
+import { realClock as clock } from '../../support/edge-under-test.ts';
+import { CountingMetrics, silentLog as log } from '../../support/step-clock.ts';
 
 const PEER = `12D3KooW${'a'.repeat(44)}` as PopId;
 

@@ -3,11 +3,11 @@ import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
-import type { Key16, RegionId } from '../../../protocol/ids.ts';
-import { MAX_BODY_BYTES } from '../../../protocol/ports/entries.ts';
-import { resource, tag, url } from '../../unit/invalidation/pops.ts';
-import { openPop, type Pop, withDirectory } from '../invalidation/pop.ts';
-import { recorder } from '../network/cluster.ts';
+import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
+import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
+import { resource, tag, url } from '../../unit/purge/invalidation/pops.ts';
+import { recorder } from '../p2p/network/cluster.ts';
+import { openPop, type Pop, withDirectory } from '../purge/invalidation/pop.ts';
 
 const page = resource('a.example/page', ['news']);
 const image = resource('a.example/image', ['pictures']);

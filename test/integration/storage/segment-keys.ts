@@ -2,9 +2,9 @@ import { createHash } from 'node:crypto';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openDirectory } from '../../../node/storage/disk.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { usePolicy } from '../../entry-policy.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { usePolicy } from '../../support/entry-policy.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 /** Number of keys in the kill test. */
 export const RESOURCES = 4_000;

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 /** Stores and deletes blobs until it is killed. Prints `put HASH` or `del HASH` after each completed operation. */
 const [directory = '', seedText = '1'] = process.argv.slice(2);

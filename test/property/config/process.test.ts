@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { createDispatcher } from '../../../node/admin/rpc/dispatch.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { flagOf, PATHS } from '../../../node/config/keys.ts';
 import { editDistance, nearest } from '../../../node/config/spelling.ts';
@@ -11,15 +12,14 @@ import {
   printEndpoint,
   printSize,
 } from '../../../node/config/units.ts';
-import { parseCombined } from '../../../node/ingest/formats/combined.ts';
-import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
-import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
-import { type LogFormat, readLog } from '../../../node/ingest/log-reader.ts';
-import { payloadOf } from '../../../node/ingest/syslog.ts';
+import { parseCombined } from '../../../node/ingest/logs/formats/combined.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
+import { parseJsonLine } from '../../../node/ingest/logs/formats/json-lines.ts';
+import { type LogFormat, readLog } from '../../../node/ingest/logs/log-reader.ts';
+import { payloadOf } from '../../../node/ingest/logs/syslog.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import { printable } from '../../../node/platform/terminal.ts';
-import { createDispatcher } from '../../../node/rpc/dispatch.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 
 const context = { signal: new AbortController().signal };
 

@@ -1,5 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import {
   type ClientBits,
   clientsOf,
@@ -9,8 +11,6 @@ import {
   summaryBytesMax,
   validateSummary,
 } from '../../../protocol/demand/summary.ts';
-import { codeOf } from '../../../protocol/errors.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 
 const POP = `12D3KooW${'A'.repeat(44)}` as PopId;
 const uint32 = fc.integer({ min: 0, max: 0xffffffff });

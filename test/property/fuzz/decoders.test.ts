@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { deliver, published } from '../../fuzz/cluster.ts';
 import { fuzz, type Report } from '../../fuzz/engine.ts';
 import { mustHold, type Target } from '../../fuzz/target.ts';
 import { TARGETS } from '../../fuzz/targets.ts';
-import { key16 } from '../decision/cluster.ts';
+import { key16 } from '../consensus/decision/cluster.ts';
 
 /** Fixed, so that only a code change can make this test fail. `npm run fuzz` tries other seeds, and finds slow inputs. */
 const SEED = 20261123;

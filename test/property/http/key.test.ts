@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Normalization } from '../../../protocol/charter/charter.ts';
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
+import type { Normalization } from '../../../protocol/cluster/charter/charter.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { canonicalHost, canonicalPrefix, canonicalTarget } from '../../../protocol/sites/key.ts';
 
 const PLAIN: Normalization = { dropParameters: [], sortParameters: false, ignoreQuery: false };

@@ -3,10 +3,10 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { StreamingBody, WINDOW_BYTES } from '../../../node/http/fills/streaming-body.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { bytesOf } from '../../../protocol/ports/extents.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { bytesOf } from '../../../protocol/core/ports/extents.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const turns = async (count: number) => {
   for (let turn = 0; turn < count; turn++) await new Promise<void>((resolve) => setImmediate(resolve));

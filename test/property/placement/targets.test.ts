@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { Charter } from '../../../protocol/charter/charter.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { AgreedCapacities } from '../../../protocol/demand/summary.ts';
-import type { PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 import { exclusionOf, type TargetPop, targetsOf } from '../../../protocol/placement/targets.ts';
-import { charterOf } from '../decision/charter.ts';
+import { charterOf } from '../consensus/decision/charter.ts';
 
 const REGIONS = ['asia', 'eu', 'sa', 'us'] as RegionId[];
 const OPEN = 'open' as SiteId;

@@ -1,16 +1,16 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import {
   adjustTimes,
   NAME_PROTOCOL,
   REPLICA_OFFER,
   REPLICA_PROTOCOL,
 } from '../../../protocol/replication/messages.ts';
-import { SIGNATURE } from '../../signatures.ts';
+import { SIGNATURE } from '../../support/signatures.ts';
 
 const hex = (length: number) =>
   fc.uint8Array({ minLength: length, maxLength: length }).map((b) => Buffer.from(b).toString('hex'));

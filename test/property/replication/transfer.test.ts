@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import type { PopId } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type ChunkCall, Transfer } from '../../../protocol/replication/transfer.ts';
 
 const pop = (n: number) => `12D3KooW${'1'.repeat(43)}${n}` as PopId;

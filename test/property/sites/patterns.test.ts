@@ -1,9 +1,9 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { actionOf, locationOf } from '../../../protocol/sites/actions.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { capturesOf, comparablePath, matches, urlPatternOf } from '../../../protocol/sites/patterns.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
 
 const SEEDED = { seed: 1, numRuns: 2_000 };
 const GET = { method: 'GET', query: '', address: '', raw: [] };

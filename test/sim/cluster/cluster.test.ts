@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { collectGarbage } from '../../../node/platform/memory.ts';
-import type { DecidedState } from '../../../protocol/decision/state.ts';
-import { IS_LONG } from '../../programs.ts';
+import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { FAULTS, type Fault } from './draw.ts';

@@ -1,5 +1,5 @@
-import { quorumOf } from '../../../protocol/agreement/quorum.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { NetworkConditions } from '../world/links.ts';
 import type { OriginConditions, OriginResource } from '../world/origin.ts';

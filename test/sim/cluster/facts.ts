@@ -1,7 +1,7 @@
-import type { DecidedState } from '../../../protocol/decision/state.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
-import type { EventData } from '../../../protocol/ports/events.ts';
+import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { EventData } from '../../../protocol/core/ports/events.ts';
+import type { PurgeScope } from '../../../protocol/purge/invalidation/scopes.ts';
 import type { StalledCall } from '../world/network.ts';
 import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';

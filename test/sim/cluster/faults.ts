@@ -1,4 +1,4 @@
-import { NEIGHBORS } from '../../../protocol/membership/topology.ts';
+import { NEIGHBORS } from '../../../protocol/cluster/membership/topology.ts';
 import type { VirtualClock } from '../world/clock.ts';
 import type { ClusterNetwork } from '../world/network.ts';
 import type { VirtualOrigin } from '../world/origin.ts';

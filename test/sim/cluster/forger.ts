@@ -1,13 +1,13 @@
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import {
   type OfferedReplica,
   offerIn,
   REPLICA_PROTOCOL,
   replyWith,
 } from '../../../protocol/replication/messages.ts';
-import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
-import { signedWith } from '../../signatures.ts';
+import { HOSTILE_METADATA } from '../../support/hostile-metadata.ts';
+import { signedWith } from '../../support/signatures.ts';
 import type { SeededDraws } from '../world/random.ts';
 import { key16In, popOf } from './operator.ts';
 

@@ -1,7 +1,7 @@
-import type { LocalForecast } from '../../../protocol/decision/application.ts';
-import type { ProposedResource } from '../../../protocol/decision/proposal.ts';
-import { key16FromBytes, type RegionId, type SiteId } from '../../../protocol/ids.ts';
-import { VALUE_MAX } from '../../../protocol/math/integers.ts';
+import type { LocalForecast } from '../../../protocol/consensus/decision/application.ts';
+import type { ProposedResource } from '../../../protocol/consensus/decision/proposal.ts';
+import { key16FromBytes, type RegionId, type SiteId } from '../../../protocol/core/ids.ts';
+import { VALUE_MAX } from '../../../protocol/core/math/integers.ts';
 
 /** Factor by which all forecasts and counts are raised. */
 const FACTOR = 1_000;

@@ -1,7 +1,7 @@
 import { sign } from 'node:crypto';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { LIES, Liar, type Lie } from '../agreement/liar.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { LIES, Liar, type Lie } from '../consensus/liar.ts';
 import type { Tampering } from '../world/network.ts';
 import type { PlannerTamperings, SharedWork } from '../world/planner.ts';
 import type { SeededDraws } from '../world/random.ts';

@@ -1,6 +1,11 @@
 import { createHash } from 'node:crypto';
-import type { Charter, Site } from '../../../protocol/charter/charter.ts';
-import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
+import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
+import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
+import { type Certificate, issueCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { FOUNDERS_MAX, type Founder, issueFounders } from '../../../protocol/cluster/membership/founders.ts';
+import { type Cluster, genesisOf } from '../../../protocol/cluster/membership/genesis.ts';
+import { popIdOf, rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import { issueRevocations, verifyRevocations } from '../../../protocol/cluster/membership/revocation.ts';
 import {
   type Key16,
   key16Of,
@@ -8,13 +13,8 @@ import {
   type RegionId,
   type ResourceKey,
   type SiteId,
-} from '../../../protocol/ids.ts';
-import { type Certificate, issueCertificate } from '../../../protocol/membership/certificate.ts';
-import { FOUNDERS_MAX, type Founder, issueFounders } from '../../../protocol/membership/founders.ts';
-import { type Cluster, genesisOf } from '../../../protocol/membership/genesis.ts';
-import { popIdOf, rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { issueRevocations, verifyRevocations } from '../../../protocol/membership/revocation.ts';
-import { keyOf } from '../../property/decision/cluster.ts';
+} from '../../../protocol/core/ids.ts';
+import { keyOf } from '../../property/consensus/decision/cluster.ts';
 import type { Credentials } from '../world/pop.ts';
 
 export const OPERATOR_KEY = keyOf('operator of the simulated cluster');

@@ -1,4 +1,4 @@
-import type { PurgeSet } from '../../../protocol/invalidation/purge-set.ts';
+import type { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
 import type { ClusterNetwork, Tampering } from '../world/network.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { Draw, Fault } from './draw.ts';

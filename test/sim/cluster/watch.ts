@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { expectReply, NOTICES_PROTOCOL } from '../../../protocol/notices/messages.ts';
+import { expectReply, NOTICES_PROTOCOL } from '../../../protocol/purge/notices/messages.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import {
   Broken,

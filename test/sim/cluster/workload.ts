@@ -1,6 +1,6 @@
-import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
-import type { PurgeScope } from '../../../protocol/invalidation/scopes.ts';
-import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
+import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
+import type { PurgeScope } from '../../../protocol/purge/invalidation/scopes.ts';
+import type { Acknowledged } from '../../../protocol/purge/notices/acknowledgments.ts';
 import type { VirtualClock } from '../world/clock.ts';
 import type { OriginResource } from '../world/origin.ts';
 import type { SimulatedPop } from '../world/pop.ts';

@@ -4,12 +4,16 @@ import {
   type Proposal,
   type ProposedResource,
   proposalBytesMax,
-} from '../../../protocol/decision/proposal.ts';
-import { buildProposal } from '../../../protocol/decision/proposer.ts';
-import { committeesOf, type DecidedState, refreshRangeAfter } from '../../../protocol/decision/state.ts';
-import { transition } from '../../../protocol/decision/transition.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+} from '../../../protocol/consensus/decision/proposal.ts';
+import { buildProposal } from '../../../protocol/consensus/decision/proposer.ts';
+import {
+  committeesOf,
+  type DecidedState,
+  refreshRangeAfter,
+} from '../../../protocol/consensus/decision/state.ts';
+import { transition } from '../../../protocol/consensus/decision/transition.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import {
   genesisStateOf,
   key16,
@@ -21,7 +25,7 @@ import {
   START,
   trust,
   WINDOW,
-} from '../../property/decision/cluster.ts';
+} from '../../property/consensus/decision/cluster.ts';
 
 /** Number of resources, more than fit into one proposal. */
 const RESOURCES = 9_000;

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
-import { Plan, popsOf } from '../../../protocol/decision/plan.ts';
+import { Plan, popsOf } from '../../../protocol/consensus/decision/plan.ts';
 import {
   decodeProposal,
   encodeProposal,
   type Proposal,
   proposalBytesMax,
-} from '../../../protocol/decision/proposal.ts';
-import { buildProposal } from '../../../protocol/decision/proposer.ts';
-import { committeesOf, type DecidedState } from '../../../protocol/decision/state.ts';
-import { transition } from '../../../protocol/decision/transition.ts';
-import type { Key16, RegionId } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { charterOf } from '../../property/decision/charter.ts';
+} from '../../../protocol/consensus/decision/proposal.ts';
+import { buildProposal } from '../../../protocol/consensus/decision/proposer.ts';
+import { committeesOf, type DecidedState } from '../../../protocol/consensus/decision/state.ts';
+import { transition } from '../../../protocol/consensus/decision/transition.ts';
+import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { charterOf } from '../../property/consensus/decision/charter.ts';
 import {
   genesisStateOf,
   key16,
@@ -22,7 +22,7 @@ import {
   START,
   trust,
   WINDOW,
-} from '../../property/decision/cluster.ts';
+} from '../../property/consensus/decision/cluster.ts';
 
 const POPS = 5;
 const HEIGHTS = 50;

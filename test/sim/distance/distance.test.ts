@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, NEIGHBOR_MS, ORIGIN_MS } from './world.ts';
 
 const LARGE_BYTES = 24_000_000;

@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, NEAR } from './world.ts';
 

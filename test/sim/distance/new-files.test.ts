@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { ResourceKey } from '../../../protocol/ids.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
 
 const SIZE = 100_000;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { createKeepAlive } from '../../../node/network/keepalive.ts';
-import type { PopId, SiteId } from '../../../protocol/ids.ts';
+import { createKeepAlive } from '../../../node/p2p/network/keepalive.ts';
+import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
+import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { sourceOfMiss, waitsForHome } from '../../../protocol/placement/miss-cost.ts';
-import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
 import { lifeClock, ProcessLife, VirtualClock } from '../world/clock.ts';
 
 const [PEER, SITE] = ['peer' as PopId, 'site' as SiteId];

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Acknowledged } from '../../../protocol/notices/acknowledgments.ts';
+import type { Acknowledged } from '../../../protocol/purge/notices/acknowledgments.ts';
 import { EPOCH_MS } from '../world/clock.ts';
 import { DistantCluster, FAR, NEAR } from './world.ts';
 

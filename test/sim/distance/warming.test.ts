@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, type Options } from './world.ts';
 
 const FILES = Array.from({ length: 24 }, (_, index) => `/a/${index}~100000`);

@@ -1,8 +1,8 @@
 import { Readable } from 'node:stream';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { OriginClient, OriginRequest } from '../../../node/http/origins/origin.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from './world.ts';
 

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import type { Site } from '../../../protocol/charter/charter.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { Publisher } from './world.ts';
 
 const VIEW = '/assets/view-B3xk_9aQ.js';

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { PACKAGES_XZ } from '../../index-samples.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { PACKAGES_XZ } from '../../support/index-samples.ts';
 import { HOST, ORIGIN_MS, Publisher } from './world.ts';
 
 const HITS = new Set(['hit']);

@@ -1,7 +1,7 @@
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import { Hub, Machine } from '../../hub.ts';
-import { IS_LONG } from '../../programs.ts';
+import { Hub, Machine } from '../../support/hub.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { addressIn } from '../cluster/operator.ts';
 import { HOST, Publisher } from './world.ts';
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { HOLD_MS } from '../../../node/changes/trials.ts';
+import { HOLD_MS } from '../../../node/admin/canary/canary.ts';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
-import { COMMIT_CALL } from '../../../protocol/operator/change-calls.ts';
+import { COMMIT_CALL } from '../../../protocol/admin/operator/change-calls.ts';
 import {
   addressIn,
   CLUSTER,

@@ -1,7 +1,7 @@
 import { loadConfig } from '../../../node/config/config.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { PopEvent } from '../../../protocol/ports/events.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { PopEvent } from '../../../protocol/core/ports/events.ts';
 import { STALE_HOST } from '../cluster/operator.ts';
 import { CoalescingClock, EPOCH_MS, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';

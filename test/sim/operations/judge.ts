@@ -1,5 +1,5 @@
-import { type Delivery, deliver } from '../../../node/rpc/results/delivery.ts';
-import type { ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import { type Delivery, deliver } from '../../../node/admin/rpc/results/delivery.ts';
+import type { ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 
 import { Broken } from '../cluster/facts.ts';
 import { type Decision, type Fleet, type Machine, nameOf, versionIn } from './fleet.ts';

@@ -1,8 +1,8 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { ActiveCharter } from '../../../node/cluster/charter.ts';
 import { Members } from '../../../node/cluster/members.ts';
-import { Census } from '../../../node/network/census.ts';
-import { IS_LONG } from '../../programs.ts';
+import { Census } from '../../../node/p2p/network/census.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { reportOf } from './run.ts';
 import { Operations } from './scenario.ts';
 

@@ -1,16 +1,16 @@
 import type { KeyObject } from 'node:crypto';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import type { SignedCharter } from '../../../protocol/charter/document.ts';
-import type { PopId, SiteId } from '../../../protocol/ids.ts';
-import { issueCertificate } from '../../../protocol/membership/certificate.ts';
-import { type Founder, issueFounders } from '../../../protocol/membership/founders.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { SignedCharter } from '../../../protocol/cluster/charter/document.ts';
+import { issueCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { type Founder, issueFounders } from '../../../protocol/cluster/membership/founders.ts';
 import {
   issueMembers,
   type MemberList,
   retires,
   verifyMembers,
-} from '../../../protocol/membership/members.ts';
-import { nextMembers } from '../../../protocol/membership/succession.ts';
+} from '../../../protocol/cluster/membership/members.ts';
+import { nextMembers } from '../../../protocol/cluster/membership/succession.ts';
+import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { CLUSTER, charterOf, GENESIS, OPERATOR_KEY, popOf, signedCharter } from '../cluster/operator.ts';
 import type { Credentials } from '../world/pop.ts';
 import type { Fleet, Machine } from './fleet.ts';

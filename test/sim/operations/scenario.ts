@@ -1,4 +1,4 @@
-import type { PopId } from '../../../protocol/ids.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
 import { Broken } from '../cluster/facts.ts';
 import { SeededDraws } from '../world/random.ts';
 import { Fleet, type Machine, nameOf } from './fleet.ts';

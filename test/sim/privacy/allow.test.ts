@@ -1,26 +1,26 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { PROTOCOLS, TOPICS } from '../../../node/network/protocols.ts';
-import { announce } from '../../../node/rpc/methods/announce.ts';
-import { purge } from '../../../node/rpc/methods/purge.ts';
-import { purges } from '../../../node/rpc/methods/purges.ts';
-import { signal } from '../../../node/rpc/methods/signal.ts';
+import { announce } from '../../../node/admin/rpc/methods/announce.ts';
+import { purge } from '../../../node/admin/rpc/methods/purge.ts';
+import { purges } from '../../../node/admin/rpc/methods/purges.ts';
+import { signal } from '../../../node/admin/rpc/methods/signal.ts';
+import { PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
+import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/messages.ts';
-import { CHECKS_PROTOCOL } from '../../../protocol/checks/messages.ts';
-import { key16Of, type ResourceKey } from '../../../protocol/ids.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
-import type { StreamProtocol } from '../../../protocol/ports/streams.ts';
+import { TRAIL_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
+import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import {
   RELEASE_FILE_PROTOCOL,
   RELEASE_PAGE_PROTOCOL,
   RELEASES_PROTOCOL,
-} from '../../../protocol/release/messages.ts';
-import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
-import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+} from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
-import { rulingOfKey } from '../../../protocol/sites/ruling.ts';
-import { SLICE_BYTES } from '../../../protocol/slices.ts';
-import { TRAIL_PROTOCOL } from '../../../protocol/trails/messages.ts';
+import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { build, jobOf } from '../distance/builds.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
@@ -211,8 +211,8 @@ beforeAll(async () => {
   await Promise.all([
     import('../../../node/http/formats/feeds.ts'),
     import('../../../node/http/formats/html.ts'),
-    import('../../../node/monitor/overview.ts'),
-    import('../../../node/monitor/spread.ts'),
+    import('../../../node/admin/monitor/overview.ts'),
+    import('../../../node/admin/monitor/spread.ts'),
   ]);
   const settings = {
     allow: ALLOWED.map((pop) => `pop-${pop}`),

@@ -1,4 +1,4 @@
-import type { Rule } from '../../../protocol/charter/rule.ts';
+import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
 import type { SeededDraws } from '../world/random.ts';
 
 /** The rules of the site `RULED_HOST` in one version of the charter. */

@@ -4,8 +4,8 @@ import type { Signal } from '../../../node/http/messages/cancellation.ts';
 import { attemptAt, routed } from '../../../node/http/origins/attempt.ts';
 import { withClientLocations } from '../../../node/http/origins/locations.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { SeededDraws } from '../world/random.ts';
 import { REWRITTEN_PREFIX } from './editions.ts';
 import {

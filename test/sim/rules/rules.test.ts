@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { IS_LONG } from '../../programs.ts';
+import { IS_LONG } from '../../support/programs.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 

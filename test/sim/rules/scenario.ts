@@ -1,5 +1,5 @@
+import { summarize } from '../../../node/admin/monitor/checks.ts';
 import { loadConfig } from '../../../node/config/config.ts';
-import { summarize } from '../../../node/monitor/checks.ts';
 import { credentialsOf, readRevocations, signedCharter } from '../cluster/operator.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';
 import { VirtualNetwork } from '../world/links.ts';

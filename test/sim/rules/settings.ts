@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
-import type { Charter, Normalization, Site } from '../../../protocol/charter/charter.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { Charter, Normalization, Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import { charterOf } from '../cluster/operator.ts';
 import type { SeededDraws } from '../world/random.ts';
 import { drawEditions, type Edition } from './editions.ts';

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest';
-import { certificateRenew } from '../../../node/rpc/methods/certificate.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
+import { certificateRenew } from '../../../node/admin/rpc/methods/certificate.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import { ServedCluster } from './world.ts';
 

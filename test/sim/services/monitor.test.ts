@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import type { Monitor } from '../../../node/monitor/monitor.ts';
-import { Recorder } from '../../../node/monitor/recorder.ts';
+import type { Monitor } from '../../../node/admin/monitor/monitor.ts';
+import { Recorder } from '../../../node/admin/monitor/recorder.ts';
 import { openServices } from '../world/services.ts';
 import { ServedCluster } from './world.ts';
 
@@ -8,7 +8,7 @@ let cluster: ServedCluster;
 let monitors: Monitor[];
 beforeEach(async () => {
   // Virtual time would not wait for a module that is being loaded.
-  await import('../../../node/monitor/overview.ts');
+  await import('../../../node/admin/monitor/overview.ts');
   cluster = await new ServedCluster().start();
   const services = await cluster.finish(
     Promise.all(cluster.pops.map((pop) => openServices(pop, () => undefined))),

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { loadConfig } from '../../../node/config/config.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import type { NamedFile } from '../../../protocol/release/list.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { NamedFile } from '../../../protocol/replication/preload/list.ts';
 import { charterOf, credentialsOf, readRevocations, STALE_HOST } from '../cluster/operator.ts';
 import { SIMULATED_ACME, VirtualAuthority } from '../world/authority.ts';
 import { CoalescingClock, VirtualClock } from '../world/clock.ts';

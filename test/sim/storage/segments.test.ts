@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import type { Entry, EntryKey } from '../../../protocol/ports/entries.ts';
-import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
-import { usePolicy } from '../../entry-policy.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Entry, EntryKey } from '../../../protocol/core/ports/entries.ts';
+import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
+import { usePolicy } from '../../support/entry-policy.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { lifeClock, ProcessLife, VirtualClock } from '../world/clock.ts';
 import { VirtualDisk } from '../world/disk.ts';
 import { SeededDraws } from '../world/random.ts';

@@ -1,10 +1,10 @@
 import { hash, X509Certificate } from 'node:crypto';
 import type { Authority, Order } from '../../../actors/certificates/authority.ts';
-import type { AcmeClientDeps } from '../../../node/tls/acme/client.ts';
+import type { AcmeClientDeps } from '../../../node/http/tls/acme/client.ts';
 import { httpChallengeName } from '../../../protocol/certificates/challenges.ts';
-import type { Acme } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Acme } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { Issuer } from '../../acme/issuer.ts';
 
 /** The settings of a charter whose sites have `certificate: 'auto'`. */

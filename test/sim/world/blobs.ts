@@ -1,7 +1,7 @@
 import { checkManifest, FINISHED } from '../../../node/storage/blobs/assembler.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import type { ChunkRequest } from '../../../protocol/ports/blobs.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
 import {
   type BlobAssembler,
   type Blobs,
@@ -12,9 +12,9 @@ import {
   type Manifest,
   PIECE_BYTES,
   type Tier,
-} from '../../../protocol/ports/blobs.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+} from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { DiskConditions } from './database.ts';
 
 /** Cached hashes of immutable arrays, because every read verifies its chunks. */

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
 interface Event {
   readonly at: number;

@@ -1,7 +1,13 @@
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Database, Table, TableName, TableSpec, TableWrite } from '../../../protocol/ports/database.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type {
+  Database,
+  Table,
+  TableName,
+  TableSpec,
+  TableWrite,
+} from '../../../protocol/core/ports/database.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 
 /** Range of the duration of an fsync. */
 export interface DiskConditions {

@@ -1,7 +1,7 @@
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Disk, DiskFile } from '../../../protocol/ports/disk.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import type { DiskConditions } from './database.ts';
 
 const PAGE = 4_096;

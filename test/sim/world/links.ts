@@ -1,5 +1,5 @@
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 
 /** Initial retransmission timeout, ms. It doubles with each loss. */
 const RESENT_MS = 200;

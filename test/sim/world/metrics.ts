@@ -1,5 +1,5 @@
-import type { Log } from '../../../protocol/ports/log.ts';
-import type { Labels, Metrics } from '../../../protocol/ports/metrics.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Labels, Metrics } from '../../../protocol/core/ports/metrics.ts';
 
 /** Counters and gauges of a simulated PoP, by name and label values. They survive its crashes. */
 export class SimulatedMetrics implements Metrics {

@@ -1,18 +1,18 @@
-import { CallSlots, type StreamSlots } from '../../../node/network/call-slots.ts';
-import { OWN_PROFILE } from '../../../node/network/mesh.ts';
-import type { Network } from '../../../node/network/network.ts';
-import { codeOf, PresageError } from '../../../protocol/errors.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import type { Certificate } from '../../../protocol/membership/certificate.ts';
-import { Topology } from '../../../protocol/membership/topology.ts';
-import { type GossipReceiver, type GossipTopic, typedGossip } from '../../../protocol/ports/gossip.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
+import { CallSlots, type StreamSlots } from '../../../node/p2p/network/call-slots.ts';
+import { OWN_PROFILE } from '../../../node/p2p/network/mesh.ts';
+import type { Network } from '../../../node/p2p/network/network.ts';
+import type { Certificate } from '../../../protocol/cluster/membership/certificate.ts';
+import { Topology } from '../../../protocol/cluster/membership/topology.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { type GossipReceiver, type GossipTopic, typedGossip } from '../../../protocol/core/ports/gossip.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
 import {
   type CallHandler,
   type CallOptions,
   type StreamProtocol,
   typedStreams,
-} from '../../../protocol/ports/streams.ts';
+} from '../../../protocol/core/ports/streams.ts';
 import type { ProcessLife, VirtualClock } from './clock.ts';
 import type { VirtualNetwork } from './links.ts';
 

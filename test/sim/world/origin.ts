@@ -4,12 +4,12 @@ import { routed } from '../../../node/http/origins/attempt.ts';
 import { OriginHealth } from '../../../node/http/origins/health.ts';
 import type { OriginClient, OriginRequest, OriginResponse } from '../../../node/http/origins/origin.ts';
 import { contentRange, parseRanges } from '../../../node/http/semantics/ranges.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
-import { sliceCount, sliceKey } from '../../../protocol/slices.ts';
-import { silentLog } from '../../step-clock.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
+import { sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
+import { silentLog } from '../../support/step-clock.ts';
 
 /** One resource as its origin has it. */
 export interface OriginResource {

@@ -1,16 +1,16 @@
 import { Planner, type PlannerOptions } from '../../../forecasting/planner/planner.ts';
 import type { PlannerHandle, PlannerThread } from '../../../forecasting/planner/thread.ts';
-import { type AgreementMessage, decodeAgreement } from '../../../protocol/agreement/messages.ts';
-import type { LocalForecast } from '../../../protocol/decision/application.ts';
+import { verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
+import { type AgreementMessage, decodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import type { LocalForecast } from '../../../protocol/consensus/decision/application.ts';
 import {
   type AgreementSeams,
   type MachineEffect,
   Participant,
-} from '../../../protocol/decision/participant.ts';
-import type { DecidedState } from '../../../protocol/decision/state.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
+} from '../../../protocol/consensus/decision/participant.ts';
+import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
 import type { ProcessLife } from './clock.ts';
 
 /** Changes the forecast that a PoP proposes. */

@@ -1,4 +1,4 @@
-import { type Random, seededRandom } from '../../../protocol/ports/random.ts';
+import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
 
 /** A seeded random generator with convenience methods. */
 export class SeededDraws {

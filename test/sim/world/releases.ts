@@ -1,5 +1,5 @@
-import { releaseCancel, releaseShow, releaseStart } from '../../../node/rpc/methods/release.ts';
-import type { NamedFile } from '../../../protocol/release/list.ts';
+import { releaseCancel, releaseShow, releaseStart } from '../../../node/admin/rpc/methods/preload.ts';
+import type { NamedFile } from '../../../protocol/replication/preload/list.ts';
 import type { SimulatedPop } from './pop.ts';
 
 /** The operator's commands for releases. Each resolves only while virtual time passes. */

@@ -1,18 +1,18 @@
 import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import { Clocks } from '../../../node/admin/monitor/clocks.ts';
+import { Measurements } from '../../../node/admin/monitor/measurements.ts';
+import { Monitor } from '../../../node/admin/monitor/monitor.ts';
+import { SiteFailures } from '../../../node/admin/monitor/site-failures.ts';
+import { EventHub } from '../../../node/admin/rpc/events.ts';
+import { status } from '../../../node/admin/rpc/methods/status.ts';
 import { PurgeTokens } from '../../../node/cluster/purge-tokens.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { OnClose } from '../../../node/daemon/pop.ts';
 import { findProblems } from '../../../node/daemon/problems.ts';
 import { openPurgeLog } from '../../../node/daemon/purging.ts';
 import { openSignals } from '../../../node/daemon/signals.ts';
-import { Clocks } from '../../../node/monitor/clocks.ts';
-import { Measurements } from '../../../node/monitor/measurements.ts';
-import { Monitor } from '../../../node/monitor/monitor.ts';
-import { SiteFailures } from '../../../node/monitor/site-failures.ts';
 import type { Memory } from '../../../node/platform/memory.ts';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
-import { EventHub } from '../../../node/rpc/events.ts';
-import { status } from '../../../node/rpc/methods/status.ts';
 import type { SimulatedPop } from './pop.ts';
 
 export const CALL = { signal: new AbortController().signal };

@@ -1,11 +1,11 @@
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import type { BlobHash, PopId } from '../../../protocol/ids.ts';
-import { CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Random } from '../../../protocol/ports/random.ts';
-import { type Streams, streamProtocol } from '../../../protocol/ports/streams.ts';
-import type { Transfers } from '../../../protocol/ports/transfers.ts';
-import { opaque } from '../../../protocol/wire/codec.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
+import { type Streams, streamProtocol } from '../../../protocol/core/ports/streams.ts';
+import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { opaque } from '../../../protocol/core/wire/codec.ts';
 import type { OpenBlobs } from './blobs.ts';
 
 /** Token lifetime and timeout, as in real transfers. */

@@ -3,7 +3,7 @@ import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../../e2e/daemon.ts';
 

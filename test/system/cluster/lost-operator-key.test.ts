@@ -1,10 +1,10 @@
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { presage } from '../../command.ts';
 import { type Daemon, http, scratch, startDaemon } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
-import { freePort } from '../../ports.ts';
+import { presage } from '../../support/command.ts';
+import { freePort } from '../../support/ports.ts';
 
 const SOON = { timeout: 120_000, interval: 300 };
 

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';

@@ -2,7 +2,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { startOrigin } from '../../e2e/origin.ts';
-import { IS_LONG } from '../../programs.ts';
+import { IS_LONG } from '../../support/programs.ts';
 
 const HOST = 'files.example';
 const SWEPT = 800;

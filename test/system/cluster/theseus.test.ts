@@ -7,9 +7,9 @@ import { join, resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
-import { IS_LONG } from '../../programs.ts';
+import { IS_LONG } from '../../support/programs.ts';
 
 const PRESAGE = resolve(import.meta.dirname, '../../../node/presage.ts');
 const NAMES = ['a', 'b', 'c'];

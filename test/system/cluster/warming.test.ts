@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../../e2e/daemon.ts';
 import { bodyOf } from '../../e2e/origin.ts';

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { AutoETS, initSync } from '@bsull/augurs/ets';
 import { expect, it } from 'vitest';
 import { predictSeries } from '../../../forecasting/series/prediction.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const HORIZON = 4;
 const SERIES_PER_KIND = 10;

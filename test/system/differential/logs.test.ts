@@ -3,10 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
-import { readLogFile } from '../../../node/ingest/log-reader.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { installed } from '../../programs.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
+import { readLogFile } from '../../../node/ingest/logs/log-reader.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { installed } from '../../support/programs.ts';
 
 const LINES = 2000;
 const directory = mkdtempSync(join(tmpdir(), 'presage-goaccess-'));

@@ -1,4 +1,4 @@
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const { raw } = String;
 export const ZONE = 'example.com.';

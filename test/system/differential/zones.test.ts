@@ -6,7 +6,7 @@ import { afterAll, expect, it } from 'vitest';
 import { keyText, nameKey } from '../../../node/dns/records/name.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { ZoneRecords } from '../../../node/dns/zones/records.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { generateZone, ZONE } from './zone-generator.ts';
 
 const FILES = Number(process.env.TEST_ZONES ?? 300);

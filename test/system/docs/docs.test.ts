@@ -4,7 +4,7 @@ import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync 
 import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { scratch } from '../../e2e/daemon.ts';
-import { freePort } from '../../ports.ts';
+import { freePort } from '../../support/ports.ts';
 import { STEP_LINES, scriptOf } from './page.ts';
 
 const root = resolve(import.meta.dirname, '../../..');

@@ -9,9 +9,9 @@ import { NetworkTrainer, trainNetwork } from '../../../forecasting/training/trai
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openLevel } from '../../../node/storage/level.ts';
 import { NEURAL_NETWORK } from '../../../node/storage/storage.ts';
-import type { Database } from '../../../protocol/ports/database.ts';
-import type { Log } from '../../../protocol/ports/log.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { Database } from '../../../protocol/core/ports/database.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const warnings: string[] = [];
 const log: Log = {

@@ -1,8 +1,8 @@
 import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
-import type { FrontKind } from '../../../protocol/invalidation/fronts.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { until } from '../../e2e/daemon.ts';
 import { isInstalled, PROGRAMS } from './programs.ts';
 import { HOST, type Options, REGIONS, type Rig, startRig } from './rig.ts';

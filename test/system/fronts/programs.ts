@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { basename, join } from 'node:path';
-import type { ConfigFile } from '../../../node/front/kinds/adapter.ts';
-import type { FrontKind } from '../../../protocol/invalidation/fronts.ts';
-import { installed, PATH } from '../../programs.ts';
+import type { ConfigFile } from '../../../node/http/front/kinds/adapter.ts';
+import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
+import { installed, PATH } from '../../support/programs.ts';
 
 export const PROGRAMS: Readonly<Record<FrontKind, string>> = {
   nginx: 'nginx',

@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { expect } from 'vitest';
-import type { Call, Result } from '../../../node/rpc/methods/methods.ts';
-import type { FrontKind } from '../../../protocol/invalidation/fronts.ts';
+import type { Call, Result } from '../../../node/admin/rpc/methods/methods.ts';
+import type { FrontKind } from '../../../protocol/purge/invalidation/fronts.ts';
 import { startCluster } from '../../e2e/cluster.ts';
 import { http, scratch, until } from '../../e2e/daemon.ts';
-import { freePort } from '../../ports.ts';
+import { freePort } from '../../support/ports.ts';
 import { type Place, startProgram } from './programs.ts';
 import { type Page, startSite } from './site.ts';
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { until } from '../../e2e/daemon.ts';
 import { IS_FULL } from './contract.ts';
 import { isInstalled } from './programs.ts';

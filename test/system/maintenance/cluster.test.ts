@@ -7,14 +7,14 @@ import { buffer, text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { HEALTH_PATH } from '../../../node/http/admission/probes.ts';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
-import { presage as run } from '../../command.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, http, scratch, until } from '../../e2e/daemon.ts';
 import { bodyOf, startOrigin, type TestOrigin } from '../../e2e/origin.ts';
 import { resolve } from '../../e2e/resolver.ts';
 import { ONE } from '../../integration/http/certificates.ts';
+import { presage as run } from '../../support/command.ts';
 
 const HOST = 'files.example';
 const SHOP = 'shop.example';

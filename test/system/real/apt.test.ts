@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { IS_LONG, installed } from '../../programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import { APT_PROGRAMS, type AptRepository, debOf, PACKAGES, startAptRepository } from './programs/apt.ts';
 import type { Relay } from './relay.ts';
 import { hitsOf, Site, untilCopied, untilWatched } from './site.ts';

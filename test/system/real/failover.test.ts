@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { http, startDaemon, until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { startNginx } from './programs/nginx.ts';
 import { AS_SHIPPED } from './shipped.ts';
 import { Stage, writeFiles } from './stage.ts';

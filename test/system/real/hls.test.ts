@@ -2,7 +2,7 @@ import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http, until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { broadcast, encodeOnDemand, FRAMES_PER_SECOND, play } from './programs/ffmpeg.ts';
 import { startNginx } from './programs/nginx.ts';
 import type { Relay } from './relay.ts';

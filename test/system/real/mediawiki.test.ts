@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { http, until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { HOST, MEDIAWIKI_PROGRAMS, type MediaWiki, startMediaWiki } from './programs/mediawiki.ts';
 import { Site } from './site.ts';
 import { Stage } from './stage.ts';

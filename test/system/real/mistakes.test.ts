@@ -1,11 +1,11 @@
 import { parse, stringify } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { type CheckResults, printChecks } from '../../../node/admin/rpc/results/checks.ts';
 import { presetText } from '../../../node/cluster/presets.ts';
-import type { Result } from '../../../node/rpc/methods/methods.ts';
-import { type CheckResults, printChecks } from '../../../node/rpc/results/checks.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import type { HttpResponse } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import type { Program } from './harness/program.ts';
 import { Reader } from './programs/browsers.ts';
 import { ADMIN, HOST } from './programs/wordpress.ts';

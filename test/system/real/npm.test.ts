@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import { NPM_PROGRAMS, startVerdaccio, type Verdaccio } from './programs/npm.ts';
 import type { Relay } from './relay.ts';
 import { Site, untilCopied } from './site.ts';

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { IS_LONG, installed } from '../../programs.ts';
-import { release } from '../release/stage.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
+import { release } from '../preload/stage.ts';
 import { APT_PROGRAMS, type AptRepository, startAptRepository } from './programs/apt.ts';
 import { startNginx } from './programs/nginx.ts';
 import type { Relay } from './relay.ts';

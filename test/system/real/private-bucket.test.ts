@@ -3,7 +3,7 @@ import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Daemon, http, startDaemon, until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { KEY, presign, S3_PROGRAMS, SECRET, s3Client, serveS3 } from './programs/s3.ts';
 import { Relay } from './relay.ts';
 import { AS_SHIPPED } from './shipped.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import {
   buildImage,
   type Image,

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { buildImage, REGISTRY_PROGRAMS, skopeo, startRegistry } from './programs/registry.ts';
 import { hitsOf, Site, untilCopied } from './site.ts';
 import { Stage } from './stage.ts';

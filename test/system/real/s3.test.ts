@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http, until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { presign, S3_PROGRAMS, s3Client, startS3 } from './programs/s3.ts';
 import { Site } from './site.ts';
 import { Stage } from './stage.ts';

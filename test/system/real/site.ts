@@ -1,9 +1,9 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { METHODS, type Result } from '../../../node/rpc/methods/methods.ts';
+import { METHODS, type Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
-import { parseMetrics, scrape } from '../../prometheus-text.ts';
+import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
 import { isMarked, pathOf } from './harness/messages.ts';
 import { isCheck, Relay, type Relayed } from './relay.ts';
 import { AS_SHIPPED } from './shipped.ts';

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { until } from '../../e2e/daemon.ts';
-import { freePort } from '../../ports.ts';
-import { PATH } from '../../programs.ts';
+import { freePort } from '../../support/ports.ts';
+import { PATH } from '../../support/programs.ts';
 
 /** Running servers. SIGTERM lets them end their own workers. */
 const running = new Set<ChildProcess>();

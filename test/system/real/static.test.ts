@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { openChromium, Reader } from './programs/browsers.ts';
 import { startNginx } from './programs/nginx.ts';
 import type { Relay } from './relay.ts';
@@ -26,8 +26,8 @@ describe.runIf(installed('nginx', 'chromium'))('A static site from stock nginx o
       'index.html': pageOf('Start'),
       'guide/index.html': pageOf('Guide'),
       'guide/more.html': pageOf('More'),
-      'icon.svg': fileOf('node/dashboard/static/icon.svg'),
-      'assets/page.css': fileOf('node/dashboard/static/page.css'),
+      'icon.svg': fileOf('node/admin/dashboard/static/icon.svg'),
+      'assets/page.css': fileOf('node/admin/dashboard/static/page.css'),
       'assets/picture.png': fileOf('docs/images/purges-phone-light.png'),
       'assets/visit.js': 'document.cookie = "_ga=" + Math.random() + "; path=/";',
     });

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { IS_LONG, installed } from '../../programs.ts';
+import { IS_LONG, installed } from '../../support/programs.ts';
 import { openChromium, Reader } from './programs/browsers.ts';
 import { HOST, startWordPress, WORDPRESS_PROGRAMS, type WordPress } from './programs/wordpress.ts';
 import { Relay } from './relay.ts';

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { expect, it } from 'vitest';
-import { METRICS } from '../../../protocol/ports/metrics.ts';
+import { METRICS } from '../../../protocol/core/ports/metrics.ts';
 
 const root = resolve(import.meta.dirname, '../../..');
 

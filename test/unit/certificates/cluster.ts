@@ -5,27 +5,27 @@ import {
   type CertificateState,
   type CertificatesMessage,
   createKeeper,
-} from '../../../actors/certificates/keeper.ts';
+} from '../../../actors/certificates/renewer.ts';
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
-import { inspectChain, isTrusted } from '../../../node/tls/chain.ts';
-import { holdingTable } from '../../../node/tls/holding-table.ts';
-import { certificateProblems } from '../../../node/tls/problems.ts';
+import { inspectChain, isTrusted } from '../../../node/http/tls/chain.ts';
+import { holdingTable } from '../../../node/http/tls/holding-table.ts';
+import { certificateProblems } from '../../../node/http/tls/problems.ts';
 import type { SiteCertificate } from '../../../protocol/certificates/certificate.ts';
 import { type RenewalWindow, ranking } from '../../../protocol/certificates/schedule.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { PopId, SiteId } from '../../../protocol/ids.ts';
-import { popIdOf } from '../../../protocol/membership/pop-key.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
-import type { Table } from '../../../protocol/ports/database.ts';
-import { type CallHandler, type Streams, typedStreams } from '../../../protocol/ports/streams.ts';
-import { printProblem } from '../../../protocol/problems.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Table } from '../../../protocol/core/ports/database.ts';
+import { type CallHandler, type Streams, typedStreams } from '../../../protocol/core/ports/streams.ts';
+import { printProblem } from '../../../protocol/core/problems.ts';
 import { Issuer } from '../../acme/issuer.ts';
-import { genesis, operator } from '../../property/decision/cluster.ts';
+import { genesis, operator } from '../../property/consensus/decision/cluster.ts';
 import { VirtualClock } from '../../sim/world/clock.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 export const MINUTE = 60_000;
 export const HOUR = 60 * MINUTE;

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { holdingTable } from '../../../node/tls/holding-table.ts';
-import { founder } from '../../property/decision/cluster.ts';
+import { holdingTable } from '../../../node/http/tls/holding-table.ts';
+import { founder } from '../../property/consensus/decision/cluster.ts';
 
 /** A record of format 1. If a release could not open it, all PoPs would lose their certificates in an upgrade. */
 const RECORD =

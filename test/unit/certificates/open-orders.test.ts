@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import { Cluster, DAY, HOUR, MINUTE } from './cluster.ts';
 
 const OUTAGE = new PresageError('ACME_UNREACHABLE', 'status 503');

@@ -1,18 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
 import { answerChallenge } from '../../../node/http/admission/acme-challenge.ts';
-import { withAutomatic } from '../../../node/tls/certificates.ts';
-import { httpChallenges } from '../../../node/tls/http-challenges.ts';
+import { withAutomatic } from '../../../node/http/tls/certificates.ts';
+import { httpChallenges } from '../../../node/http/tls/http-challenges.ts';
 import { httpChallengeName } from '../../../protocol/certificates/challenges.ts';
-import { LETS_ENCRYPT } from '../../../protocol/charter/acme.ts';
-import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { noticeSigner, signNotice } from '../../../protocol/notices/notice.ts';
+import { LETS_ENCRYPT } from '../../../protocol/cluster/charter/acme.ts';
+import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import { noticeSigner, signNotice } from '../../../protocol/purge/notices/notice.ts';
 import { TextRecords } from '../../../protocol/routing/text-record.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { audienceOf } from '../../audience.ts';
-import { founder, genesis, operator } from '../../property/decision/cluster.ts';
-import { StepClock } from '../../step-clock.ts';
+import { founder, genesis, operator } from '../../property/consensus/decision/cluster.ts';
+import { audienceOf } from '../../support/audience.ts';
+import { StepClock } from '../../support/step-clock.ts';
 import { charterOf } from './cluster.ts';
 
 const ACME = '[acme]\nacceptTerms = true\n';

@@ -7,8 +7,8 @@ import { keysCommand } from '../../../node/cli/keys.ts';
 import { operatorDirectory } from '../../../node/cli/operator-directory.ts';
 import { loadMembership } from '../../../node/cluster/files.ts';
 import { createOperator } from '../../../node/cluster/issue.ts';
-import { verifyRevocations } from '../../../protocol/membership/revocation.ts';
-import { commandIo } from '../../command.ts';
+import { verifyRevocations } from '../../../protocol/cluster/membership/revocation.ts';
+import { commandIo } from '../../support/command.ts';
 
 const CHARTER =
   'version = 3\nregions = ["eu"]\n[[sites]]\nid = "a"\nhosts = ["*"]\norigin = "http://origin.example"\n';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createCharter, createOperator } from '../../../node/cluster/issue.ts';
 import { presetText } from '../../../node/cluster/presets.ts';
-import { presage } from '../../command.ts';
+import { presage } from '../../support/command.ts';
 
 const SITE = `[[sites]]
 id = "shop"

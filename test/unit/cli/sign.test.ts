@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCli } from '../../../node/cli/cli.ts';
 import type { Signed } from '../../../node/cli/sign.ts';
 import { createCharter, createOperator } from '../../../node/cluster/issue.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { checkSignature, signatureClaim, signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { checkToken, mintToken } from '../../../protocol/sites/token.ts';
 

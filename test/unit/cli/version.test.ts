@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { VERSION } from '../../../node/platform/version.ts';
-import { presage } from '../../command.ts';
-import { execute, ROOT } from '../../package.ts';
+import { presage } from '../../support/command.ts';
+import { execute, ROOT } from '../../support/package.ts';
 
 it('--version prints the version, and the commit of a git checkout', async () => {
   const head =

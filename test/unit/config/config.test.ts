@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { explainConfig, loadConfig } from '../../../node/config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../../../node/config/keys.ts';
-import { PresageError } from '../../../protocol/errors.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 
 const directories: string[] = [];
 const file = (text: string): string => {

@@ -4,8 +4,8 @@ import { afterAll, describe, expect, it } from 'vitest';
 import { explainConfig, loadConfig } from '../../../node/config/config.ts';
 import { flagOf, variableOf } from '../../../node/config/keys.ts';
 import { RETIRED_KEYS } from '../../../node/config/retired.ts';
-import { presage } from '../../command.ts';
 import { scratch } from '../../e2e/daemon.ts';
+import { presage } from '../../support/command.ts';
 
 describe.each(Object.keys(RETIRED_KEYS))('The retired key %s', (key) => {
   const file = join(scratch(afterAll), 'presage.toml');

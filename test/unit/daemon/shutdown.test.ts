@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { shutdown } from '../../../node/daemon/shutdown.ts';
-import { StepClock, silentLog } from '../../step-clock.ts';
+import { StepClock, silentLog } from '../../support/step-clock.ts';
 
 describe('shutdown', () => {
   it('runs its phases in order and once', async () => {

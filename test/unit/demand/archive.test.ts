@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { ACCURACY } from '../../../node/storage/storage.ts';
-import type { RegionId } from '../../../protocol/ids.ts';
+import type { RegionId } from '../../../protocol/core/ids.ts';
 
 const sums = (samples: number) => ({
   samples,

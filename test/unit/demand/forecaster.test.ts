@@ -10,11 +10,11 @@ import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
 import { previewCharter } from '../../../node/cluster/standalone.ts';
 import { loadConfig } from '../../../node/config/config.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Table } from '../../../protocol/core/ports/database.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
-import type { Table } from '../../../protocol/ports/database.ts';
-import { MAILBOX } from '../../mailbox.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { MAILBOX } from '../../support/mailbox.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 const EPOCH_MS = 10_000;
 const self = `12D3KooW${'a'.repeat(44)}` as PopId;

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { fade, History } from '../../../protocol/demand/history.ts';
 import { RING_BYTES } from '../../../protocol/demand/rings.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 const EU = 'eu' as RegionId;

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { createObserver, ObservationBuffer } from '../../../actors/demand/observer.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { type GossipReceiver, typedGossip } from '../../../protocol/core/ports/gossip.ts';
 import { type Capacities, SUMMARY_TOPIC, type Summary } from '../../../protocol/demand/summary.ts';
 import type { Observation } from '../../../protocol/demand/window.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
-import { type GossipReceiver, typedGossip } from '../../../protocol/ports/gossip.ts';
-import { MAILBOX } from '../../mailbox.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { MAILBOX } from '../../support/mailbox.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 const pop = (letter: string) => `12D3KooW${letter.repeat(44)}` as PopId;
 const EPOCH_MS = 10_000;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { rendezvous } from '../../../protocol/math/rendezvous.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { BURST_REPORTS_MAX, BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
 
 /** Returns the weights of requests at an even rate. */
 function weigh(sampler: Sampler, perSecond: number, seconds: number, from = 0): number[] {

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { simulate } from '../../../node/cli/simulate.ts';
+import type { Outcome } from '../../../node/cli/simulation/comparison.ts';
+import type { Contribution } from '../../../node/cli/simulation/replay.ts';
 import type { CommandIo } from '../../../node/platform/terminal.ts';
-import type { Outcome } from '../../../node/simulation/comparison.ts';
-import type { Contribution } from '../../../node/simulation/replay.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 let directory: string;
 let log: string;

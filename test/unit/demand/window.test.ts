@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Capacities } from '../../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 
 const CAPACITIES: Capacities = {
   storageBudgetMiB: 100,

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { addressBytes, addressText, senderAddress } from '../../../node/platform/address.ts';
 import { openGeoip } from '../../../node/platform/geoip.ts';
-import { Geography, parseNetwork } from '../../../protocol/charter/geography.ts';
-import type { RegionId } from '../../../protocol/ids.ts';
+import { Geography, parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
+import type { RegionId } from '../../../protocol/core/ids.ts';
 import { mmdb } from './mmdb.ts';
 
 const region = (name: string) => name as RegionId;

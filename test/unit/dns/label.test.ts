@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Key16 } from '../../../protocol/ids.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import { key16OfHost, key16OfLabel, labelOfKey16, resourceHost } from '../../../protocol/sites/label.ts';
 
 const key = '00112233445566778899aabbccddeeff' as Key16;

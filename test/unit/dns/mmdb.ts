@@ -1,4 +1,4 @@
-import { parseNetwork } from '../../../protocol/charter/geography.ts';
+import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
 
 interface Entry {
   readonly network: string;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { type RoutingInput, type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 
 const region = (name: string) => name as RegionId;

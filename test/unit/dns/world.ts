@@ -6,9 +6,9 @@ import { Responder, type Transport } from '../../../node/dns/server/responder.ts
 import { TextRecords } from '../../../node/dns/zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../../../node/dns/zones/zone.ts';
 import { addressBytes } from '../../../node/platform/address.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { Geography } from '../../../protocol/charter/geography.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { Geography } from '../../../protocol/cluster/charter/geography.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 
 const region = (name: string) => name as RegionId;

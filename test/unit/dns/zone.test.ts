@@ -8,9 +8,9 @@ import { rdataBytes, type TypeName } from '../../../node/dns/records/rdata.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { readZones } from '../../../node/dns/zones/list.ts';
 import { type ZoneConfig, Zones, zonesOfCharter } from '../../../node/dns/zones/zone.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import type { SiteId } from '../../../protocol/ids.ts';
-import { printProblem } from '../../../protocol/problems.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
+import { printProblem } from '../../../protocol/core/problems.ts';
 import { createWorld } from './world.ts';
 
 const origin = nameBytes('example.com.');

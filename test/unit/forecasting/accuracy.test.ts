@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { Accuracy } from '../../../forecasting/demand/accuracy.ts';
 import type { DemandForecast } from '../../../forecasting/demand/history.ts';
+import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../../protocol/ids.ts';
 
 const key16 = 'a'.repeat(32) as Key16;
 const eu = 'eu' as RegionId;

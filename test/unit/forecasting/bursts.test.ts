@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { BurstDetector, FAST_BURSTS, MINUTE_BURSTS } from '../../../forecasting/signals/bursts.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const random = seededRandom(5);
 function poisson(mean: number): number {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { ClassProfiles, ShortSeries } from '../../../forecasting/cold-start/class-profiles.ts';
 import { forecastDemand } from '../../../forecasting/demand/forecast.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { History } from '../../../protocol/demand/history.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 
 const eu = 'eu' as RegionId;
 const us = 'us' as RegionId;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { RecentDemand } from '../../../forecasting/demand/recent.ts';
 import { ClusterReports } from '../../../forecasting/planner/cluster-reports.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { History } from '../../../protocol/demand/history.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
 
 const REGIONS = ['asia', 'eu'] as RegionId[];
 const WINDOW = 30_000;

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import type { PlanSummary } from '../../../forecasting/planner/messages.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
-import type { AgreementInput } from '../../../protocol/agreement/steps.ts';
-import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import type { AgreementInput } from '../../../protocol/consensus/agreement/steps.ts';
+import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
 import type { Capacities, Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, RegionId } from '../../../protocol/ids.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { youngForecasts } from '../../bench/young.ts';
-import { charterOf } from '../../property/decision/charter.ts';
-import { founder, genesis, operator, REGIONS, SITES } from '../../property/decision/cluster.ts';
+import { charterOf } from '../../property/consensus/decision/charter.ts';
+import { founder, genesis, operator, REGIONS, SITES } from '../../property/consensus/decision/cluster.ts';
 
 const [eu, us] = REGIONS as [RegionId, RegionId];
 const MINUTE = 60_000;

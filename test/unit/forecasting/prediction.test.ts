@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { predictSeries } from '../../../forecasting/series/prediction.ts';
 import { select } from '../../../forecasting/series/selection.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 const random = seededRandom(12);
 /** Hourly demand whose level and noise follow a daily cycle. */

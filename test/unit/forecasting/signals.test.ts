@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest';
 import type { DemandForecast } from '../../../forecasting/demand/history.ts';
 import { LEAST_EXPECTED, Signals } from '../../../forecasting/signals/signals.ts';
 import { SourceTrust } from '../../../forecasting/signals/trust.ts';
+import type { Key16, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import type { Summary } from '../../../protocol/demand/summary.ts';
-import type { Key16, RegionId, SiteId } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
 
 const eu = 'eu' as RegionId;
 const us = 'us' as RegionId;

@@ -1,6 +1,6 @@
 import { createHmac } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { SharedAccessKey } from '../../../protocol/charter/charter.ts';
+import type { SharedAccessKey } from '../../../protocol/cluster/charter/charter.ts';
 import { canonicalTarget } from '../../../protocol/sites/key.ts';
 import {
   checkSignature,

@@ -1,4 +1,6 @@
 import { describe, expect, it } from 'vitest';
+import { policyOf } from '../../../node/http/semantics/cache-control.ts';
+import { termsOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
 import { parseDate } from '../../../node/http/semantics/date.ts';
 import { DELTA_MAX, Directives, INVALID } from '../../../node/http/semantics/directives.ts';
 import { endToEnd, type Fields, membersOf } from '../../../node/http/semantics/fields.ts';
@@ -9,9 +11,7 @@ import {
   initialAge,
   staleLimits,
 } from '../../../node/http/semantics/freshness.ts';
-import { policyOf } from '../../../node/http/semantics/policy.ts';
 import { surrogateKeysOf } from '../../../node/http/semantics/surrogate-keys.ts';
-import { termsOf, whyNotStored } from '../../../node/http/semantics/terms.ts';
 import { freshenedFields, revalidationFields } from '../../../node/http/semantics/validators.ts';
 import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/semantics/vary.ts';
 

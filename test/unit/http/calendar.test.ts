@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { Calendar } from '../../../node/http/ahead/calendar.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { Calendar } from '../../../node/http/prefetch/calendar.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 describe('Calendar', () => {
   it('spreads 4,000 tasks of ten seconds over the five minutes before them', () => {

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 import { Connections } from '../../../node/http/listeners/connections.ts';
 import { prefixOf } from '../../../node/platform/address.ts';
-import { CountingMetrics } from '../../step-clock.ts';
+import { CountingMetrics } from '../../support/step-clock.ts';
 
 /** The members of a socket that `Connections` uses. */
 class Connected extends EventEmitter {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { importsOf } from '../../../node/http/formats/scripts.ts';
+import { termsOf } from '../../../node/http/semantics/cache-policy.ts';
 import { isVersionedCode } from '../../../node/http/semantics/removals.ts';
-import { termsOf } from '../../../node/http/semantics/terms.ts';
 
 describe('maxLifetime of 30 s', () => {
   it.each([

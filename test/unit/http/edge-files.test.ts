@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { EDGE_DEFAULTS, edgeOptions } from '../../../node/http/cache/context.ts';
-import { Certificates, readTls } from '../../../node/tls/certificates.ts';
+import { Certificates, readTls } from '../../../node/http/tls/certificates.ts';
 import { ONE, TWO } from '../../integration/http/certificates.ts';
 
 let directory: string;

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { Fingerprint } from '../../../node/http/fills/slices/fingerprint.ts';
-import { chunkHashOf } from '../../../protocol/ports/blobs.ts';
-import { Extent, type ExtentFile } from '../../../protocol/ports/extents.ts';
+import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import { Extent, type ExtentFile } from '../../../protocol/core/ports/extents.ts';
 
 const BODY = randomBytes(1_000);
 const FILE = {

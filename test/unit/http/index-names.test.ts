@@ -3,9 +3,9 @@ import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { idOf, markOf, Names, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import { LISTED_MAX } from '../../../node/http/formats/indexes.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { NAMES_BYTES_MAX } from '../../../protocol/demand/watch.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { resultOf } from '../../index-samples.ts';
+import { resultOf } from '../../support/index-samples.ts';
 
 const unpack = (packed: Uint8Array) => resultOf(Names.unpack(packed));
 const keyOf = (number: number) => `site.test/${hash('sha256', String(number), 'base64url')}` as ResourceKey;

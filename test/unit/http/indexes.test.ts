@@ -7,7 +7,7 @@ import { scanPackument } from '../../../node/http/formats/npm.ts';
 import { excerptOf } from '../../../node/http/formats/npm-excerpt.ts';
 import { Outline } from '../../../node/http/formats/outline.ts';
 import type { Fields } from '../../../node/http/semantics/fields.ts';
-import * as samples from '../../index-samples.ts';
+import * as samples from '../../support/index-samples.ts';
 
 const { hex } = samples;
 const SITE = 'http://site.test';

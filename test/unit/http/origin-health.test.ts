@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { OriginHealth } from '../../../node/http/origins/health.ts';
 import type { OriginResponse } from '../../../node/http/origins/origin.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
-import { type ErrorCode, PresageError } from '../../../protocol/errors.ts';
-import { silentLog } from '../../step-clock.ts';
+import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { silentLog } from '../../support/step-clock.ts';
 
 function setUp() {
   const lines: string[] = [];

@@ -5,8 +5,8 @@ import { abortStalled } from '../../../node/http/delivery/stalled-responses.ts';
 import type { OpenExchange } from '../../../node/http/exchanges.ts';
 import { Backlog } from '../../../node/http/fills/backlog.ts';
 import { type Memory, MemoryMonitor } from '../../../node/platform/memory.ts';
-import { declareLimit } from '../../../protocol/ports/metrics.ts';
-import { CountingMetrics, StepClock, settled } from '../../step-clock.ts';
+import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
+import { CountingMetrics, StepClock, settled } from '../../support/step-clock.ts';
 
 const MIB = 1024 * 1024;
 const QUOTAS = { requests: 99, misses: 99, bandwidth: 99 * MIB };

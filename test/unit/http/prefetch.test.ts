@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import type { Resolved } from '../../../node/http/admission/request.ts';
-import { LivePlaylists } from '../../../node/http/ahead/live.ts';
-import { Playback } from '../../../node/http/ahead/playback.ts';
-import type { ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import { LivePlaylists } from '../../../node/http/prefetch/live.ts';
+import { Playback } from '../../../node/http/prefetch/playback.ts';
+import type { ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
-import { Worth } from '../../../protocol/placement/worth.ts';
+import { Worth } from '../../../protocol/placement/utility.ts';
 import { PartBudgets } from '../../../protocol/replication/part-budgets.ts';
-import { StepClock } from '../../step-clock.ts';
+import { StepClock } from '../../support/step-clock.ts';
 
 const key = (text: string) => text as ResourceKey;
 /** A playlist with one letter per segment. */

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { Client } from '../../../node/http/admission/client.ts';
 import { Quotas } from '../../../node/http/admission/quotas.ts';
-import { CountingMetrics, StepClock } from '../../step-clock.ts';
+import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
 it('Quotas delays a bounded number of rejections, and no other errors', async () => {
   const clock = new StepClock();

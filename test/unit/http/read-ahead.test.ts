@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { ReadAhead } from '../../../node/http/fills/slices/read-ahead.ts';
-import { SLICE_BYTES } from '../../../protocol/slices.ts';
+import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 
 /** Returns the distance in slices after a reader has taken these ms for one slice each. A fetch takes 100 ms. */
 function distance(reader: 'player' | 'download', ...times: number[]): number {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { HEX, REPOSITORIES, readRepository } from '../../repository-samples.ts';
+import { HEX, REPOSITORIES, readRepository } from '../../support/repository-samples.ts';
 
 describe('The index of a repository', () => {
   it.each([

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { preferredLanguage, variantOf } from '../../../node/http/semantics/vary.ts';
-import type { Key16, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { Key16, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
 
 describe('Cost of Vary', () => {

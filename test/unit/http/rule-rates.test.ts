@@ -2,11 +2,11 @@ import * as v from 'valibot';
 import { describe, expect, it } from 'vitest';
 import { Clients } from '../../../node/http/admission/client.ts';
 import { RuleRates, rateTable } from '../../../node/http/admission/rule-rates.ts';
-import { rate } from '../../../protocol/charter/rate.ts';
-import type { RegionId, SiteId } from '../../../protocol/ids.ts';
-import type { Clock } from '../../../protocol/ports/clock.ts';
+import { rate } from '../../../protocol/cluster/charter/rate.ts';
+import type { RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { limiterOf } from '../../../protocol/sites/actions.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 
 const clients = new Clients(() => 'eu' as RegionId, []);
 

@@ -4,7 +4,7 @@ import { type Format, SCANNERS } from '../../../node/http/formats/formats.ts';
 import { scanLinks } from '../../../node/http/formats/links.ts';
 import { Outline, PARTS_MAX, SEGMENTS_MAX } from '../../../node/http/formats/outline.ts';
 import { readText, TEXT_BYTES_MAX } from '../../../node/http/formats/text.ts';
-import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../scanner-samples.ts';
+import { CSS, DASH, DASH_LIVE, HLS, HLS_MASTER, HTML, LINK } from '../../support/scanner-samples.ts';
 
 const BASE = 'http://site.test/';
 const partsOf = ({ parts }: Outline) => [...parts].map((url) => url.replace(BASE, ''));

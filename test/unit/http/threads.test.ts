@@ -7,8 +7,8 @@ import { ChannelStream } from '../../../node/http/threads/channel-stream.ts';
 import { Link, linkEnds } from '../../../node/http/threads/link.ts';
 import { directoryMemory, SharedIndex } from '../../../node/http/threads/shared-index.ts';
 import { quotaTables, sharedQuotas } from '../../../node/http/threads/shared-quotas.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { TokenBucket } from '../../../protocol/token-bucket.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 
 const MIB = 1024 * 1024;
 

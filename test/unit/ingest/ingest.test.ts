@@ -1,10 +1,10 @@
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { parseCombined } from '../../../node/ingest/formats/combined.ts';
-import type { LogEntry } from '../../../node/ingest/formats/entry.ts';
-import { parseJsonLine } from '../../../node/ingest/formats/json-lines.ts';
-import { type ReadLogOptions, readLog, readLogFile } from '../../../node/ingest/log-reader.ts';
-import { payloadOf } from '../../../node/ingest/syslog.ts';
+import { parseCombined } from '../../../node/ingest/logs/formats/combined.ts';
+import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
+import { parseJsonLine } from '../../../node/ingest/logs/formats/json-lines.ts';
+import { type ReadLogOptions, readLog, readLogFile } from '../../../node/ingest/logs/log-reader.ts';
+import { payloadOf } from '../../../node/ingest/logs/syslog.ts';
 
 const AT = Date.UTC(2015, 4, 17, 10, 5, 3);
 const LINE =

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { linesOf } from '../../../node/ingest/lines.ts';
+import { linesOf } from '../../../node/ingest/logs/lines.ts';
 import { peek } from '../../../node/platform/peek.ts';
 
 async function* byteByByte(text: string) {

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { ActorRef, CreateBehavior, MailboxPolicy, Reply } from '../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 type Message =
   | { type: 'add'; n: number }

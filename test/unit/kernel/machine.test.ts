@@ -3,10 +3,10 @@ import type { ActorContext, MailboxPolicy } from '../../../actors/kernel/actor.t
 import { subscribe } from '../../../actors/kernel/gossip.ts';
 import { MachineShell } from '../../../actors/kernel/machine.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import { AGREEMENT_TOPIC } from '../../../protocol/agreement/messages.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { type GossipReceiver, typedGossip } from '../../../protocol/ports/gossip.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { AGREEMENT_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { type GossipReceiver, typedGossip } from '../../../protocol/core/ports/gossip.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 type Effect = { type: 'note'; text: string } | { type: 'write'; done: Promise<Input> };
 /** An input contains the effects that the machine returns for it. */

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { Routine, type Steps, wait } from '../../../actors/kernel/steps.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import { CountingMetrics, StepClock, silentLog } from '../../step-clock.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { CountingMetrics, StepClock, silentLog } from '../../support/step-clock.ts';
 
 type Message = 'round' | 'wake' | 'close' | 'crash';
 

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
+import type { Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import { encode } from '../../../protocol/core/wire/codec.ts';
 import { familyOf, PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
-import type { Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
 import { Families, NEW_S, type NewFile } from '../../../protocol/placement/families.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
-import { encode } from '../../../protocol/wire/codec.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 
 const HOUR_MS = 3_600_000;
 const SITE = 'www' as SiteId;

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { NameCalls } from '../../../actors/placement/name-calls.ts';
-import type { Key16, PopId } from '../../../protocol/ids.ts';
-import type { Streams } from '../../../protocol/ports/streams.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, at) => String(at) as Key16);
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { SiteId } from '../../../protocol/ids.ts';
+import type { SiteId } from '../../../protocol/core/ids.ts';
 import { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
 
 const SITE = 'www' as SiteId;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import {
   DEMAND_PROTOCOL,
   type LearnedDemand,
@@ -8,7 +8,7 @@ import {
 import { concurrencyOf, OriginPace } from '../../../protocol/placement/origin-pace.ts';
 import { PopSizes } from '../../../protocol/placement/pop-sizes.ts';
 import { RATES } from '../../../protocol/placement/rate-weights.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
 
 const START = Date.UTC(2026, 0, 5);
 const HOUR_MS = 3_600_000;

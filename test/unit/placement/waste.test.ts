@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { ringLayout } from '../../../node/simulation/layout.ts';
-import { PresagePolicy } from '../../../node/simulation/presage.ts';
-import { Replay } from '../../../node/simulation/replay.ts';
-import { PeerHoldings } from '../../../protocol/catalogue/holdings.ts';
+import { ringLayout } from '../../../node/cli/simulation/layout.ts';
+import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
+import { Replay } from '../../../node/cli/simulation/replay.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { KINDS } from '../../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-worth.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
 import { WasteLimit } from '../../../protocol/placement/waste-limit.ts';
-import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/slices.ts';
+import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { FLEETING_LOADS, spread } from '../../bench/fleeting-loads.ts';
 
 const CAPACITIES = { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' } as const;

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { MetricsRegistry } from '../../../node/platform/metrics.ts';
 import { RecentPeak } from '../../../node/platform/recent-peak.ts';
 import { publishReport, ThreadRecords } from '../../../node/platform/thread-report.ts';
-import { declareLimit, exceeds } from '../../../protocol/ports/metrics.ts';
-import { silentLog } from '../../step-clock.ts';
+import { declareLimit, exceeds } from '../../../protocol/core/ports/metrics.ts';
+import { silentLog } from '../../support/step-clock.ts';
 
 it('a limit shows the highest use that any thread has reported', async () => {
   const [main, thread] = [new MetricsRegistry({ process: false }), new ThreadRecords()];

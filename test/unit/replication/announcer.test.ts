@@ -6,13 +6,13 @@ import {
   createAnnouncer,
   type OwnAnnouncement,
 } from '../../../actors/placement/announcer.ts';
+import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
+import type { Table } from '../../../protocol/core/ports/database.ts';
+import type { Gossip } from '../../../protocol/core/ports/gossip.ts';
 import { ANNOUNCEMENT_TOPIC, type Announcement } from '../../../protocol/demand/announcement.ts';
-import type { Key16, PopId, RegionId } from '../../../protocol/ids.ts';
-import type { Table } from '../../../protocol/ports/database.ts';
-import type { Gossip } from '../../../protocol/ports/gossip.ts';
 import { Names } from '../../../protocol/sites/resources.ts';
-import { MAILBOX } from '../../mailbox.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { MAILBOX } from '../../support/mailbox.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 const MINUTE_MS = 60_000;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;

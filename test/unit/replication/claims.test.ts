@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { CLAIM_MS, Claims } from '../../../protocol/replication/claims.ts';
-import { popOf, resource } from '../invalidation/pops.ts';
+import { popOf, resource } from '../purge/invalidation/pops.ts';
 
 const [A, B, C] = [popOf(1), popOf(2), popOf(3)];
 const claim = { key16: resource('a.example/a').key16, needed: 1, failed: [] };

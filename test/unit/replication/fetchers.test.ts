@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { Fetchers, type FetchersDeps } from '../../../node/replication/fetchers.ts';
-import type { PopId } from '../../../protocol/ids.ts';
-import { rendezvous } from '../../../protocol/math/rendezvous.ts';
+import { Fetchers, type FetchersDeps } from '../../../node/p2p/replication/fetchers.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { CLAIM_MS } from '../../../protocol/replication/claims.ts';
-import { popOf, resource } from '../invalidation/pops.ts';
+import { popOf, resource } from '../purge/invalidation/pops.ts';
 
 const { key16 } = resource('a.example/a');
 const [HOME, SUBSTITUTE, SELF] = rendezvous(key16, [1, 2, 3].map(popOf)) as [PopId, PopId, PopId];

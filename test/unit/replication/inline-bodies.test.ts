@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { peerSource } from '../../../protocol/placement/miss-cost.ts';
 import { InlineBodies } from '../../../protocol/replication/inline-bodies.ts';
 import { INLINE_BYTES } from '../../../protocol/replication/messages.ts';
-import { popOf } from '../invalidation/pops.ts';
+import { popOf } from '../purge/invalidation/pops.ts';
 
 const POP = popOf(1);
 const FAST = peerSource(100, 1 / 25_000);

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { REPLICA_RECORD } from '../../../actors/storage/tables.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Replica } from '../../../protocol/replica.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { FIELDS_BYTES_MAX } from '../../../protocol/core/wire/http-metadata.ts';
 import { REPLICA_OFFER } from '../../../protocol/replication/messages.ts';
-import { FIELDS_BYTES_MAX } from '../../../protocol/wire/http-metadata.ts';
 import { replica } from '../../fuzz/targets/wire.ts';
-import { HOSTILE_METADATA } from '../../hostile-metadata.ts';
-import { SIGNATURE } from '../../signatures.ts';
+import { HOSTILE_METADATA } from '../../support/hostile-metadata.ts';
+import { SIGNATURE } from '../../support/signatures.ts';
 
 const throughPeer = (sent: Replica) =>
   REPLICA_OFFER.decode(

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { Receivers } from '../../../node/replication/receivers.ts';
-import { type BlobHash, key16Of, type PopId, type ResourceKey } from '../../../protocol/ids.ts';
-import { sliceKey } from '../../../protocol/slices.ts';
-import { StepClock } from '../../step-clock.ts';
+import { Receivers } from '../../../node/p2p/replication/receivers.ts';
+import { type BlobHash, key16Of, type PopId, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { sliceKey } from '../../../protocol/core/slices.ts';
+import { StepClock } from '../../support/step-clock.ts';
 
 const file = { key: 'a/film' as ResourceKey, size: 1e7, validator: '"1"', coding: 'identity', variant: '' };
 

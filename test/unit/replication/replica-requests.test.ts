@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import { ReplicaRequests } from '../../../node/replication/replica-requests.ts';
-import { PresageError } from '../../../protocol/errors.ts';
-import type { Key16 } from '../../../protocol/ids.ts';
-import { typedStreams } from '../../../protocol/ports/streams.ts';
+import { ReplicaRequests } from '../../../node/p2p/replication/replica-requests.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { typedStreams } from '../../../protocol/core/ports/streams.ts';
 import {
   type OfferedReplica,
   REPLICA_OFFER,
@@ -10,9 +10,9 @@ import {
   type ReplicaReply,
 } from '../../../protocol/replication/messages.ts';
 import { replica } from '../../fuzz/targets/wire.ts';
-import { SIGNATURE } from '../../signatures.ts';
-import { StepClock, settled } from '../../step-clock.ts';
-import { popOf } from '../invalidation/pops.ts';
+import { SIGNATURE } from '../../support/signatures.ts';
+import { StepClock, settled } from '../../support/step-clock.ts';
+import { popOf } from '../purge/invalidation/pops.ts';
 
 const PEER = popOf(1);
 const keyOf = (number: number) => number.toString(16).padStart(32, '0') as Key16;

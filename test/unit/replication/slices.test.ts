@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { HEAD_BYTES, isWellFormed, SLICE_BYTES, sliceKey, sliceOf } from '../../../protocol/slices.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { HEAD_BYTES, isWellFormed, SLICE_BYTES, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 
 const file = {
   key: 'a.example/film?x=1' as ResourceKey,

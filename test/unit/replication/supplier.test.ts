@@ -3,19 +3,19 @@ import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { OfferedContent } from '../../../node/replication/content-transfer.ts';
-import { serveReplicas } from '../../../node/replication/server.ts';
-import { ReplicaSigner } from '../../../node/replication/signer.ts';
+import type { OfferedContent } from '../../../node/p2p/replication/content-transfer.ts';
+import { serveReplicas } from '../../../node/p2p/replication/server.ts';
+import { ReplicaSigner } from '../../../node/p2p/replication/signer.ts';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/ids.ts';
-import { rendezvous } from '../../../protocol/math/rendezvous.ts';
-import { popIdOf } from '../../../protocol/membership/pop-key.ts';
-import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
-import { typedStreams } from '../../../protocol/ports/streams.ts';
-import type { Replica } from '../../../protocol/replica.ts';
-import { particularPart } from '../../../protocol/replica.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
+import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
+import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { typedStreams } from '../../../protocol/core/ports/streams.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { particularPart } from '../../../protocol/core/replica.ts';
 import {
   NAME_PROTOCOL,
   offerIn,
@@ -23,10 +23,10 @@ import {
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { audienceOf } from '../../audience.ts';
-import { MemoryIndex } from '../../memory-index.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
-import { keyOf, popOf } from '../invalidation/pops.ts';
+import { audienceOf } from '../../support/audience.ts';
+import { MemoryIndex } from '../../support/memory-index.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
+import { keyOf, popOf } from '../purge/invalidation/pops.ts';
 
 const [FRIEND, OTHER_FRIEND, SELF] = [popOf(1), popOf(2), popOf(3)];
 const STRANGER = 'stranger' as PopId;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { PopId } from '../../../protocol/ids.ts';
-import { signNotice } from '../../../protocol/notices/notice.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import { signNotice } from '../../../protocol/purge/notices/notice.ts';
 import { type Drain, DrainNotices, Drains } from '../../../protocol/routing/drains.ts';
 
 const [a, b, c] = ['a', 'b', 'c'] as [PopId, PopId, PopId];

@@ -2,11 +2,11 @@ import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { RouterMessage } from '../../../actors/routing/router.ts';
 import { createRouter, type PopAddresses } from '../../../actors/routing/router.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import type { PopId, RegionId, SiteId } from '../../../protocol/ids.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
-import { MAILBOX } from '../../mailbox.ts';
-import { CountingMetrics, StepClock, settled, silentLog } from '../../step-clock.ts';
+import { MAILBOX } from '../../support/mailbox.ts';
+import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 const eu = 'eu' as RegionId;
 const site = 'www' as SiteId;

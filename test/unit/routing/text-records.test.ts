@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { verifyByPop } from '../../../protocol/membership/pop-key.ts';
-import { Ledger } from '../../../protocol/notices/ledger.ts';
-import { type Notice, noticeSigner, unverifiedOf } from '../../../protocol/notices/notice.ts';
-import { Notices } from '../../../protocol/notices/notices.ts';
+import { verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
+import { Ledger } from '../../../protocol/purge/notices/ledger.ts';
+import { type Notice, noticeSigner, unverifiedOf } from '../../../protocol/purge/notices/notice.ts';
+import { Notices } from '../../../protocol/purge/notices/notices.ts';
 import {
   isInZone,
   MAX_TEXT_RECORDS,
@@ -10,7 +10,7 @@ import {
   TextRecords,
   textRecord,
 } from '../../../protocol/routing/text-record.ts';
-import { keyOf, popOf } from '../invalidation/pops.ts';
+import { keyOf, popOf } from '../purge/invalidation/pops.ts';
 
 const NAME = '_acme-challenge.cdn.example';
 const NOW = 1_000_000;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import type { PopId, SiteId } from '../../../protocol/ids.ts';
+import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { audienceOf } from '../../audience.ts';
 import { charterOf } from '../../sim/cluster/operator.ts';
+import { audienceOf } from '../../support/audience.ts';
 
 const SITE = 'files' as SiteId;
 const CONNECTED = ['inside', 'outside', 'drained', 'older', 'revoked'] as PopId[];

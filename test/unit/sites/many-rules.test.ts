@@ -3,13 +3,13 @@ import { describe, expect, it } from 'vitest';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { standaloneGenesis } from '../../../node/cluster/standalone.ts';
-import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { actionOf, locationOf } from '../../../protocol/sites/actions.ts';
+import { type RuledSite, rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { covers, listed, patternOf } from '../../../protocol/sites/patterns.ts';
 import { RuleIndex } from '../../../protocol/sites/rule-index.ts';
-import { type RuledSite, rulingOf } from '../../../protocol/sites/ruling.ts';
 
 const SITE = { id: 'shop', hosts: ['*'], origin: 'http://o' };
 const times = <T>(length: number, make: (at: number) => T) => Array.from({ length }, (_, at) => make(at));

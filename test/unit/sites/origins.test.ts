@@ -2,8 +2,8 @@ import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { secretWarnings } from '../../../node/cluster/origin-toml.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
-import type { Charter } from '../../../protocol/charter/charter.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 
 const site = (toml: string) =>
   readSite({ id: 'a', hosts: ['*'], origin: 'https://a.example', ...parse(toml) });

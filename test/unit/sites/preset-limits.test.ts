@@ -3,10 +3,10 @@ import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { ruleOf } from '../../../node/http/cache/stored-response.ts';
-import { termsOf } from '../../../node/http/semantics/terms.ts';
-import type { Charter, Site } from '../../../protocol/charter/charter.ts';
-import { featureRows, withFeatures } from '../../../protocol/charter/features.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import { termsOf } from '../../../node/http/semantics/cache-policy.ts';
+import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
+import { featureRows, withFeatures } from '../../../protocol/cluster/charter/features.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 
 const DAY_MS = 86_400_000;
 const siteWith = (keys: object) =>

@@ -3,10 +3,10 @@ import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { printDuration } from '../../../node/config/units.ts';
-import type { ResourceKey } from '../../../protocol/ids.ts';
-import { printProblem } from '../../../protocol/problems.ts';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { printProblem } from '../../../protocol/core/problems.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
-import { rulingOf } from '../../../protocol/sites/ruling.ts';
+import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { isWatched } from '../../../protocol/sites/watching.ts';
 
 const siteWith = (preset: string) => readSite({ id: 'www', hosts: ['h'], origin: 'http://o', preset });

@@ -3,14 +3,14 @@ import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { charterFromToml } from '../../../node/cluster/charter-toml.ts';
 import { readPreset, readSite } from '../../../node/cluster/site-toml.ts';
-import { encodeCharter, openCharter } from '../../../protocol/charter/document.ts';
-import { genesisOf } from '../../../protocol/membership/genesis.ts';
-import { rawPublicKey } from '../../../protocol/membership/pop-key.ts';
+import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
+import { genesisOf } from '../../../protocol/cluster/membership/genesis.ts';
+import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { actionOf, alwaysActs, locationOf, mayAct } from '../../../protocol/sites/actions.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
+import { NO_RULING, type RuledSite, rulingOf } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalPrefix, canonicalTarget, isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import { NO_RULING, type RuledSite, rulingOf } from '../../../protocol/sites/ruling.ts';
 
 const HEAD = 'id = "blog"\nhosts = ["*"]\norigin = "http://o"\n';
 const site = (toml: string) => readSite(parse(HEAD + toml));

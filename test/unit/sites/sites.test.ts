@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { previewCharter } from '../../../node/cluster/standalone.ts';
 import { loadConfig } from '../../../node/config/config.ts';
-import type { Site } from '../../../protocol/charter/charter.ts';
-import { Geography } from '../../../protocol/charter/geography.ts';
-import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/ids.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { Geography } from '../../../protocol/cluster/charter/geography.ts';
+import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { resourceHosts } from '../../../protocol/sites/resources.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';

@@ -8,12 +8,12 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { diskError } from '../../../node/storage/blobs/files.ts';
 import { fileBytes, HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
 import { type BlobDependencies, type BlobOptions, openBlobs } from '../../../node/storage/blobs/store.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
-import { writeChunk } from '../../write-chunk.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { writeChunk } from '../../support/write-chunk.ts';
 
 const NO_KEY = new Uint8Array();
 

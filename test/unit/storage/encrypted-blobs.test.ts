@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { openBlobs } from '../../../node/storage/blobs/store.ts';
-import { type Blobs, CHUNK_BYTES } from '../../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
-import { CountingMetrics, silentLog } from '../../step-clock.ts';
-import { writeChunk } from '../../write-chunk.ts';
+import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { writeChunk } from '../../support/write-chunk.ts';
 
 const MARK = Buffer.from('the plain text of a private film ');
 const plainText = (size: number): Buffer => Buffer.alloc(size, MARK);

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from 'vitest';
 import { VirtualDatabase } from '../../sim/world/database.ts';
-import { virtualMarkers } from '../../virtual-markers.ts';
+import { virtualMarkers } from '../../support/virtual-markers.ts';
 
 /** Marks URLs, and returns the numbers of those that have their own marker after a restart. */
 async function survivors(count: number, capacity: number) {

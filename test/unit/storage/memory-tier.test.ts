@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryTier } from '../../../node/storage/blobs/memory-tier.ts';
-import type { BlobHash } from '../../../protocol/ids.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import type { BlobHash } from '../../../protocol/core/ids.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 describe('MemoryTier', () => {
   it('keeps a valuable blob while many worthless ones pass through', () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { EntryTable } from '../../../node/storage/segments/table.ts';
-import { seededRandom } from '../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
 
 it('A sample finds the few entries that are left in a large table', () => {
   const random = seededRandom(1);

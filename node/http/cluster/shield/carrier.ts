@@ -1,10 +1,10 @@
-import type { Site } from '../../../../protocol/charter/charter.ts';
-import { PresageError } from '../../../../protocol/errors.ts';
-import { key16Of, type PopId, type SiteId } from '../../../../protocol/ids.ts';
-import { isServerError } from '../../../../protocol/origin-statuses.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import { key16Of, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';
+import { isServerError } from '../../../../protocol/core/origin-statuses.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
 import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
-import type { Clock } from '../../../../protocol/ports/clock.ts';
-import type { Streams } from '../../../../protocol/ports/streams.ts';
 import {
   ORIGIN_TIME_PROTOCOL,
   type OriginTime,

@@ -1,4 +1,4 @@
-import type { Site } from '../../../../protocol/charter/charter.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { KEY_MAX } from '../../../../protocol/replication/messages.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { Fields } from '../../semantics/fields.ts';

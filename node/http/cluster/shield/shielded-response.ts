@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
-import { coded, isErrorCode, PresageError } from '../../../../protocol/errors.ts';
-import type { Clock } from '../../../../protocol/ports/clock.ts';
+import { coded, isErrorCode, PresageError } from '../../../../protocol/core/errors.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
 import {
   SHIELD_PIECE_BYTES,
   type ShieldCall,

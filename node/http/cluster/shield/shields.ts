@@ -1,12 +1,14 @@
-import { BoundedMap } from '../../../../protocol/bounded-map.ts';
-import type { Site } from '../../../../protocol/charter/charter.ts';
-import { codeOf } from '../../../../protocol/errors.ts';
-import type { Key16, PopId, SiteId } from '../../../../protocol/ids.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
+import { codeOf } from '../../../../protocol/core/errors.ts';
+import type { Key16, PopId, SiteId } from '../../../../protocol/core/ids.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { World } from '../../../../protocol/core/ports/world.ts';
+import { isSizeOfHead } from '../../../../protocol/core/slices.ts';
+import { areStorable } from '../../../../protocol/core/wire/http-metadata.ts';
 import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
 import { fastestShield, isNear, type Shield } from '../../../../protocol/placement/miss-cost.ts';
 import type { SizeGuesses } from '../../../../protocol/placement/size-guesses.ts';
-import type { Streams } from '../../../../protocol/ports/streams.ts';
-import type { World } from '../../../../protocol/ports/world.ts';
 import { OCCUPIED_MS } from '../../../../protocol/replication/inline-bodies.ts';
 import {
   ORIGIN_TIME_PROTOCOL,
@@ -17,8 +19,6 @@ import {
   type ShieldCall,
 } from '../../../../protocol/replication/shield.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
-import { isSizeOfHead } from '../../../../protocol/slices.ts';
-import { areStorable } from '../../../../protocol/wire/http-metadata.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { ShieldFinder, ShieldRoute } from '../../cache/cluster.ts';
 import type { Fields } from '../../semantics/fields.ts';

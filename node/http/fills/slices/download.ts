@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream';
-import { PresageError } from '../../../../protocol/errors.ts';
-import type { Clock } from '../../../../protocol/ports/clock.ts';
-import { SLICE_BYTES } from '../../../../protocol/slices.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import type { Signal } from '../../messages/cancellation.ts';

@@ -1,5 +1,5 @@
 import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
-import { Extent } from '../../../../protocol/ports/extents.ts';
+import { Extent } from '../../../../protocol/core/ports/extents.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
 
 const KEY = randomBytes(16);

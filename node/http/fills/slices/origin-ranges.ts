@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
-import { PresageError } from '../../../../protocol/errors.ts';
-import type { SlicedFile } from '../../../../protocol/slices.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { SlicedFile } from '../../../../protocol/core/slices.ts';
 import type { Fragment } from '../../cache/partial-responses.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import type { OriginResponse } from '../../origins/origin.ts';

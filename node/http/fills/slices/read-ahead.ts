@@ -1,4 +1,4 @@
-import { SLICE_BYTES } from '../../../../protocol/slices.ts';
+import { SLICE_BYTES } from '../../../../protocol/core/slices.ts';
 
 /** Maximum distance for a download, and for a player, which may leave at any time. */
 const DOWNLOAD_BYTES_MAX = 7 * SLICE_BYTES;

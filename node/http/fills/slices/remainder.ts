@@ -1,5 +1,5 @@
-import { coded, PresageError } from '../../../../protocol/errors.ts';
-import type { SlicedFile } from '../../../../protocol/slices.ts';
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import type { SlicedFile } from '../../../../protocol/core/slices.ts';
 import type { Exchange } from '../../admission/exchange.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { OriginResponse } from '../../origins/origin.ts';

@@ -1,15 +1,15 @@
 import { buffer } from 'node:stream/consumers';
-import { coded, PresageError } from '../../../../protocol/errors.ts';
-import { type Key16, key16Of } from '../../../../protocol/ids.ts';
-import type { Piece } from '../../../../protocol/ports/extents.ts';
-import type { Replica } from '../../../../protocol/replica.ts';
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
+import type { Piece } from '../../../../protocol/core/ports/extents.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,
   SLICE_BYTES,
   type SlicedFile,
   sliceKey,
-} from '../../../../protocol/slices.ts';
+} from '../../../../protocol/core/slices.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';

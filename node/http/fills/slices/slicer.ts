@@ -1,14 +1,12 @@
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { BoundedMap } from '../../../../protocol/bounded-map.ts';
-import { coded } from '../../../../protocol/errors.ts';
-import { type Key16, key16Of } from '../../../../protocol/ids.ts';
-import { PIECE_BYTES } from '../../../../protocol/ports/blobs.ts';
-import { declareLimit, type Limit } from '../../../../protocol/ports/metrics.ts';
-import { statedDigest } from '../../../../protocol/provenance/comparison.ts';
-import { commonVariant } from '../../../../protocol/replica.ts';
-import { needsClient } from '../../../../protocol/sites/origins.ts';
+import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
+import { coded } from '../../../../protocol/core/errors.ts';
+import { type Key16, key16Of } from '../../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import { declareLimit, type Limit } from '../../../../protocol/core/ports/metrics.ts';
+import { commonVariant } from '../../../../protocol/core/replica.ts';
 import {
   fileOfHead,
   HEAD_BYTES,
@@ -20,7 +18,9 @@ import {
   STORED_HEAD_BYTES,
   sliceCount,
   sliceKey,
-} from '../../../../protocol/slices.ts';
+} from '../../../../protocol/core/slices.ts';
+import { statedDigest } from '../../../../protocol/replication/provenance/comparison.ts';
+import { needsClient } from '../../../../protocol/sites/origins.ts';
 import { type Claim, FairQueue } from '../../../platform/fair-queue.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
@@ -28,10 +28,10 @@ import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
+import { termsOf, whyNotStored } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
-import { termsOf, whyNotStored } from '../../semantics/terms.ts';
 import { ifRangeMatches } from '../../semantics/validators.ts';
 import { variantFor } from '../../semantics/variants.ts';
 import type { Fill, FillRequest } from '../fill.ts';

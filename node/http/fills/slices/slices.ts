@@ -1,10 +1,15 @@
-import { BoundedMap } from '../../../../protocol/bounded-map.ts';
-import { coded, PresageError } from '../../../../protocol/errors.ts';
-import type { Key16 } from '../../../../protocol/ids.ts';
-import { Extent, type Piece } from '../../../../protocol/ports/extents.ts';
-import { isParticular } from '../../../../protocol/replica.ts';
+import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../../protocol/core/ids.ts';
+import { Extent, type Piece } from '../../../../protocol/core/ports/extents.ts';
+import { isParticular } from '../../../../protocol/core/replica.ts';
+import {
+  HEAD_BYTES,
+  SLICE_BYTES,
+  type SlicedFile,
+  STORED_HEAD_BYTES,
+} from '../../../../protocol/core/slices.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
-import { HEAD_BYTES, SLICE_BYTES, type SlicedFile, STORED_HEAD_BYTES } from '../../../../protocol/slices.ts';
 import type { Exchange } from '../../admission/exchange.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { Cache } from '../../cache/cache.ts';

@@ -1,4 +1,4 @@
-import type { Limit } from '../../../../protocol/ports/metrics.ts';
+import type { Limit } from '../../../../protocol/core/ports/metrics.ts';
 import type { SignIn } from '../../messages/sign-in.ts';
 import type { OriginConnection } from './connection.ts';
 

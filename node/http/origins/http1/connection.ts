@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { PresageError } from '../../../../protocol/errors.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
 import { readIntoSharedBuffer, useLongReads } from '../../messages/shared-buffer.ts';
 import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
 import { mayRepeat, type PendingCall } from './pending-call.ts';

@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream';
-import { PresageError } from '../../../../protocol/errors.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
 import { SAFE_METHODS } from '../../messages/messages.ts';
 import { WholeBody } from '../../messages/origin-body.ts';
 import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
-import { PresageError } from '../../../../protocol/errors.ts';
-import type { Clock } from '../../../../protocol/ports/clock.ts';
-import type { Limit } from '../../../../protocol/ports/metrics.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { Limit } from '../../../../protocol/core/ports/metrics.ts';
 import type { RawResponse } from '../../messages/origin-call.ts';
 import { hasConnectionToken } from '../../messages/sign-in.ts';
 import { BoundConnections } from './bound-connections.ts';

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
-import { PresageError } from '../../../../protocol/errors.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
 import { fieldLines } from '../../messages/head-text.ts';
 import type { OriginCall } from '../../messages/origin-call.ts';
 import { upgradeFields } from '../../messages/upgrade.ts';

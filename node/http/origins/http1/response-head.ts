@@ -1,4 +1,4 @@
-import { PresageError } from '../../../../protocol/errors.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
 import { bodiless } from '../../messages/messages.ts';
 import { membersOf, trimmedValue } from '../../semantics/fields.ts';
 

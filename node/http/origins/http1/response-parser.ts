@@ -1,4 +1,4 @@
-import { FIELDS_BYTES_MAX } from '../../../../protocol/wire/http-metadata.ts';
+import { FIELDS_BYTES_MAX } from '../../../../protocol/core/wire/http-metadata.ts';
 import { bodiless } from '../../messages/messages.ts';
 import { malformed, parseHead, parseTrailers, type ResponseHead } from './response-head.ts';
 

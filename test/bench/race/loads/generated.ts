@@ -1,4 +1,4 @@
-import { type Random, seededRandom } from '../../../../protocol/ports/random.ts';
+import { type Random, seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { POPS } from '../worlds.ts';
 import {
   arrivals,

@@ -1,6 +1,6 @@
 import { createCipheriv } from 'node:crypto';
-import { hash32 } from '../../../../protocol/math/rendezvous.ts';
-import { type Random, seededRandom } from '../../../../protocol/ports/random.ts';
+import { hash32 } from '../../../../protocol/core/math/rendezvous.ts';
+import { type Random, seededRandom } from '../../../../protocol/core/ports/random.ts';
 
 export const HOST = 'www.example.net';
 /** Maximum size of a file in a log or with a random size, bytes. */

@@ -1,6 +1,6 @@
-import type { LogEntry } from '../../../../node/ingest/formats/entry.ts';
-import { readLogFile } from '../../../../node/ingest/log-reader.ts';
-import { hash32 } from '../../../../protocol/math/rendezvous.ts';
+import type { LogEntry } from '../../../../node/ingest/logs/formats/entry.ts';
+import { readLogFile } from '../../../../node/ingest/logs/log-reader.ts';
+import { hash32 } from '../../../../protocol/core/math/rendezvous.ts';
 import { POPS } from '../worlds.ts';
 import { type File, HOST, type Load, type Recipe, SIZE_MAX } from './load.ts';
 

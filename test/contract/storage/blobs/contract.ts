@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { BlobHash } from '../../../../protocol/ids.ts';
-import type { ChunkRequest } from '../../../../protocol/ports/blobs.ts';
+import type { BlobHash } from '../../../../protocol/core/ids.ts';
+import type { ChunkRequest } from '../../../../protocol/core/ports/blobs.ts';
 import {
   type BlobAssembler,
   type Blobs,
@@ -10,7 +10,7 @@ import {
   chunkHashOf,
   type Manifest,
   PIECE_BYTES,
-} from '../../../../protocol/ports/blobs.ts';
+} from '../../../../protocol/core/ports/blobs.ts';
 
 /** A store under test, and a way to open the same one again as after a restart. */
 export interface BlobsUnderTest {

@@ -3,10 +3,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openBlobs } from '../../../../node/storage/blobs/store.ts';
-import type { Blobs, StoreOptions } from '../../../../protocol/ports/blobs.ts';
-import { seededRandom } from '../../../../protocol/ports/random.ts';
-import { CountingMetrics, silentLog } from '../../../step-clock.ts';
-import { writeChunk } from '../../../write-chunk.ts';
+import type { Blobs, StoreOptions } from '../../../../protocol/core/ports/blobs.ts';
+import { seededRandom } from '../../../../protocol/core/ports/random.ts';
+import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
+import { writeChunk } from '../../../support/write-chunk.ts';
 import { blobsContract } from './contract.ts';
 
 const all: StoreOptions = { encrypted: true };

@@ -1,5 +1,5 @@
 import { systemClock } from '../../../../node/platform/clock.ts';
-import { seededRandom } from '../../../../protocol/ports/random.ts';
+import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { type OpenBlobs, VirtualBlobs } from '../../../sim/world/blobs.ts';
 import { blobsContract } from './contract.ts';
 

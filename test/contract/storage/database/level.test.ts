@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openLevel } from '../../../../node/storage/level.ts';
-import { CountingMetrics, silentLog } from '../../../step-clock.ts';
+import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { describeDatabase } from './suite.ts';
 
 describeDatabase('LevelDB', async () => {

@@ -1,11 +1,11 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { PresageError } from '../../../../protocol/errors.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
 import {
   type Database,
   TABLES,
   type TableName,
   type TableSpec,
-} from '../../../../protocol/ports/database.ts';
+} from '../../../../protocol/core/ports/database.ts';
 
 /** A database that can be closed and opened again. */
 export interface DatabaseUnderTest {

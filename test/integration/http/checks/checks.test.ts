@@ -1,7 +1,7 @@
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { startEdge } from '../../../edge-under-test.ts';
-import { IS_LONG } from '../../../programs.ts';
+import { startEdge } from '../../../support/edge-under-test.ts';
+import { IS_LONG } from '../../../support/programs.ts';
 import { type Handler, startOrigin } from '../origin.ts';
 import { type Application, Crowd, resultsOf, siteOf } from './crowd.ts';
 import { HEALTHY, MISTAKES, play } from './sites.ts';

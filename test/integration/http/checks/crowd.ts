@@ -1,12 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { parse } from 'smol-toml';
+import { checkProblems, summarize } from '../../../../node/admin/monitor/checks.ts';
 import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { WholeBody } from '../../../../node/http/messages/origin-body.ts';
 import type { OriginClient } from '../../../../node/http/origins/origin.ts';
-import { checkProblems, summarize } from '../../../../node/monitor/checks.ts';
-import { seededRandom } from '../../../../protocol/ports/random.ts';
-import { type EdgeUnderTest, realClock, startEdge } from '../../../edge-under-test.ts';
+import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { ask, type ClientResponse, type Connections } from '../../../sim/world/client.ts';
+import { type EdgeUnderTest, realClock, startEdge } from '../../../support/edge-under-test.ts';
 
 type Headers = Record<string, string>;
 

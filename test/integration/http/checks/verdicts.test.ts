@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { summarize } from '../../../../node/monitor/checks.ts';
-import { printChecks } from '../../../../node/rpc/results/checks.ts';
+import { summarize } from '../../../../node/admin/monitor/checks.ts';
+import { printChecks } from '../../../../node/admin/rpc/results/checks.ts';
 import { type Application, Crowd, resultsOf } from './crowd.ts';
 
 type Visit = readonly [path: string, cookies?: Record<string, string>];

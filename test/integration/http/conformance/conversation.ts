@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { expect } from 'vitest';
 import type { EdgeOptions } from '../../../../node/http/cache/context.ts';
-import { key16Of, type ResourceKey } from '../../../../protocol/ids.ts';
-import { type EdgeUnderTest, startEdge } from '../../../edge-under-test.ts';
+import { key16Of, type ResourceKey } from '../../../../protocol/core/ids.ts';
+import { type EdgeUnderTest, startEdge } from '../../../support/edge-under-test.ts';
 import { type OriginUnderTest, startOrigin } from '../origin.ts';
 import type { Answer, Fields, Road, Traveller } from './roads.ts';
 

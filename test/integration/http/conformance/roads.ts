@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { Client } from 'undici';
 import { expect } from 'vitest';
 import { forEachLine, groupByName } from '../../../../node/http/semantics/fields.ts';
-import type { EdgeSetting, EdgeUnderTest } from '../../../edge-under-test.ts';
+import type { EdgeSetting, EdgeUnderTest } from '../../../support/edge-under-test.ts';
 
 export type Fields = Readonly<Record<string, string | string[]>>;
 

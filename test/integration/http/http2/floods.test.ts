@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { settled } from '../../../step-clock.ts';
+import { settled } from '../../../support/step-clock.ts';
 import { connectTo } from './fixture.ts';
 import {
   CONTINUATION,

@@ -3,7 +3,7 @@ import { NodeServer } from '../../../../node/http/http1/node-server.ts';
 import { FastPath } from '../../../../node/http/listeners/fast-path.ts';
 import type { HttpRequest, HttpResponse } from '../../../../node/http/messages/messages.ts';
 import { PreparedResponse } from '../../../../node/http/messages/prepared-response.ts';
-import { CountingMetrics, StepClock } from '../../../step-clock.ts';
+import { CountingMetrics, StepClock } from '../../../support/step-clock.ts';
 
 export const IDLE_MS = 60_000;
 

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { Lender } from '../../../../node/http/cache/lender.ts';
-import type { EdgeSetting } from '../../../edge-under-test.ts';
+import type { Lender } from '../../../../node/http/cache/lease-issuer.ts';
+import type { EdgeSetting } from '../../../support/edge-under-test.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, replying, server } from './rig.ts';
 

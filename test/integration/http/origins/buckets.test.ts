@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { printProblem } from '../../../../protocol/problems.ts';
+import { printProblem } from '../../../../protocol/core/problems.ts';
 import { routesOf } from '../../../../protocol/sites/origins.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, replying, server } from './rig.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { printProblem } from '../../../../protocol/problems.ts';
+import { printProblem } from '../../../../protocol/core/problems.ts';
 import { routesOf } from '../../../../protocol/sites/origins.ts';
-import { Hub, Machine } from '../../../hub.ts';
+import { Hub, Machine } from '../../../support/hub.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, FRESH, replying, server } from './rig.ts';
 

@@ -11,8 +11,8 @@ import { readSite } from '../../../../node/cluster/site-toml.ts';
 import { OriginHealth } from '../../../../node/http/origins/health.ts';
 import { Secrets } from '../../../../node/http/origins/secrets.ts';
 import { http } from '../../../e2e/daemon.ts';
-import { type EdgeSetting, realClock, startEdge } from '../../../edge-under-test.ts';
-import { silentLog } from '../../../step-clock.ts';
+import { type EdgeSetting, realClock, startEdge } from '../../../support/edge-under-test.ts';
+import { silentLog } from '../../../support/step-clock.ts';
 import { ONE } from '../certificates.ts';
 import { type Handler, type OriginUnderTest, startOrigin } from '../origin.ts';
 

@@ -1,4 +1,4 @@
-import type { DecidedState } from '../../../../protocol/decision/state.ts';
+import type { DecidedState } from '../../../../protocol/consensus/decision/state.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker, type Scene } from '../facts.ts';
 

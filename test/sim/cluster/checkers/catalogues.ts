@@ -1,4 +1,4 @@
-import type { Key16 } from '../../../../protocol/ids.ts';
+import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { Checker, Scene } from '../facts.ts';
 
 /** Checks that PoPs eventually agree on the version of each resource, and know which peers store it. */

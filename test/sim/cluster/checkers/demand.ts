@@ -1,5 +1,5 @@
-import type { DecidedState } from '../../../../protocol/decision/state.ts';
-import type { Key16 } from '../../../../protocol/ids.ts';
+import type { DecidedState } from '../../../../protocol/consensus/decision/state.ts';
+import type { Key16 } from '../../../../protocol/core/ids.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker } from '../facts.ts';
 

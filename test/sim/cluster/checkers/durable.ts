@@ -1,5 +1,5 @@
-import { key16Of, type ResourceKey } from '../../../../protocol/ids.ts';
-import { FULL_MESH } from '../../../../protocol/membership/topology.ts';
+import { FULL_MESH } from '../../../../protocol/cluster/membership/topology.ts';
+import { key16Of, type ResourceKey } from '../../../../protocol/core/ids.ts';
 import type { OriginResource } from '../../world/origin.ts';
 import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker, type RequestedPurge, type Scene } from '../facts.ts';

@@ -1,5 +1,5 @@
-import { codeOf } from '../../../../protocol/errors.ts';
-import type { PopId } from '../../../../protocol/ids.ts';
+import { codeOf } from '../../../../protocol/core/errors.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
 import { FAILURES_MAX, SKIP_MS } from '../../../../protocol/replication/breakers.ts';
 import { REPLICA_PROTOCOL } from '../../../../protocol/replication/messages.ts';
 import type { StalledCall } from '../../world/network.ts';

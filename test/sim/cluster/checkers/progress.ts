@@ -1,6 +1,6 @@
 import type { SimulatedPop } from '../../world/pop.ts';
 import type { Checker, Scene } from '../facts.ts';
-import type { AgreementChecker } from './agreement.ts';
+import type { AgreementChecker } from './consensus.ts';
 
 /** Heights that all PoPs must decide after the last fault. Large clusters are slow to simulate and decide fewer. */
 const HEIGHTS = 2;

@@ -1,4 +1,4 @@
-import type { Replica } from '../../../../protocol/replica.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
 import { Broken, type Checker, type Scene } from '../facts.ts';
 
 /** A lower bound on the memory of a replica, bytes, independent of the product's own accounting. */

@@ -1,10 +1,10 @@
 /** Once, Own and Unchanged for the site with rules. What they allow depends on the edition that a PoP has activated. */
 import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
+import { Ruling } from './effective-rules.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
-import { Ruling } from './ruling.ts';
 
 /** Time for which a request that Presage makes up may follow the rules under which it was planned, virtual ms. */
 const PLANNED_MS = 3_000;

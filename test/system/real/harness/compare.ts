@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../../node/rpc/methods/methods.ts';
+import type { Result } from '../../../../node/admin/rpc/methods/methods.ts';
 import { startCluster, type TestCluster } from '../../../e2e/cluster.ts';
-import { IS_LONG, installed } from '../../../programs.ts';
+import { IS_LONG, installed } from '../../../support/programs.ts';
 import { Relay } from '../relay.ts';
 import { AS_SHIPPED } from '../shipped.ts';
 import { httpPortOf, untilActivated } from '../site.ts';

@@ -1,6 +1,6 @@
 import type { Browser, Page } from 'playwright-core';
-import { launchBrowser } from '../../../browser.ts';
 import { type HttpResponse, http } from '../../../e2e/daemon.ts';
+import { launchBrowser } from '../../../support/browser.ts';
 import type { Relay } from '../relay.ts';
 import type { Stage } from '../stage.ts';
 

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import type { Stage } from '../stage.ts';
 import { startNginx } from './nginx.ts';
 

@@ -1,4 +1,4 @@
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import type { Stage } from '../stage.ts';
 
 /** Debian's Python, which sees Debian's packages. */

@@ -1,6 +1,6 @@
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 const SOURCE = '/usr/share/mediawiki';

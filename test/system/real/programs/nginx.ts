@@ -1,5 +1,5 @@
 import { userInfo } from 'node:os';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 /** Starts nginx with Debian's defaults and the directives of one server. Returns its port. */

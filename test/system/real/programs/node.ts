@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { NPM_PACKAGES } from '../../../programs.ts';
+import { NPM_PACKAGES } from '../../../support/programs.ts';
 
 export const npmPackage = (name: string): string => join(NPM_PACKAGES, name);
 

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { http } from '../../../e2e/daemon.ts';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 export const NPM_PROGRAMS = ['verdaccio', 'npm', 'tar'];

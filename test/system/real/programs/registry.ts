@@ -5,8 +5,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { freePort } from '../../../ports.ts';
-import { selfSigned } from '../../../self-signed.ts';
+import { freePort } from '../../../support/ports.ts';
+import { selfSigned } from '../../../support/self-signed.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 
 export const REGISTRY_PROGRAMS = ['docker-registry', 'skopeo', 'tar'];

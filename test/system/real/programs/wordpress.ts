@@ -1,6 +1,6 @@
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { type Stage, writeFiles } from '../stage.ts';
 import { startNginx } from './nginx.ts';
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
 import { writeFiles } from '../stage.ts';

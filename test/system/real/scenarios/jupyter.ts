@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
 import { PYTHON, pythonPackage } from '../programs/gunicorn.ts';

@@ -1,8 +1,8 @@
 import { cpSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
-import { freePort } from '../../../ports.ts';
-import { IS_LONG, NPM_PACKAGES } from '../../../programs.ts';
+import { freePort } from '../../../support/ports.ts';
+import { IS_LONG, NPM_PACKAGES } from '../../../support/programs.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
 import { LOAD_LAZILY, launchChromium, newPage, openTab } from '../programs/browsers.ts';

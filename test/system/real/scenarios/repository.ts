@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, renameSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { IS_LONG } from '../../../programs.ts';
+import { IS_LONG } from '../../../support/programs.ts';
 import { type Program, program } from '../harness/program.ts';
 import { startNginx } from '../programs/nginx.ts';
 import type { Stage } from '../stage.ts';

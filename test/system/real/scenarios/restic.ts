@@ -1,5 +1,5 @@
 import { cpSync } from 'node:fs';
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { program } from '../harness/program.ts';
 import { writeFiles } from '../stage.ts';
 import { contentOf, hashesOf } from './repository.ts';

@@ -1,4 +1,4 @@
-import { freePort } from '../../../ports.ts';
+import { freePort } from '../../../support/ports.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
 import { nodeScript, npmPackage } from '../programs/node.ts';

@@ -1,0 +1,196 @@
+import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { codeOf } from '../../protocol/core/errors.ts';
+import type { Key16 } from '../../protocol/core/ids.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Events } from '../../protocol/core/ports/events.ts';
+import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
+import type { CopyRequest, Part } from '../../protocol/placement/replica-utility.ts';
+import { Bandwidth } from '../../protocol/replication/bandwidth.ts';
+import { INLINE_BYTES } from '../../protocol/replication/messages.ts';
+import type { Name } from '../../protocol/sites/resources.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+
+/** How a copy ended, as `explain` and `mirror_outcomes_total` show it. */
+export type CopyResult =
+  | 'mirrored'
+  /** A client requested the resource before the copy began. */
+  | 'left-to-client'
+  | 'name-unknown'
+  | 'not-storable'
+  | 'failed';
+
+/** Resolves when `bytes` more may be received. */
+export type Pace = (bytes: number) => Promise<void>;
+export type Fetch = (pace: Pace) => Promise<Replica | CopyResult>;
+
+export interface CopyQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
+  readonly clock: Clock;
+  readonly metrics: Metrics;
+  readonly events: Events;
+  /** Bandwidth limit for copies. */
+  readonly bytesPerSecond: number;
+  /** Whether a copy of this kind has nothing left to fetch. */
+  isStored(key16: Key16, kind: CopyRequest['kind']): boolean;
+  /** Looks up the name of a resource, at other PoPs if necessary. */
+  nameOf(key16: Key16): Promise<Name | undefined>;
+  /** Fetches a resource into the store, as for a client. Awaits `pace` before it receives more. */
+  fetch(
+    key16: Key16,
+    name: Name & Partial<Pick<Part, 'isLocal'>>,
+    source: ReplicaSource,
+    pace: Pace,
+    request: CopyRequest,
+  ): Promise<Replica | undefined>;
+  /** Called once for each request that was added; without a replica if no copy was made. */
+  finished(request: CopyRequest, replica: Replica | undefined): void;
+}
+
+/** Maximum concurrent copies: enough to hide round trips, few enough to leave the event loop to clients. */
+const ACTIVE_MAX = 8;
+/** Maximum concurrent copies of small responses, which are requested in batches. */
+const ACTIVE_SMALL_MAX = 256;
+const WAITING_MAX = 20_000;
+/** Time after which a failed copy may be tried again, real ms. */
+const RETRY_MS = 30_000;
+/** Retry delay for an uncacheable response, real ms. Cacheability rarely changes. */
+const RETRY_NOT_STORABLE_MS = 3_600_000;
+const RESULTS_MAX = 20_000;
+
+/** Returns the source that is recorded in the replica of a copy. */
+export const sourceOf = ({ kind }: Pick<CopyRequest, 'kind'>): 'plan' | 'speculative' =>
+  kind === 'burst' ? 'speculative' : 'plan';
+
+/** Makes the copies that were requested, the most valuable first, within the bandwidth that clients leave. */
+export class CopyQueue {
+  readonly #deps: CopyQueueDeps;
+  /** The fetches in progress use it without a message, because they must outlive a restart of the copier. */
+  readonly #bandwidth: Bandwidth;
+  readonly #waiting = new Map<Key16, CopyRequest>();
+  readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
+  readonly #results = new BoundedMap<Key16, CopyResult>(RESULTS_MAX);
+  #active = 0;
+
+  constructor(deps: CopyQueueDeps) {
+    this.#deps = deps;
+    this.#bandwidth = new Bandwidth({ bytesPerSecond: deps.bytesPerSecond }, deps.clock.monotonic());
+  }
+
+  get active(): number {
+    return this.#active;
+  }
+
+  /** How the last copy of a resource ended. */
+  resultOf(key16: Key16): CopyResult | undefined {
+    return this.#results.get(key16);
+  }
+
+  /** Whether a copy of the resource failed too recently to try again. */
+  isBackingOff(key16: Key16): boolean {
+    return (this.#retryAt.get(key16) ?? 0) > this.#deps.clock.monotonic();
+  }
+
+  add(requests: readonly CopyRequest[]): void {
+    for (const request of requests) {
+      // A trail brings the name that an earlier copy has lacked.
+      const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
+      const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
+      if (isTooEarly || this.#waiting.size >= WAITING_MAX) this.#deps.finished(request, undefined);
+      else this.#waiting.set(request.key16, request);
+    }
+    this.#advance();
+  }
+
+  /** Reduces the bandwidth by the share that clients use, 0 … 1. */
+  yieldTo(clientShare: number): void {
+    this.#bandwidth.yieldTo(clientShare, this.#deps.clock.monotonic());
+  }
+
+  /** Applies the charter's budget for the current hour, bytes per second. */
+  limitTo(budget: number): void {
+    this.#bandwidth.limitTo(budget, this.#deps.clock.monotonic());
+  }
+
+  /** Takes bandwidth for a copy that is not in this queue. See `Bandwidth.take`. */
+  take(bytes: number): number {
+    return this.#bandwidth.take(bytes, this.#deps.clock.monotonic());
+  }
+
+  /** Drops the queued requests. Copies in progress continue. */
+  clear(): void {
+    const waiting = [...this.#waiting.values()];
+    this.#waiting.clear();
+    for (const request of waiting) this.#deps.finished(request, undefined);
+  }
+
+  /** Makes a copy at once, for callers that have a queue of their own. It shares the bandwidth and the records. */
+  run(request: CopyRequest, fetch: Fetch, ended?: (result: CopyResult) => void): void {
+    const { metrics, pipe } = this.#deps;
+    this.#active += 1;
+    const copying = fetch((bytes) => this.#pace(bytes)).catch((error: unknown): CopyResult => {
+      if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
+      metrics.count('pull_failures_total', { code: codeOf(error) });
+      return 'failed';
+    });
+    pipe(copying, (copied) => {
+      this.#active -= 1;
+      const result = this.#record(request, copied);
+      ended?.(result);
+      this.#advance();
+    });
+  }
+
+  #advance(): void {
+    for (;;) {
+      const next = this.#mostValuable();
+      const isSmall = next !== undefined && next.size <= INLINE_BYTES;
+      if (!next || this.#active >= (isSmall ? ACTIVE_SMALL_MAX : ACTIVE_MAX)) return;
+      this.#waiting.delete(next.key16);
+      this.run(next, (pace) => this.#fetch(next, pace));
+    }
+  }
+
+  /** Scans instead of sorting, because thousands may be queued and usually only one can start. */
+  #mostValuable(): CopyRequest | undefined {
+    let best: CopyRequest | undefined;
+    for (const request of this.#waiting.values()) if (!best || request.value > best.value) best = request;
+    return best;
+  }
+
+  #record(request: CopyRequest, copied: Replica | CopyResult): CopyResult {
+    const { clock, metrics, events, finished } = this.#deps;
+    const { key16 } = request;
+    const source = sourceOf(request);
+    const outcome = typeof copied === 'string' ? copied : 'mirrored';
+    this.#results.set(key16, outcome);
+    metrics.count('mirror_outcomes_total', { outcome, source });
+    finished(request, typeof copied === 'string' ? undefined : copied);
+    if (outcome === 'mirrored' || outcome === 'left-to-client') return outcome;
+    const retryMs = outcome === 'not-storable' ? RETRY_NOT_STORABLE_MS : RETRY_MS;
+    this.#retryAt.set(key16, clock.monotonic() + retryMs);
+    events.emit('mirror-failed', { key16, outcome, source });
+    return outcome;
+  }
+
+  async #fetch(request: CopyRequest, pace: Pace): Promise<Replica | CopyResult> {
+    const { isStored, nameOf, fetch } = this.#deps;
+    const { key16 } = request;
+    if (isStored(key16, request.kind)) return 'left-to-client';
+    const name: Name | undefined = request.part ?? request.file ?? (await nameOf(key16));
+    if (!name) return 'name-unknown';
+    const source = sourceOf(request);
+    const replica = await fetch(key16, name, source, pace, request);
+    if (!replica) return 'not-storable';
+    return replica.source === source ? replica : 'left-to-client';
+  }
+
+  async #pace(bytes: number): Promise<void> {
+    const { clock } = this.#deps;
+    for (;;) {
+      const wait = this.#bandwidth.take(bytes, clock.monotonic());
+      if (wait === 0) return;
+      await sleep(clock, wait);
+    }
+  }
+}

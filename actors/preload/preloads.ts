@@ -1,0 +1,314 @@
+import { coded, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import {
+  type FileReply,
+  type Place,
+  type PopReport,
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
+  RELEASES_PROTOCOL,
+} from '../../protocol/replication/preload/messages.ts';
+import {
+  isActive,
+  type ListedFile,
+  nameOf,
+  PAGE_FILES,
+  pageCount,
+  RELEASES_MAX,
+  type Release,
+  revise,
+  supersedes,
+  type Terms,
+} from '../../protocol/replication/preload/preload.ts';
+import type { Report } from '../../protocol/replication/preload/progress.ts';
+import type { ActorContext, ActorRef, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import { begin, type Steps } from '../kernel/steps.ts';
+import { type CheckMessage, ReleaseChecker } from './checker.ts';
+import { CALL_MS, type ExchangeMessage, ReleaseExchange } from './exchange.ts';
+import { FileList } from './list.ts';
+import type { ReleasesDeps } from './parts.ts';
+import { pageKey } from './tables.ts';
+
+/** Longest pause between two looks for releases that have ended, real ms. The clock may jump. */
+const SWEEP_MS = 3_600_000;
+/** Pause after a sweep that the disk has refused, real ms. */
+const RETRY_MS = 60_000;
+
+const NO_REPORT: Report = {
+  pages: 0,
+  held: 0,
+  expiring: 0,
+  failed: 0,
+  bytes: 0,
+  proof: undefined,
+  examples: [],
+};
+
+/** The files of one site in a release that the operator starts. */
+export interface DraftedList {
+  readonly terms: Terms;
+  readonly files: readonly ListedFile[];
+}
+
+export type ReleasesMessage =
+  /** Starts a release, or changes the one with the same id; answered when it is on disk. */
+  | { readonly type: 'start'; readonly lists: readonly DraftedList[]; readonly reply: Reply<void> }
+  | { readonly type: 'cancel'; readonly id: string; readonly reply: Reply<void> }
+  | { readonly type: 'list'; readonly reply: Reply<Release[]> }
+  /** Sends the releases with this id to all connected PoPs; answered with their reports, and that of this PoP. */
+  | { readonly type: 'collect'; readonly id: string; readonly reply: Reply<ReadonlyMap<PopId, PopReport>> }
+  /** A peer has sent its releases, all or those with an id; answered when the news among them is on disk. */
+  | {
+      readonly type: 'compare';
+      readonly from: PopId;
+      readonly id: string | undefined;
+      readonly releases: readonly Release[];
+      readonly reply: Reply<PopReport>;
+    }
+  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  /** Rules, trust or the allowed PoPs may have changed. */
+  | { readonly type: 'recheck' };
+
+/** Public messages, and the private ones that only the actor itself can send. */
+type Message =
+  | ReleasesMessage
+  | ExchangeMessage
+  | CheckMessage
+  | { readonly type: 'learn'; readonly releases: readonly Release[]; readonly reply: Reply<void> }
+  | { readonly type: 'sweep' };
+
+interface Entry {
+  readonly release: Release;
+  readonly list: FileList;
+  /** Undefined once the release has ended. */
+  readonly checker: ReleaseChecker | undefined;
+}
+
+/**
+ * Keeps the releases that this PoP knows. Each PoP that a site allows stores them with their lists, and passes them on.
+ * Once the actor has started, the files of the stored releases are safe from eviction.
+ */
+export const createReleases =
+  (actor: ActorRef<ReleasesMessage>, deps: ReleasesDeps): CreateBehavior<Message> =>
+  async (context) => {
+    const releases = new Releases(deps, context);
+    const { streams } = deps;
+    streams.handle(RELEASES_PROTOCOL, (from, request) =>
+      actor.ask(
+        (reply) => ({ type: 'compare', from, id: request.id, releases: request.releases, reply }),
+        CALL_MS,
+      ),
+    );
+    streams.handle(RELEASE_PAGE_PROTOCOL, (from, place) => context.serve(() => releases.page(from, place)));
+    streams.handle(RELEASE_FILE_PROTOCOL, (from, place) => context.serve(() => releases.file(from, place)));
+    await releases.restore();
+    return releases;
+  };
+
+/** A message that changes a release holds up the mailbox until that is on disk, so that memory and disk agree. */
+class Releases implements Behavior<Message> {
+  readonly #deps: ReleasesDeps;
+  readonly #context: ActorContext<Message>;
+  readonly #entries = new Map<string, Entry>();
+  readonly #exchange: ReleaseExchange;
+  #cancelSweep: (() => void) | undefined;
+
+  constructor(deps: ReleasesDeps, context: ActorContext<Message>) {
+    this.#deps = deps;
+    this.#context = context;
+    this.#exchange = new ReleaseExchange(deps, context, {
+      all: () => this.#all(),
+      learn: (releases) =>
+        new Promise((ok, fail) => context.send({ type: 'learn', releases, reply: { ok, fail } })),
+    });
+  }
+
+  async restore(): Promise<void> {
+    for await (const [, release] of this.#deps.tables.releases.entries()) await this.#apply(release);
+  }
+
+  receive(message: Message): void | Promise<void> {
+    switch (message.type) {
+      case 'start':
+        return answer(message.reply, this.#start(message.lists));
+      case 'cancel':
+        return answer(message.reply, this.#cancel(message.id));
+      case 'list':
+        return message.reply.ok(this.#all());
+      case 'collect':
+        return void begin(this.#context, this.#collect(message.id, message.reply));
+      case 'compare':
+        return answer(message.reply, this.#compare(message.from, message.id, message.releases));
+      case 'learn':
+        return answer(message.reply, this.#learn(message.releases));
+      case 'purged':
+        for (const checker of this.#checkers()) checker.purged(message.purges.map(({ body }) => body.target));
+        return;
+      case 'recheck':
+        for (const checker of this.#checkers()) checker.recheck();
+        return;
+      case 'check':
+        return this.#entries.get(message.name)?.checker?.check();
+      case 'exchange':
+      case 'peer':
+        return this.#exchange.receive(message);
+      case 'sweep':
+        return this.#sweep();
+    }
+  }
+
+  release(): void {
+    this.#exchange.release();
+    for (const checker of this.#checkers()) checker.stop();
+  }
+
+  /** Returns a page of a list to a peer. */
+  async page(from: PopId, place: Place): Promise<readonly ListedFile[]> {
+    return (await this.#entryFor(from, place)?.list.page(place.index)) ?? [];
+  }
+
+  /** Answers a peer that has left a file to this PoP. */
+  async file(from: PopId, place: Place): Promise<FileReply> {
+    const entry = this.#entryFor(from, place);
+    // The revision is on its way here. An earlier one would reply with failures that the operator has just mended.
+    if ((entry?.release.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
+      return { kind: 'pending' };
+    return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
+  }
+
+  #all(): Release[] {
+    return [...this.#entries.values()].map(({ release }) => release);
+  }
+
+  #checkers(): ReleaseChecker[] {
+    return [...this.#entries.values()].flatMap(({ checker }) => checker ?? []);
+  }
+
+  async #start(lists: readonly DraftedList[]): Promise<void> {
+    const added = lists.filter(({ terms }) => !this.#entries.has(nameOf(terms)));
+    if (this.#entries.size + added.length > RELEASES_MAX)
+      throw new PresageError('MAILBOX_FULL', `this PoP knows ${RELEASES_MAX} releases already`, {
+        remedy: 'Put more files into one list. A release counts until a day after the end of `--keep`.',
+      });
+    for (const { terms, files } of lists)
+      for (let page = 0; page < pageCount(terms); page += 1)
+        await this.#deps.tables.pages.put(
+          pageKey(terms, page),
+          files.slice(page * PAGE_FILES, (page + 1) * PAGE_FILES),
+        );
+    await this.#revise(lists.map(({ terms }) => terms));
+  }
+
+  #cancel(id: string): Promise<void> {
+    const now = this.#context.clock.now();
+    const active = this.#all().filter((release) => release.id === id && isActive(release, now));
+    return this.#revise(
+      active.map((one) => ({ ...one, isCancelled: true, until: now, issuer: this.#deps.self.pop })),
+    );
+  }
+
+  *#collect(id: string, reply: Reply<ReadonlyMap<PopId, PopReport>>): Steps {
+    const reports = yield* this.#exchange.collect(id);
+    const own = this.#report((release) => release.id === id, true);
+    reply.ok(reports.set(this.#deps.self.pop, own));
+  }
+
+  async #compare(from: PopId, id: string | undefined, releases: readonly Release[]): Promise<PopReport> {
+    await this.#learn(releases.filter(this.#exchange.sharedWith(from)));
+    return this.#report(this.#exchange.sharedWith(from, id), id !== undefined);
+  }
+
+  #entryFor(from: PopId, place: Place): Entry | undefined {
+    return this.#deps.audience.allows(place.site, from) ? this.#entries.get(nameOf(place)) : undefined;
+  }
+
+  #report(includes: (release: Release) => boolean, hasExamples: boolean): PopReport {
+    const { kept, bytesPerSecond } = this.#deps;
+    const releases = [...this.#entries.values()]
+      .filter(({ release }) => includes(release))
+      .map(({ release, checker }) => {
+        const report = checker?.report() ?? NO_REPORT;
+        return { release, report: hasExamples ? report : { ...report, examples: [] } };
+      });
+    const pendingBytes = [...this.#entries.values()]
+      .filter(({ release }) => !includes(release))
+      .reduce((sum, { checker }) => sum + (checker?.pendingBytes ?? 0), 0);
+    return {
+      room: kept.room,
+      pendingBytes,
+      bytesPerSecond: Math.floor(bytesPerSecond),
+      releases,
+    };
+  }
+
+  #revise(changed: readonly Terms[]): Promise<void> {
+    const now = this.#context.clock.now();
+    return this.#write(changed.map((terms) => revise(this.#entries.get(nameOf(terms))?.release, terms, now)));
+  }
+
+  async #learn(heard: readonly Release[]): Promise<void> {
+    const { sites, audience } = this.#deps;
+    const { clock } = this.#context;
+    for (const release of heard) {
+      const site = sites.ofId(release.site);
+      const known = this.#entries.get(nameOf(release))?.release;
+      if (!site || !audience.allowsSelf(site) || (!known && this.#entries.size >= RELEASES_MAX)) continue;
+      if (supersedes(release, known, clock.now())) await this.#write([release]);
+    }
+  }
+
+  async #write(releases: readonly Release[]): Promise<void> {
+    const puts = releases.map((value) => ({ type: 'put' as const, key: nameOf(value), value }));
+    await this.#deps.tables.releases.batch(puts, { sync: true });
+    for (const release of releases) await this.#apply(release);
+  }
+
+  /** Puts a revision into effect, or ends it if its time has passed. */
+  async #apply(release: Release): Promise<void> {
+    const { tables, kept } = this.#deps;
+    const context = this.#context;
+    const name = nameOf(release);
+    this.#entries.get(name)?.checker?.stop();
+    const list = new FileList(this.#deps, tables, release);
+    const checker = isActive(release, context.clock.now())
+      ? new ReleaseChecker({ ...this.#deps, context, others: this.#exchange }, release, list)
+      : undefined;
+    this.#entries.set(name, { release, list, checker });
+    this.#sweepIn(0);
+    this.#exchange.wake();
+    if (checker) return checker.start();
+    kept.clear(name);
+    await tables.clear(release);
+  }
+
+  #sweepIn(delayMs: number): void {
+    this.#cancelSweep?.();
+    this.#cancelSweep = this.#context.schedule(delayMs, { type: 'sweep' });
+  }
+
+  /** Ends and forgets releases. */
+  async #sweep(): Promise<void> {
+    const { tables } = this.#deps;
+    const now = this.#context.clock.now();
+    let dueAt = now + SWEEP_MS;
+    try {
+      for (const [name, { release, checker }] of this.#entries) {
+        if (checker && !isActive(release, now)) await this.#apply(release);
+        if (now >= release.forgetAt && !checker) {
+          await tables.clear(release);
+          await tables.releases.del(name);
+          this.#entries.delete(name);
+        } else dueAt = Math.min(dueAt, checker ? release.until : release.forgetAt);
+      }
+    } catch (error) {
+      this.#context.log.error('the end of releases failed', { error });
+      dueAt = now + RETRY_MS;
+    }
+    this.#sweepIn(Math.max(0, dueAt - now));
+  }
+}
+
+/** Replies with the result of `work`. A full or failing disk is an error of the command, not of the actor. */
+const answer = <R>(reply: Reply<R>, work: Promise<R>): Promise<void> =>
+  work.then(reply.ok, (error: unknown) => reply.fail(coded(error)));

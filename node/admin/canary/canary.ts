@@ -1,0 +1,226 @@
+import { changedSites, hasNewRoutes, trialSites } from '../../../protocol/admin/canary/canary-sites.ts';
+import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
+import type { Effect, Preview, TrialReport } from '../../../protocol/admin/canary/reports.ts';
+import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
+import { judge, type SiteFigures, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
+import { type Counted, PERIOD_MS, RecentCounts } from './recent-counts.ts';
+
+/** Time after its last call at which a run of `apply` counts as dead, real ms. */
+export const HOLD_MS = 10_000;
+/** Time after which a trial without a confirmation ends in any case, real ms. */
+const TRIAL_LIMIT_MS = 58_000;
+/** Interval between two verdicts, real ms. */
+const JUDGE_MS = 250;
+/** Time after which a request without a response counts as stuck, real ms. */
+const STUCK_MS = 3_000;
+const STEP_REQUESTS = 100;
+
+export interface TrialsDeps extends Counted, Pick<World, 'clock' | 'log'> {
+  /** Returns the sites of the charter in effect. */
+  standing(): readonly Site[];
+  /** Serves clients with these sites, or again with those of the charter. */
+  serve(sites: readonly Site[] | undefined): void;
+  /** Returns the site of each request that has waited this long for the head of its response. */
+  waitingFor(ms: number): readonly string[];
+  unreachable(before: readonly Site[], after: readonly Site[]): Promise<Preview['unreachable']>;
+}
+
+interface Trial {
+  readonly next: readonly Site[];
+  readonly sites: readonly string[];
+  /** The number of stuck requests at the start, for each site with new origins. */
+  readonly stuckBefore: ReadonlyMap<string, number>;
+  readonly expected: Effect;
+  /** Monotonic ms. */
+  readonly startedAt: number;
+  readonly durationMs: number;
+  report: TrialReport;
+}
+
+interface Hold {
+  readonly run: string;
+  /** Monotonic ms. */
+  until: number;
+  trial?: Trial;
+}
+
+/**
+ * A PoP's part in `presage apply`: it predicts the effect of new sites, is held by one run at a time, and tries the sites
+ * on its clients. A trial exists only in memory. It ends when clients suffer, or when the run falls silent.
+ */
+export class Trials {
+  readonly #deps: TrialsDeps;
+  readonly #counts: RecentCounts;
+  #standing: readonly Site[];
+  #hold: Hold | undefined;
+  /** The trial whose sites are being served. */
+  #serving: Trial | undefined;
+  #cancel: () => void = () => undefined;
+
+  constructor(deps: TrialsDeps) {
+    this.#deps = deps;
+    this.#counts = new RecentCounts(deps);
+    this.#standing = deps.standing();
+    this.#schedule();
+  }
+
+  /** Predicts the effect of `next` on `requests`, by default on the sample. */
+  async preview(next: readonly Site[], requests?: readonly SampledRequest[]): Promise<Preview> {
+    const { sample, unreachable } = this.#deps;
+    const periods = [...this.#counts.periods, this.#counts.open()];
+    return {
+      effect: await this.#predict(next, requests ?? sample.requests()),
+      traffic: figuresIn(periods, changedSites(this.#standing, next)).requests,
+      unreachable: await unreachable(this.#standing, next),
+    };
+  }
+
+  /** Reserves this PoP for `run`, or extends that. Returns the state of its trial. Throws `CHANGE_BUSY`. */
+  hold(run: string): TrialReport | null {
+    const now = this.#deps.clock.monotonic();
+    this.#expire(now);
+    this.#hold ??= { run, until: now };
+    if (this.#hold.run !== run) throw new PresageError('CHANGE_BUSY', 'another `presage apply` is running');
+    this.#hold.until = now + HOLD_MS;
+    return this.#hold.trial?.report ?? null;
+  }
+
+  /** Throws `CHANGE_BUSY` unless `run` holds this PoP, and has no trial here that has not passed. */
+  checkHold(run: string): void {
+    this.#expire(this.#deps.clock.monotonic());
+    if (this.#hold?.run !== run)
+      throw new PresageError('CHANGE_BUSY', 'the PoP is no longer held for this change');
+    const report = this.#hold.trial?.report;
+    if (report && report.state !== 'passed')
+      throw new PresageError('CHANGE_BUSY', report.reasons[0] ?? 'the trial has not ended');
+  }
+
+  release(run: string): void {
+    if (this.#hold?.run !== run) return;
+    this.#fail(['it was not confirmed']);
+    this.#hold = undefined;
+  }
+
+  /** Starts to serve clients with `next`. Does nothing if `run` has done so before. Throws `CHANGE_BUSY`. */
+  async try(run: string, next: readonly Site[], durationMs: number): Promise<void> {
+    const { clock, log, sample, serve } = this.#deps;
+    const before = this.#standing;
+    const expected = await this.#predict(next, sample.requests());
+    if (before !== this.#standing) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
+    const hold = this.hold(run) ? undefined : this.#hold;
+    if (!hold) return;
+    this.#counts.close();
+    const sites = changedSites(before, next);
+    const old = new Sites({ sites: before });
+    const moved = next.filter((site) => hasNewRoutes(old.ofId(site.id), site));
+    const none = figuresIn([], sites);
+    hold.trial = {
+      next,
+      sites,
+      stuckBefore: this.#stuck(moved.map(({ id }) => id)),
+      expected,
+      startedAt: clock.monotonic(),
+      durationMs,
+      report: {
+        state: 'running',
+        elapsedMs: 0,
+        before: figuresIn(this.#counts.periods, sites),
+        during: none,
+        reasons: [],
+      },
+    };
+    this.#serving = hold.trial;
+    sample.isPaused = true;
+    log.info('trial of a new charter started', { sites, durationMs });
+    serve(trialSites(before, next, run));
+    this.#schedule();
+  }
+
+  /** Call this when another charter has taken effect. It ends a trial. */
+  replaced(): void {
+    const standing = this.#deps.standing();
+    const changed = changedSites(this.#standing, standing);
+    const trial = this.#serving;
+    this.#standing = standing;
+    const isConfirmed = trial !== undefined && changedSites(trial.next, standing).length === 0;
+    if (isConfirmed) this.#deps.log.info('trial confirmed');
+    else this.#fail(['another charter has taken effect']);
+    this.#counts.forget(changed);
+    // The responses of a confirmed trial are the past of the next one.
+    this.#counts.close(isConfirmed ? [] : changed);
+    this.#serving = undefined;
+    this.#deps.sample.isPaused = false;
+  }
+
+  close(): void {
+    this.#cancel();
+  }
+
+  /** Works in steps, because clients must not wait for it. */
+  async #predict(next: readonly Site[], requests: readonly SampledRequest[]): Promise<Effect> {
+    const [before, after] = [new Sites({ sites: this.#standing }), new Sites({ sites: next })];
+    const effects: Effect[] = [];
+    for (let at = 0; at < requests.length; at += STEP_REQUESTS) {
+      effects.push(effectOf(before, after, requests.slice(at, at + STEP_REQUESTS)));
+      await sleep(this.#deps.clock, 0);
+    }
+    return sumOfEffects(effects);
+  }
+
+  #schedule(): void {
+    this.#cancel();
+    this.#cancel = this.#deps.clock.after(this.#serving ? JUDGE_MS : PERIOD_MS, () => {
+      if (this.#serving) this.#review(this.#serving);
+      else this.#counts.close();
+      this.#schedule();
+    });
+  }
+
+  #review(trial: Trial): void {
+    const now = this.#deps.clock.monotonic();
+    const elapsedMs = Math.round(now - trial.startedAt);
+    const { sites, expected, stuckBefore } = trial;
+    const during = this.#counts.open();
+    const isFinal = elapsedMs >= trial.durationMs;
+    const stuck = this.#stuck([...stuckBefore.keys()]);
+    for (const [site, count] of stuck) stuck.set(site, Math.max(0, count - (stuckBefore.get(site) ?? 0)));
+    const reasons = judge({ sites, periods: this.#counts.periods, during, stuck, expected, isFinal });
+    const state = isFinal ? 'passed' : 'running';
+    trial.report = { ...trial.report, state, elapsedMs, during: figuresIn([during], sites) };
+    if (reasons.length > 0) this.#fail(reasons);
+    else if (elapsedMs >= TRIAL_LIMIT_MS) this.#fail(['it was not confirmed in time']);
+    else this.#expire(now);
+  }
+
+  #stuck(sites: readonly string[]): Map<string, number> {
+    const waiting = sites.length > 0 ? this.#deps.waitingFor(STUCK_MS) : [];
+    return new Map(sites.map((site) => [site, waiting.filter((one) => one === site).length]));
+  }
+
+  #expire(now: number): void {
+    if (!this.#hold || now < this.#hold.until) return;
+    this.#fail(['`presage apply` has stopped calling']);
+    this.#hold = undefined;
+  }
+
+  /** Goes back to the charter in effect, if a trial is being served. */
+  #fail(reasons: string[]): void {
+    const trial = this.#serving;
+    if (!trial) return;
+    const { log, sample, serve } = this.#deps;
+    this.#serving = undefined;
+    trial.report = { ...trial.report, state: 'failed', reasons };
+    serve(undefined);
+    this.#counts.close(trial.sites);
+    sample.isPaused = false;
+    log.warn('trial of a new charter ended; back to the previous one', { reasons });
+  }
+}
+
+const figuresIn = (periods: readonly SiteFigures[], sites: readonly string[]) =>
+  sumOfFigures(periods.flatMap((period) => sites.map((site) => period.get(site))));

@@ -1,0 +1,92 @@
+import { removedHosts } from '../../../protocol/admin/canary/canary-sites.ts';
+import { effectOf, shareOf } from '../../../protocol/admin/canary/effect.ts';
+import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
+import { type SampledRequest, testsHiddenValue } from '../../../protocol/admin/canary/sample.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { Rule } from '../../../protocol/cluster/charter/rule.ts';
+import { rulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { routesOf } from '../../../protocol/sites/origins.ts';
+import { Sites } from '../../../protocol/sites/sites.ts';
+
+/** Shares of a site's requests from which new errors, and a new bypass of cacheable ones, need `--force`. */
+const ERRORS_SHARE = 0.1;
+const BYPASS_SHARE = 0.5;
+/** Stands for any URL of a site without recent requests. */
+const ANY_PATH = '/any/path';
+
+export interface Assessment {
+  /** Why the change needs `--force`. */
+  readonly risks: string[];
+  readonly warnings: string[];
+}
+
+/** Judges a change by the sites themselves, and by what the PoPs predict. */
+export function assess(
+  before: readonly Site[],
+  after: readonly Site[],
+  { effect, unreachable }: Pick<Preview, 'effect' | 'unreachable'>,
+): Assessment {
+  const [old, next] = [new Sites({ sites: before }), new Sites({ sites: after })];
+  const kept = before.filter(({ id }) => next.ofId(id));
+  const risks = [
+    ...(after.length === 0 && before.length > 0 ? ['no site remains, so every request gets 421'] : []),
+    ...before.filter(({ id }) => !next.ofId(id)).map(({ id }) => `the site ${id} is removed`),
+    ...removedHosts(kept, after).map((host) => `the host ${host} is removed`),
+    ...kept
+      .filter((site) => site.private && !next.ofId(site.id)?.private)
+      .map(({ id }) => `${id} is no longer private`),
+  ];
+  const idle = kept.filter(({ id }) => !effect.sites.some(({ site }) => site === id));
+  const guessed = effectOf(
+    old,
+    next,
+    idle.flatMap((site) => anyRequestOf(site, next)),
+  );
+  for (const { id } of kept) {
+    risks.push(
+      ...risksIn(effect, id, (share) => `${Math.round(100 * share)} % of the recent requests to ${id}`),
+    );
+    risks.push(...risksIn(guessed, id, () => `${id} has no recent requests, but a request for ${ANY_PATH}`));
+  }
+  const warnings: string[] = [];
+  for (const site of after) {
+    const known = old.ofId(site.id);
+    for (const { origin } of routesOf(site)) {
+      const failures = unreachable.filter((one) => origin.includes(one.origin));
+      const lines = failures.map(
+        (one) => `the origin ${one.origin} of ${site.id} accepts no connection (${one.reason})`,
+      );
+      (known && failures.length === origin.length ? risks : warnings).push(...lines);
+    }
+    const earlier = new Set(
+      (known ? rulesOf(known) : []).filter(whyUnpredictable).map((rule) => JSON.stringify(rule)),
+    );
+    for (const rule of rulesOf(site)) {
+      const why = whyUnpredictable(rule);
+      if (why && !earlier.has(JSON.stringify(rule))) warnings.push(`the rule ${site.id}/${rule.name} ${why}`);
+    }
+  }
+  return { risks: [...new Set(risks)], warnings: [...new Set(warnings)] };
+}
+
+function whyUnpredictable(rule: Rule): string | undefined {
+  if (rule.rate) return 'limits a rate, so only the trial shows how many requests get 429';
+  return testsHiddenValue(rule) ? 'tests values that samples lack, so its effect may differ' : undefined;
+}
+
+function risksIn(effect: Effect, site: string, subject: (share: number) => string): string[] {
+  const [loops, errors] = [shareOf(effect, site, 'loop'), shareOf(effect, site, 'error')];
+  const bypassed = shareOf(effect, site, 'bypass');
+  return [
+    ...(loops > 0 ? [`${subject(loops)} would be redirected in a loop`] : []),
+    ...(errors >= ERRORS_SHARE ? [`${subject(errors)} would get an error`] : []),
+    ...(bypassed >= BYPASS_SHARE ? [`${subject(bypassed)} that the cache can serve would bypass it`] : []),
+  ];
+}
+
+/** Returns a request for a host of `site` that is not removed. */
+function anyRequestOf({ hosts }: Site, next: Sites): SampledRequest[] {
+  const host = hosts.find((one) => next.ofHost(one))?.replace('*', 'any.host');
+  const request = { method: 'GET', target: ANY_PATH, secure: true, address: '', raw: [], status: 0 };
+  return host === undefined ? [] : [{ ...request, host, isCacheable: true, weight: 1 }];
+}

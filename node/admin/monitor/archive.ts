@@ -1,0 +1,51 @@
+import * as v from 'valibot';
+import { asReport1 } from '../../../protocol/admin/monitoring/messages.ts';
+import { type Bucket, TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Database, Table, TableWrite } from '../../../protocol/core/ports/database.ts';
+import { recordTable } from '../../storage/record-table.ts';
+import { type SavedMember, savedMember } from './members.ts';
+
+const MEMBERS = recordTable('popStates', savedMember, (member) => ({
+  ...member,
+  report: member.report && asReport1(member.report),
+}));
+const TRAFFIC = recordTable(
+  'traffic',
+  v.object({ first: v.number(), names: v.array(v.string()), sums: v.array(v.number()) }),
+);
+
+/** Keeps the history of traffic and the states of PoPs in the database. */
+export class Archive {
+  readonly #members: Table<SavedMember>;
+  readonly #traffic: Table<Bucket>;
+
+  constructor(database: Database) {
+    this.#members = database.table(MEMBERS);
+    this.#traffic = database.table(TRAFFIC);
+  }
+
+  async loadHistory(): Promise<TrafficHistory> {
+    const buckets: [string, Bucket][] = [];
+    for await (const entry of this.#traffic.entries()) buckets.push(entry);
+    return new TrafficHistory(buckets);
+  }
+
+  async *loadMembers(): AsyncIterable<[PopId, SavedMember]> {
+    for await (const [pop, member] of this.#members.entries()) yield [pop as PopId, member];
+  }
+
+  async save(
+    buckets: [string, Bucket][],
+    members: ReadonlyMap<PopId, SavedMember>,
+    removed: PopId[],
+  ): Promise<void> {
+    await this.#traffic.batch(buckets.map(put));
+    await this.#members.batch([
+      ...removed.map((key) => ({ type: 'del' as const, key })),
+      ...[...members].map(put),
+    ]);
+  }
+}
+
+const put = <V>([key, value]: [string, V]): TableWrite<V> => ({ type: 'put', key, value });

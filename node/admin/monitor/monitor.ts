@@ -1,0 +1,108 @@
+import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import type { Supervisor } from '../../../actors/kernel/supervisor.ts';
+import { INTENSITY } from '../../../actors/supervision/intensity.ts';
+import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
+import { COPIES_PROTOCOL } from '../../../protocol/admin/monitoring/messages.ts';
+import { SITES_PROTOCOL, type SitesRequest } from '../../../protocol/admin/monitoring/site-messages.ts';
+import type { Key16, PopId } from '../../../protocol/core/ids.ts';
+import type { PopEvent } from '../../../protocol/core/ports/events.ts';
+import type { History } from '../rpc/methods/history.ts';
+import type { Overview } from '../rpc/methods/overview.ts';
+import type { SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
+import type { Spread } from '../rpc/methods/spread.ts';
+import type { CheckResults } from '../rpc/results/checks.ts';
+import type { Reported } from '../rpc/results/clients.ts';
+import { clusterChecks, ownChecks } from './checks.ts';
+import type { Parts } from './parts.ts';
+import { type Message, Recorder, type RecorderMessage, type Survey } from './recorder.ts';
+import { CopyLog } from './replication-log.ts';
+import { SiteReporter } from './site-reporter.ts';
+
+/** Longest wait for the recorder, which may still be loading its history, and for its last write, real ms. */
+const LOAD_MS = 60_000;
+const STOP_MS = 5_000;
+
+/**
+ * Shows the state of the cluster to operators. Its actor has a supervisor outside the tree of the PoP, because its
+ * failures must restart nothing else.
+ */
+export class Monitor {
+  readonly #parts: Parts;
+  readonly #copies: CopyLog;
+  readonly #sites: SiteReporter;
+  readonly #actor: ActorRef<RecorderMessage>;
+  readonly #supervisor: Supervisor;
+  readonly #started: Promise<void>;
+  readonly #unsubscribe: () => void;
+  /** The running behavior, only to be read. */
+  #recorder: Pick<Recorder, 'since' | 'peerProblems'> | undefined;
+
+  constructor(parts: Parts) {
+    const { actors, events, streams, log } = parts;
+    const { system } = actors;
+    this.#parts = parts;
+    this.#copies = new CopyLog(parts);
+    this.#unsubscribe = events.subscribe((event) => this.#copies.record(event as PopEvent));
+    streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
+    this.#sites = new SiteReporter(parts);
+    streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
+    streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
+    this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
+    system.run<RecorderMessage, Message>(this.#actor, (context) => {
+      const recorder = new Recorder(parts, this.#copies, this.#sites, context);
+      this.#recorder = recorder;
+      return recorder;
+    });
+    this.#supervisor = system.group('monitoring', 'one-for-one', INTENSITY, [this.#actor]);
+    // A stopped actor refuses its messages, which would otherwise wait forever.
+    this.#supervisor.onFailure = () => void this.#supervisor.stop(STOP_MS);
+    this.#started = this.#supervisor.start().catch((error) => log.error('monitoring failed', { error }));
+  }
+
+  /** Returns when a PoP was first seen, was lost or came back, Unix ms. */
+  since(pop: PopId): number | undefined {
+    return this.#recorder?.since(pop);
+  }
+
+  /** Returns the problems in the current reports of the other PoPs. Waits for nothing. */
+  peerProblems(): Reported[] {
+    return this.#recorder?.peerProblems() ?? [];
+  }
+
+  async sites(query: SitesQuery): Promise<SitesResult> {
+    const { sitesOf } = await import('./sites.ts');
+    const own = (request: SitesRequest) => this.#sites.report(request);
+    return sitesOf(this.#parts, (await this.#survey()).pops, own, query);
+  }
+
+  checks(site?: string): Promise<CheckResults> {
+    return clusterChecks(this.#parts, site);
+  }
+
+  history(pop: string | undefined, spanMs: number): Promise<History> {
+    return this.#actor.ask((reply) => ({ type: 'history', pop, spanMs, reply }), LOAD_MS);
+  }
+
+  async overview(): Promise<Overview> {
+    const { overviewOf } = await import('./overview.ts');
+    const { pops, requests } = await this.#survey();
+    return overviewOf(this.#parts, pops, requests);
+  }
+
+  async spread(resource: string | undefined): Promise<Spread[]> {
+    const { spreadOf } = await import('./spread.ts');
+    return spreadOf(this.#parts, (await this.#survey()).pops, this.#describe, resource);
+  }
+
+  async close(): Promise<void> {
+    this.#unsubscribe();
+    await this.#started;
+    await this.#supervisor.stop(STOP_MS);
+  }
+
+  readonly #describe = (keys: Key16[]) => Promise.all(keys.map((key16) => this.#copies.describe(key16)));
+
+  #survey(): Promise<Survey> {
+    return this.#actor.ask((reply) => ({ type: 'survey', reply }), LOAD_MS);
+  }
+}

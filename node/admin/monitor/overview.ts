@@ -1,0 +1,107 @@
+import type { ForecasterStatus } from '../../../actors/demand/forecaster.ts';
+import { type PopReport, ROWS_MAX } from '../../../protocol/admin/monitoring/messages.ts';
+import type { Announcement } from '../../../protocol/demand/announcement.ts';
+import { counted } from '../../platform/terminal.ts';
+import { VERSION } from '../../platform/version.ts';
+import { fileName } from '../../platform/wording.ts';
+import { ASK_MS } from '../rpc/methods/method.ts';
+import type { Overview, PopRow } from '../rpc/methods/overview.ts';
+import { keysOf, popName } from '../rpc/results/names.ts';
+import { forecastErrors } from './forecast-errors.ts';
+import type { Parts } from './parts.ts';
+import type { PopState } from './pops.ts';
+import { clusterProblems, headlineOf } from './problems.ts';
+import { announcements, keyOf } from './resources.ts';
+
+/** Builds the result of the RPC method `overview`. `recentOf` returns the recent request rates of a PoP. */
+export async function overviewOf(
+  parts: Parts,
+  pops: readonly PopState[],
+  recentOf: (name: string) => PopRow['recent'],
+): Promise<Overview> {
+  const { actors, clock, demand, identity, operator } = parts;
+  const [{ forecastAccuracy }, announced] = await Promise.all([
+    actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+    announcements(parts),
+  ]);
+  const now = Math.floor(clock.now());
+  const { regions, horizonMs, epochMs } = operator.charters.current();
+  const problems = clusterProblems(pops, identity.name, now);
+  const reports = pops.flatMap(({ report }) => report ?? []);
+  const describe = (list: Announcement[]) =>
+    list.slice(0, ROWS_MAX).map((one) => announcedEvent(parts, one, pops.length));
+  return {
+    name: identity.name,
+    version: VERSION,
+    regions: [...regions],
+    now,
+    demandNow: Math.floor(demand.at(now)),
+    demandSpeed: demand.speed,
+    headline: headlineOf(pops, problems, now),
+    problems,
+    pops: pops.map(({ name, region, state, since, certificateExpires, fallback, report }) => ({
+      name,
+      region,
+      state,
+      since,
+      certificateExpires,
+      fallback,
+      recent: recentOf(name),
+      report: report ? reportRow(parts, report) : null,
+    })),
+    upcoming: [...describe(announced.filter(({ at }) => at > now)), ...reportedEvents(reports, now)]
+      .sort((a, b) => a.at - b.at)
+      .slice(0, ROWS_MAX),
+    begun: describe(announced.filter(({ at }) => at <= now)),
+    unusedShare: unusedShare(reports),
+    forecasts: forecastErrors(forecastAccuracy, horizonMs, epochMs * demand.speed),
+  };
+}
+
+function reportRow(parts: Parts, report: PopReport): PopRow['report'] {
+  const { version, startedAt, load, diskBytes, diskBudget, freeBytes, nearestMs, rates } = report;
+  const perRequest = (sum: number) => (Number.isFinite(sum / rates.requests) ? sum / rates.requests : null);
+  return {
+    version,
+    startedAt,
+    load,
+    diskBytes,
+    diskBudget,
+    freeBytes,
+    nearestMs,
+    requestsPerSecond: rates.requests,
+    dnsPerSecond: rates.dnsQueries,
+    waitMs: perRequest(rates.waitMs),
+    hitRatio: perRequest(rates.hits),
+    transfers: report.transfers.map((transfer) => ({
+      ...transfer,
+      ...keysOf(parts, transfer.key16),
+      sources: transfer.sources.map((pop) => popName(parts, pop)),
+    })),
+  };
+}
+
+function announcedEvent(parts: Parts, { key16, at, expect }: Announcement, pops: number) {
+  const { replicas } = parts.store;
+  const holders =
+    replicas.holders(key16, parts.peers.connected()).length + Number(replicas.catalogue.has(key16));
+  return {
+    at,
+    what: `Demand for ${fileName(keyOf(parts, key16))} begins`,
+    detail: `${counted(expect, 'request')} announced. Stored at ${holders} of ${counted(pops, 'PoP')}.`,
+  };
+}
+
+/** PoPs often share a TLS certificate, so only the earliest of equal events is kept. */
+function reportedEvents(reports: readonly PopReport[], now: number): Overview['upcoming'] {
+  const latestFirst = reports
+    .flatMap(({ upcoming }) => upcoming.filter(({ at }) => at > now))
+    .sort((a, b) => b.at - a.at);
+  return [...new Map(latestFirst.map((event) => [event.what, event])).values()];
+}
+
+function unusedShare(reports: readonly PopReport[]): number | null {
+  const copied = reports.reduce((sum, { copiedBytes }) => sum + copiedBytes, 0);
+  const used = reports.reduce((sum, { usedBytes }) => sum + usedBytes, 0);
+  return copied > 0 ? Math.max(0, 1 - used / copied) : null;
+}

@@ -1,0 +1,169 @@
+import { PROBLEMS } from '../../../protocol/core/problems.ts';
+import { CANNOT_FOLLOW } from '../../p2p/network/incompatibility.ts';
+import { counted, decimal, span } from '../../platform/terminal.ts';
+import { listed } from '../../platform/wording.ts';
+import type { Overview, Problem } from '../rpc/methods/overview.ts';
+import { type FailingSite, failingSitesOf, failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
+import type { PopState } from './pops.ts';
+
+const MINUTE_MS = 60_000;
+
+/** Returns one row per cause, the most serious first. `self` is the name of this PoP. */
+export function clusterProblems(pops: readonly PopState[], self: string, now: number): Problem[] {
+  const lost = pops.filter(({ state }) => state === 'lost');
+  const running = pops.filter(({ isUp }) => isUp);
+  const reported = running.flatMap(
+    ({ name, report }) => report?.problems.map((one) => ({ ...one, name })) ?? [],
+  );
+  const incompatible = running.filter(({ incompatibility }) => incompatibility !== undefined);
+  const causes = reported.filter(
+    ({ code, subject }) =>
+      code !== 'SITE_FAILING' &&
+      !(PROBLEMS[code].followsLoss && lost.length > 0) &&
+      !(code === 'PEER_LEFT_BEHIND' && incompatible.some(({ name }) => name === subject)),
+  );
+  const awaited = new Set(running.flatMap(({ report }) => report?.awaited ?? []));
+  const quorum = reported.some(({ code }) => code === 'NO_QUORUM')
+    ? ['Too few PoPs are left to agree on forecasts.']
+    : [];
+  const losses = lost.map((pop) =>
+    loss(pop, awaited.has(pop.id) ? ['Purges wait for it.', ...quorum] : quorum),
+  );
+  return [
+    ...failingSites(pops, now).map((failing) => failure(failing, pops.length)),
+    ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
+    ...incompatible.map(leftBehind),
+    // A row has one sentence, so PoPs share it only if all details are equal.
+    ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): Problem => {
+      const { what, since, effect, remedy } = group.reduce((a, b) => (b.since < a.since ? b : a));
+      const names = group.map(({ name }) => name);
+      return { severity: 'warning', pops: names, what: `${listed(names)}: ${what}`, since, effect, remedy };
+    }),
+    ...pops.filter(({ isIndirect }) => isIndirect).map((pop) => brokenLink(pop, self)),
+    ...pops.filter(({ state }) => state === 'drained').map((pop) => maintenance(pop, now)),
+  ];
+}
+
+const failingSites = (pops: readonly PopState[], now: number): FailingSite[] =>
+  failingSitesOf(
+    pops.flatMap(({ name, isUp, report }) => (isUp && report ? [{ name, problems: report.problems }] : [])),
+    now,
+  );
+
+const failure = ({ site, what, remedy, since, pops }: FailingSite, all: number): Problem => ({
+  severity: 'failing',
+  ...(site !== '' && { site }),
+  pops,
+  what,
+  since,
+  effect: `Clients get errors at ${pops.length === all && all > 2 ? `all ${all} PoPs` : listed(pops)}.`,
+  remedy,
+});
+
+/** If all other PoPs seem lost, the fault is more likely here. */
+const isIsolated = (pops: readonly PopState[]): boolean =>
+  pops.filter(({ isUp }) => isUp).length === 1 && pops.filter(({ state }) => state === 'lost').length > 1;
+
+const isolation = (lost: readonly PopState[], self: string, consequences: readonly string[]): Problem => ({
+  severity: 'lost',
+  pops: [self, ...lost.map(({ name }) => name)],
+  what: `${self} reaches no other PoP`,
+  since: Math.max(...lost.map(({ since }) => since)),
+  effect: ['It receives no purges and no copies.', ...consequences].join(' '),
+  remedy: `Check the network and the clock of ${self}. Another PoP can show whether the rest of the cluster is well.`,
+});
+
+function loss({ name, region, since, fallback }: PopState, consequences: readonly string[]): Problem {
+  const delay = fallback?.extraMs ? ` and wait ${fallback.extraMs} ms longer` : '';
+  const detour = fallback
+    ? `Clients in ${region} go to ${fallback.name}${delay}.`
+    : 'No other PoP is in service.';
+  return {
+    severity: 'lost',
+    pops: [name],
+    what: `${name} does not respond`,
+    since,
+    effect: [detour, ...consequences].join(' '),
+    remedy: `Check the machine, its network and its clock. When ${name} is back, it catches up by itself.`,
+  };
+}
+
+const leftBehind = ({ name, since, incompatibility }: PopState): Problem => ({
+  severity: 'warning',
+  pops: [name],
+  what: `${name} ${CANNOT_FOLLOW}`,
+  since,
+  effect: `DNS leaves it out, because ${incompatibility}. Clients that reach it otherwise may get outdated responses.`,
+  remedy: 'Upgrade the older PoP, or stop it.',
+});
+
+const brokenLink = ({ name, since }: PopState, self: string): Problem => ({
+  severity: 'warning',
+  pops: [name],
+  what: `${self} has no connection to ${name}`,
+  since,
+  effect: `Other PoPs reach ${name}, but these two exchange no copies.`,
+  remedy: 'Check the firewall and the route between them.',
+});
+
+function maintenance({ name, since, drain, isUp, report }: PopState, now: number): Problem {
+  const reason = drain?.reason ? `Reason: “${drain.reason}”. ` : '';
+  const rate = report?.rates.requests;
+  const left = rate ? `${decimal(rate)} requests per second are left.` : 'It reports no requests.';
+  return {
+    severity: 'planned',
+    pops: [name],
+    what: `${name} is drained`,
+    since,
+    effect: reason + (isUp ? left : 'It does not respond.'),
+    remedy: drain?.until
+      ? `Nothing to do. The drain ends in ${span(MINUTE_MS * Math.ceil((drain.until - now) / MINUTE_MS))}.`
+      : 'Undrain it when the work is done.',
+  };
+}
+
+/** Answers in a few short sentences whether clients are served, and whether everything else is all right. */
+export function headlineOf(
+  pops: readonly PopState[],
+  problems: readonly Problem[],
+  now: number,
+): Overview['headline'] {
+  const [first] = problems;
+  const before = lastEvent(pops, now);
+  const failing = failureLines(failingSites(pops, now), pops.length > 1, now);
+  if (failing) return { ...failing, before };
+  if (!first) {
+    const well = pops.length > 1 ? `All ${pops.length} PoPs are well.` : `${pops[0]?.name} is well.`;
+    return { problem: '', effect: `${NO_SITE_FAILS} ${well}`, before };
+  }
+  if (first.severity === 'warning' || isIsolated(pops)) {
+    const more = problems.length > 1 ? ` See also ${counted(problems.length - 1, 'more row')} below.` : '';
+    // These leave open what clients get.
+    const isOpen = pops.some(({ report }) =>
+      report?.problems.some(({ code }) => code === 'NO_SITE' || code === 'ORIGIN_DOWN'),
+    );
+    const effect = `${isOpen || isIsolated(pops) ? '' : NO_SITE_FAILS}${more}`.trim();
+    // The TLS handshake between PoPs fails if their clocks differ by more than an hour.
+    const clock =
+      isIsolated(pops) &&
+      pops.find(({ isUp }) => isUp)?.report?.problems.find(({ code }) => code === 'CLOCK_WRONG');
+    return { problem: `${first.what}${clock ? `, and ${clock.what}` : ''}.`, effect, before };
+  }
+  const state = first.severity === 'lost' ? 'lost' : 'drained';
+  const absent = pops.filter((pop) => pop.state === state);
+  const next = absent.flatMap(({ fallback }) => fallback?.name ?? []);
+  const [is, its] = absent.length === 1 ? ['is', 'Its'] : ['are', 'Their'];
+  return {
+    problem: `${listed(absent.map(({ name }) => name))} ${is} ${state}.`,
+    effect: next.length > 0 ? `${its} clients now reach ${listed(next)}.` : 'No other PoP is in service.',
+    before,
+  };
+}
+
+function lastEvent(pops: readonly PopState[], now: number): string {
+  const [last] = pops
+    .flatMap(({ name, lastOutage }) => (lastOutage ? [{ name, ...lastOutage }] : []))
+    .sort((a, b) => b.to - a.to);
+  if (last) return `${span(now - last.to)} ago, ${last.name} came back after ${span(last.to - last.from)}.`;
+  return `Records began ${span(now - Math.min(...pops.map(({ since }) => since)))} ago.`;
+}

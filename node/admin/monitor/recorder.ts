@@ -1,0 +1,205 @@
+import * as v from 'valibot';
+import type { ActorContext, Behavior, Reply } from '../../../actors/kernel/actor.ts';
+import { subscribe } from '../../../actors/kernel/gossip.ts';
+import { begin, type Steps, wait } from '../../../actors/kernel/steps.ts';
+import { popReport, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
+import { TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
+import { FULL_MESH } from '../../../protocol/cluster/membership/topology.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { History } from '../rpc/methods/history.ts';
+import type { Reported } from '../rpc/results/clients.ts';
+import { popName } from '../rpc/results/names.ts';
+import { Archive } from './archive.ts';
+import { Members } from './members.ts';
+import type { Parts } from './parts.ts';
+import { type PopState, popStates } from './pops.ts';
+import type { CopyLog } from './replication-log.ts';
+import { onOwnClock, Reporter } from './reporter.ts';
+import type { SiteReporter } from './site-reporter.ts';
+
+/** Interval between two reports, real ms. It grows with the cluster, so that a PoP receives at most 5 per second. */
+const INTERVAL_MS = 5_000;
+const INTERVAL_PER_POP_MS = 200;
+const FIRST_REPORT_MS = 2_000;
+/** Number of intervals for which a report is current. */
+const PATIENCE = 3;
+const RECENT_MS = 15 * 60_000;
+
+export interface Survey {
+  readonly pops: PopState[];
+  /** The requests of the last `RECENT_MS`. */
+  readonly requests: ReturnType<TrafficHistory['requests']>;
+}
+
+export type RecorderMessage =
+  | { readonly type: 'survey'; readonly reply: Reply<Survey> }
+  | {
+      readonly type: 'history';
+      readonly pop: string | undefined;
+      readonly spanMs: number;
+      readonly reply: Reply<History>;
+    };
+
+/** Public messages, and the private ones that only the actor itself can send. */
+export type Message =
+  | RecorderMessage
+  | { readonly type: 'peer'; readonly pop: PopId; readonly isUp: boolean }
+  | { readonly type: 'round' };
+
+/** Gossips the report of this PoP and records those of all others, so that the history of a lost PoP stays available. */
+export class Recorder implements Behavior<Message> {
+  readonly #parts: Parts;
+  readonly #context: ActorContext<Message>;
+  readonly #archive: Archive;
+  readonly #reporter: Reporter;
+  readonly #copies: CopyLog;
+  readonly #sites: SiteReporter;
+  readonly #members: Members;
+  readonly #removed: PopId[] = [];
+  readonly #loaded: Promise<void>;
+  readonly #unwatch: () => void;
+  #history = new TrafficHistory();
+  #recordedAt: number;
+  #saving: Promise<unknown> | undefined;
+
+  constructor(parts: Parts, copies: CopyLog, sites: SiteReporter, context: ActorContext<Message>) {
+    const { clock, events, gossip, peers, store } = parts;
+    this.#parts = parts;
+    this.#context = context;
+    this.#archive = new Archive(store.database);
+    this.#reporter = new Reporter(parts);
+    this.#copies = copies;
+    this.#sites = sites;
+    this.#members = new Members((pop, member) => {
+      if (member)
+        events.emit('peer', { pop, name: popName(parts, pop), state: member.isUp ? 'back' : 'lost' });
+      else this.#removed.push(pop);
+    });
+    this.#recordedAt = clock.now();
+    subscribe(context, gossip, REPORT_TOPIC, (author, report) => {
+      if (report.at !== undefined) parts.clocks.reported(author, report.at);
+      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now() + this.#patienceMs);
+      return { verdict: 'accept' };
+    });
+    this.#unwatch = peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
+    // The daemon serves clients while the history loads.
+    this.#loaded = begin(context, this.#attempt(this.#load()));
+    context.pipe(this.#loaded, () => context.schedule(FIRST_REPORT_MS, { type: 'round' }));
+  }
+
+  receive(message: Message): void {
+    switch (message.type) {
+      case 'survey':
+        this.#context.pipe(this.#loaded, () => message.reply.ok(this.#survey()));
+        break;
+      case 'history':
+        this.#context.pipe(this.#loaded, () =>
+          message.reply.ok(this.#history.read(message.pop, message.spanMs, this.#recordedAt)),
+        );
+        break;
+      case 'peer':
+        // In a larger cluster, connections also close when PoPs choose other neighbors.
+        if (!message.isUp && this.#members.all.size <= FULL_MESH) this.#members.disconnected(message.pop);
+        this.#updateMembers();
+        break;
+      case 'round':
+        void begin(this.#context, this.#round());
+        break;
+      default:
+        message satisfies never;
+    }
+  }
+
+  async stop(): Promise<void> {
+    await Promise.allSettled([this.#saving]);
+  }
+
+  release(): void {
+    this.#unwatch();
+  }
+
+  /** Returns when a PoP was first seen, was lost or came back, Unix ms. */
+  since(pop: PopId): number | undefined {
+    return this.#members.all.get(pop)?.since;
+  }
+
+  peerProblems(): Reported[] {
+    const { clock, peers } = this.#parts;
+    return [...this.#members.all].flatMap(([pop, { report, currentUntil }]) =>
+      report && pop !== peers.self && clock.now() < currentUntil
+        ? [{ name: popName(this.#parts, pop), problems: report.problems }]
+        : [],
+    );
+  }
+
+  get #intervalMs(): number {
+    return Math.max(INTERVAL_MS, INTERVAL_PER_POP_MS * (this.#parts.network?.known().length ?? 0));
+  }
+
+  get #patienceMs(): number {
+    return PATIENCE * this.#intervalMs;
+  }
+
+  /** A failed step only leaves a gap in the record. */
+  *#attempt(steps: Steps): Steps {
+    try {
+      yield* steps;
+    } catch (error) {
+      this.#context.metrics.count('errors_total', { code: codeOf(error) });
+      this.#context.log.debug('monitoring failed', { error });
+    }
+  }
+
+  *#load(): Steps {
+    const upUntil = this.#parts.clock.now() + this.#patienceMs;
+    const stored = this.#archive.loadMembers()[Symbol.asyncIterator]();
+    for (let next = yield* wait(stored.next()); !next.done; next = yield* wait(stored.next()))
+      this.#members.add(...next.value, upUntil);
+    this.#updateMembers();
+    this.#history = yield* wait(this.#archive.loadHistory());
+  }
+
+  #survey(): Survey {
+    this.#updateMembers();
+    return {
+      pops: popStates(this.#parts, this.#members.all),
+      requests: this.#history.requests(RECENT_MS, this.#recordedAt),
+    };
+  }
+
+  #updateMembers(): void {
+    const { census, clock, network, peers } = this.#parts;
+    const known = new Set([peers.self, ...census.others()]);
+    const connected = new Set([...known].filter((pop) => pop === peers.self || network?.isLinked(pop)));
+    this.#members.update(known, connected, Math.floor(clock.now()), this.#patienceMs);
+  }
+
+  *#round(): Steps {
+    this.#updateMembers();
+    yield* this.#attempt(this.#report());
+    yield* this.#attempt(this.#record());
+    this.#context.schedule(this.#intervalMs, { type: 'round' });
+  }
+
+  *#report(): Steps {
+    const { clock, gossip, peers } = this.#parts;
+    const report = yield* wait(this.#reporter.next(this.#copies.bursts()));
+    this.#members.reported(peers.self, report, clock.now() + this.#patienceMs);
+    // Peers would penalize this PoP for a report that they reject, so it is validated first.
+    yield* wait(gossip.publish(REPORT_TOPIC, v.parse(popReport, report)));
+  }
+
+  /** Adds the current rates to the history, and saves it. */
+  *#record(): Steps {
+    this.#sites.record();
+    const now = this.#parts.clock.now();
+    const taken = [...this.#members.takeRates(now)];
+    const rates = new Map(taken.map(([pop, figures]) => [popName(this.#parts, pop), figures]));
+    // The clock may have jumped.
+    const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#patienceMs), now, rates);
+    this.#recordedAt = now;
+    this.#saving = this.#archive.save(buckets, this.#members.all, this.#removed.splice(0));
+    yield* wait(this.#saving);
+  }
+}

@@ -1,0 +1,106 @@
+import type { CopierStatus } from '../../../actors/placement/replicator.ts';
+import {
+  AMOUNT_MAX,
+  type CopyReport,
+  type PopReport,
+  ROWS_MAX,
+} from '../../../protocol/admin/monitoring/messages.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
+import type { PopEvent } from '../../../protocol/core/ports/events.ts';
+import { ASK_MS } from '../rpc/methods/method.ts';
+import type { Parts } from './parts.ts';
+
+const COPIES_MAX = 10_000;
+/** Time for which a burst is listed after it was last seen, ms. */
+const BURST_MS = 15 * 60_000;
+
+const FAILURES = { failed: 'copy failed', 'name-unknown': 'URL unknown', 'not-storable': 'not storable' };
+
+type Needs = Pick<Parts, 'actors' | 'clock' | 'puller' | 'store'>;
+
+/** Remembers recent bursts and copies at this PoP, and describes the state of a resource here. */
+export class CopyLog {
+  readonly #parts: Needs;
+  readonly #copies = new BoundedMap<Key16, Pick<CopyReport, 'copied' | 'used'>>(COPIES_MAX);
+  readonly #bursts = new BoundedMap<Key16, { first: PopReport['bursts'][number]; lastAt: number }>(ROWS_MAX);
+
+  constructor(parts: Needs) {
+    this.#parts = parts;
+  }
+
+  record({ type, data }: PopEvent): void {
+    const { clock, store } = this.#parts;
+    const at = Math.floor(clock.now());
+    if (type === 'rising' && !isSlice(data.key16)) {
+      const { key16, count } = data;
+      const first = this.bursts().find((burst) => burst.key16 === key16) ?? { key16, at, count };
+      this.#bursts.set(key16, { first, lastAt: at });
+    } else if (type === 'mirror') {
+      // The order is closed already if a client requested the resource while it was arriving.
+      const order = store.replicas.explainWorth(data.key16)?.copy;
+      const copied = order ? { at, kind: order.kind, chance: order.chance } : null;
+      this.#copies.set(data.key16, { copied, used: null });
+    } else if (type === 'mirror-used') {
+      const copy = this.#copies.get(data.key16);
+      if (copy) copy.used ??= { at, waitMs: data.waitMs, missMs: data.missMs };
+    }
+  }
+
+  bursts(): PopReport['bursts'] {
+    const oldest = this.#parts.clock.now() - BURST_MS;
+    return [...this.#bursts.values()].filter(({ lastAt }) => lastAt > oldest).map(({ first }) => first);
+  }
+
+  async describe(key16: Key16): Promise<CopyReport> {
+    const { replicas } = this.#parts.store;
+    const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
+    const { copied = null, used = null } = this.#copies.get(key16) ?? {};
+    const isUnused = this.#parts.store.worth.isUnusedCopy(key16);
+    const isAhead = isUnused || (used !== null && stored.some(({ source }) => source !== 'client'));
+    const worth = replicas.explainWorth(key16);
+    return {
+      ...(stored.length > 0 ? { state: isAhead ? 'ahead' : 'held', detail: '' } : await this.#absence(key16)),
+      responses: stored.length,
+      size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
+      copied,
+      used,
+      worth: worth
+        ? {
+            requestsPerHour: worth.requestsPerHour,
+            savedMs: worth.savedMs,
+            value: perMiBHour(worth.worth),
+            lastEvicted: worth.lastEvicted === undefined ? null : perMiBHour(worth.lastEvicted),
+          }
+        : null,
+    };
+  }
+
+  async #absence(key16: Key16): Promise<Pick<CopyReport, 'state' | 'detail'>> {
+    const { actors, puller, store } = this.#parts;
+    const transfer = puller.progress().find((one) => one.key16 === key16);
+    if (transfer)
+      return {
+        state: 'pulling',
+        detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % copied`,
+      };
+    if (store.worth.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
+    const { result } = await actors.copier.ask<CopierStatus>(
+      (reply) => ({ type: 'status', key16, reply }),
+      ASK_MS,
+    );
+    if (result === 'mirrored') return { state: 'unneeded', detail: 'evicted or purged' };
+    if (result && result !== 'left-to-client') return { state: 'missing', detail: FAILURES[result] };
+    const { refusal, chance = 0 } = store.replicas.explainWorth(key16)?.copy ?? {};
+    if (refusal === 'too-large') return { state: 'missing', detail: 'no room' };
+    if (refusal === 'not-worth-its-bytes') return { state: 'unneeded', detail: 'saves too little' };
+    const isUnlikely = refusal === 'unlikely' && chance >= 0.01;
+    return {
+      state: 'unneeded',
+      detail: isUnlikely ? `chance only ${Math.round(100 * chance)} %` : 'not needed yet',
+    };
+  }
+}
+
+/** Converts ms per byte and second. */
+const perMiBHour = (worth: number): number => Math.min(AMOUNT_MAX, worth * 3_600 * 2 ** 20 || 0);

@@ -1,0 +1,78 @@
+import { AMOUNT_MAX, SENTENCE_MAX } from '../../../protocol/admin/monitoring/messages.ts';
+import {
+  emptyTally,
+  TALLIED,
+  type Tally,
+  talliesBetween,
+} from '../../../protocol/admin/monitoring/response-counts.ts';
+import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
+import {
+  SITE_ROWS_MAX,
+  type SitesReport,
+  type SitesRequest,
+} from '../../../protocol/admin/monitoring/site-messages.ts';
+import { mainOriginsOf } from '../../../protocol/sites/origins.ts';
+import type { Parts } from './parts.ts';
+import { describeFailure } from './site-failures.ts';
+
+type Needs = Pick<Parts, 'clock' | 'edge' | 'failures' | 'operator'>;
+
+const valuesOf = (tally: Tally): number[] => TALLIED.map((name) => Math.min(AMOUNT_MAX, tally[name]));
+
+/** Records the responses of this PoP by site, and describes them to the PoP whose operator asks. */
+export class SiteReporter {
+  readonly #parts: Needs;
+  readonly #history = new SiteHistory();
+  #totals: ReadonlyMap<string, Tally> = new Map();
+  /** Monotonic ms. */
+  #recordedAt: number;
+
+  constructor(parts: Needs) {
+    this.#parts = parts;
+    this.#recordedAt = parts.clock.monotonic();
+  }
+
+  /** Adds the responses since the last call to the history. */
+  record(): void {
+    const { clock, edge } = this.#parts;
+    const elapsedMs = Math.floor(clock.monotonic() - this.#recordedAt);
+    if (elapsedMs === 0) return;
+    const [now, totals] = [Math.floor(clock.now()), edge.responses.read()];
+    this.#history.add(now - elapsedMs, now, talliesBetween(this.#totals, totals));
+    this.#recordedAt += elapsedMs;
+    this.#totals = totals;
+  }
+
+  report({ site: wanted, spanMs }: SitesRequest): SitesReport {
+    const { clock, edge, failures, operator } = this.#parts;
+    this.record();
+    const now = clock.now();
+    const { origin } = edge.core.context.deps;
+    const failing = new Map(failures.list().map((failure) => [failure.site, failure]));
+    const sites = new Map<string, ReturnType<typeof mainOriginsOf>>(
+      operator.charters.current().sites.map((site) => [site.id, mainOriginsOf(site)]),
+    );
+    const ratesOf = this.#history.rates(now);
+    const known = new Set([...failing.keys(), ...[...this.#totals.keys()].reverse()]);
+    const rows = [...known]
+      .filter((site) => wanted === null || site === wanted)
+      .slice(0, SITE_ROWS_MAX)
+      .map((site) => {
+        const [failure, origins] = [failing.get(site), sites.get(site)];
+        return {
+          site,
+          totals: valuesOf(this.#totals.get(site) ?? emptyTally()),
+          rates: valuesOf(ratesOf(site)),
+          isOriginFailing: origins !== undefined && (origin.conditionOf?.(origins) ?? 'well') !== 'well',
+          failure: failure
+            ? {
+                what: describeFailure(failure).slice(0, SENTENCE_MAX),
+                ageMs: Math.round(clock.monotonic() - failure.since),
+              }
+            : null,
+        };
+      });
+    const steps = this.#history.read(wanted ?? undefined, spanMs, now);
+    return { rows, steps: steps.map((step) => step && valuesOf(step)) };
+  }
+}

@@ -1,0 +1,107 @@
+import { NO_SITE, sumOf, type Tally, tallyOf } from '../../../protocol/admin/monitoring/response-counts.ts';
+import { stepsFor } from '../../../protocol/admin/monitoring/site-history.ts';
+import {
+  SITES_PROTOCOL,
+  type SitesReport,
+  type SitesRequest,
+} from '../../../protocol/admin/monitoring/site-messages.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import type { SiteRow, SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
+import type { Parts } from './parts.ts';
+import type { PopState } from './pops.ts';
+
+const DEADLINE_MS = 3_000;
+/** Fewest steps in a history, so that the chart of a new PoP has an axis. */
+const STEPS_MIN = 6;
+
+type Needs = Pick<Parts, 'clock' | 'failures' | 'operator' | 'peers' | 'streams'>;
+type PopRow = SitesReport['rows'][number] & { readonly pop: string };
+
+const asTally = (values: readonly number[]): Tally => tallyOf((_, index) => values[index] ?? 0);
+
+/** Builds the result of the RPC method `sites`. `own` returns the report of this PoP. */
+export async function sitesOf(
+  parts: Needs,
+  pops: readonly Pick<PopState, 'id' | 'name'>[],
+  own: (request: SitesRequest) => SitesReport,
+  { site: wanted, match = '', limit, spanMs }: SitesQuery,
+): Promise<SitesResult> {
+  const { clock, failures, operator, peers, streams } = parts;
+  const connected = new Set(peers.connected());
+  const ask = (id: PopState['id'], request: SitesRequest) => {
+    if (id === peers.self) return own(request);
+    if (!connected.has(id) || !streams.speaks(id, SITES_PROTOCOL)) return undefined;
+    return streams.call(id, SITES_PROTOCOL, request, { deadlineMs: DEADLINE_MS }).catch(() => undefined);
+  };
+  const reports = await Promise.all(pops.map(({ id }) => ask(id, { site: wanted ?? null, spanMs })));
+  const now = Math.floor(clock.now());
+  const bySite = Map.groupBy(
+    pops.flatMap(({ name }, index) => reports[index]?.rows.map((row) => ({ ...row, pop: name })) ?? []),
+    ({ site }) => site,
+  );
+  const hosts = new Map<string, readonly string[]>(
+    operator.charters.current().sites.map((site) => [site.id, site.hosts]),
+  );
+  const ids = [...new Set([...hosts.keys(), ...bySite.keys()])].filter((id) => id !== NO_SITE);
+  if (wanted !== undefined && !ids.includes(wanted))
+    throw new PresageError('RPC_PARAMS', `site: no site is called ${wanted}; \`presage sites\` lists them`);
+  const isMatch = (id: string) =>
+    id === (wanted ?? id) &&
+    [id, ...(hosts.get(id) ?? [])].some((name) => name.includes(match.toLowerCase()));
+  const rows = ids.filter(isMatch).map((site): SiteRow => {
+    const change = failures.changes.lastOf(site);
+    return {
+      site,
+      hosts: [...(hosts.get(site) ?? [])],
+      ...merged(bySite.get(site) ?? [], now),
+      change: change ? { name: change.name, at: failures.unixTime(change.at) } : null,
+    };
+  });
+  const history = historyOf(reports, spanMs, now);
+  return {
+    sites: rows.sort(byUrgency).slice(0, limit),
+    total: rows.length,
+    failing: rows.filter(({ failure }) => failure).length,
+    unknownHosts: merged(bySite.get(NO_SITE) ?? [], now).totals.requests,
+    unreachable: pops.filter((_, index) => !reports[index]).map(({ name }) => name),
+    history,
+    changes: failures.changes.all
+      .filter(({ sites }) => wanted === undefined || sites.has(wanted))
+      .map(({ name, at }) => ({ name, at: failures.unixTime(at) })),
+  };
+}
+
+function merged(rows: readonly PopRow[], now: number) {
+  const failures = rows.flatMap(({ pop, failure }) => (failure ? [{ pop, ...failure }] : []));
+  const [oldest] = failures.toSorted((a, b) => b.ageMs - a.ageMs);
+  return {
+    totals: sumOf(rows.map(({ totals }) => asTally(totals))),
+    rates: sumOf(rows.map(({ rates }) => asTally(rates))),
+    originFailsAt: rows.filter(({ isOriginFailing }) => isOriginFailing).map(({ pop }) => pop),
+    failure: oldest
+      ? { what: oldest.what, since: now - oldest.ageMs, pops: failures.map(({ pop }) => pop) }
+      : null,
+  };
+}
+
+const byUrgency = (a: SiteRow, b: SiteRow): number =>
+  Number(b.failure !== null) - Number(a.failure !== null) ||
+  Number(b.originFailsAt.length > 0) - Number(a.originFailsAt.length > 0) ||
+  b.rates.requests - a.rates.requests ||
+  b.totals.requests - a.totals.requests ||
+  (a.site < b.site ? -1 : 1);
+
+/** Sums the steps of all PoPs, and omits the time before the first record. */
+function historyOf(
+  reports: readonly (SitesReport | undefined)[],
+  spanMs: number,
+  now: number,
+): SitesResult['history'] {
+  const { stepMs, length } = stepsFor(spanMs);
+  const all = Array.from({ length }, (_, index) => {
+    const known = reports.map((report) => report?.steps[index]).filter((step) => step != null);
+    return known.length > 0 ? sumOf(known.map(asTally)) : null;
+  });
+  const steps = all.slice(Math.max(0, Math.min(length - STEPS_MIN, all.findIndex(Boolean))));
+  return { start: (Math.floor(now / stepMs) - steps.length + 1) * stepMs, stepMs, steps };
+}

@@ -1,0 +1,48 @@
+import * as v from 'valibot';
+import type { Actors } from '../../../../actors/supervision/actors.ts';
+import type { ClusterDocuments } from '../../../cluster/documents.ts';
+import { instant as formatInstant, printable } from '../../../platform/terminal.ts';
+import { boolean, count, instant, named, text } from '../results/fields.ts';
+import { type Naming, namedResource, regionOf } from '../results/names.ts';
+import { method } from './method.ts';
+
+/** Expected requests by default: enough for a copy at every PoP of a large cluster. */
+const EXPECTED_REQUESTS = 1_000;
+/** Longest wait until the announcement is on disk, real ms. */
+const WRITE_MS = 10_000;
+
+interface Needs extends Pick<Naming, 'names' | 'sites'> {
+  readonly actors: Pick<Actors, 'announcer'>;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
+}
+
+export const announce = method({
+  summary: 'Announce future demand, such as a release',
+  params: v.strictObject({
+    url: text('URL of the resource'),
+    at: instant('When demand starts, demand time'),
+    expect: v.optional(count('Expected requests in the first hour'), EXPECTED_REQUESTS),
+    region: v.optional(text('Only demand from this region')),
+  }),
+  result: v.object({
+    ...named,
+    at: instant('When demand starts, demand time'),
+    stored: boolean('Whether the announcement survives a restart'),
+  }),
+  command: {
+    usage: '<URL>',
+    options: { at: '--at <TIME>', expect: '--expect <N>', region: '--region <REGION>' },
+  },
+
+  async run({ url, at, expect, region: name }, daemon: Needs) {
+    const { key16, key, site } = namedResource(daemon, url);
+    const announcement = { key16, at, expect, region: regionOf(daemon, name) };
+    await daemon.actors.announcer.ask<void>(
+      (reply) => ({ type: 'announce', own: { announcement, name: { key, site } }, reply }),
+      WRITE_MS,
+    );
+    return { key, key16, at, stored: true };
+  },
+
+  print: ({ key, at }) => `${printable(key)}: demand announced for ${formatInstant(at)}`,
+});

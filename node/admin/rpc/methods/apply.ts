@@ -1,0 +1,113 @@
+import * as v from 'valibot';
+import {
+  PREVIEW,
+  TRIAL_MAX_MS,
+  TRIAL_MIN_MS,
+  TRIAL_REPORT,
+} from '../../../../protocol/admin/canary/reports.ts';
+import { RUN_ID } from '../../../../protocol/admin/operator/change-calls.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Trials } from '../../canary/canary.ts';
+import type { SiteFile } from '../../canary/site-file.ts';
+import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
+import { method } from './method.ts';
+
+/** The steps of `presage apply` on a standalone PoP. A cluster takes them over the operator's connection. */
+
+interface Needs {
+  readonly trials: Trials;
+  /** Undefined in a cluster. */
+  readonly siteFile: SiteFile | undefined;
+}
+
+function fileOf({ siteFile }: Needs): SiteFile {
+  if (siteFile) return siteFile;
+  const remedy = "Run `presage apply` with the cluster's charter in TOML.";
+  throw new PresageError('RPC_PARAMS', 'the PoP takes its sites from a charter', { remedy });
+}
+
+const run = v.pipe(RUN_ID, v.description('Random id of this change, 16 hex digits'));
+const content = v.pipe(v.looseObject({}), v.description('The new configuration file, as JSON'));
+const done = v.object({ run: text('The id in the call') });
+
+const request = v.object({
+  method: text('Method'),
+  host: text('Host name'),
+  target: text('Path and query'),
+  secure: boolean('Whether it used TLS'),
+  address: text('Address of the client'),
+  raw: list(text('Name or value'), 'Header lines'),
+  status: count('Status of its response; 0 if unknown'),
+  isCacheable: boolean('Whether other clients can use that response'),
+  weight: count('Number of requests for which it stands'),
+});
+
+export const applyPlan = method({
+  summary: 'Compare a configuration with the one in effect',
+  params: v.strictObject({
+    content,
+    requests: v.optional(list(request, "Requests to predict the effect on, instead of the PoP's sample")),
+  }),
+  result: v.object({
+    file: text("The daemon's configuration file"),
+    differences: list(
+      v.object({
+        where: text('Site and rule; empty for other keys'),
+        key: text('Key; empty if the whole site or rule is new or removed'),
+        from: nullable(text('Value in effect')),
+        to: nullable(text('New value')),
+      }),
+      'What differs',
+    ),
+    effect: v.pipe(PREVIEW.entries.effect, v.description('What would change for the requests')),
+    risks: list(text('Reason'), 'Why `presage apply` needs --force'),
+    warnings: list(text('Warning'), 'What may be a mistake'),
+    changesSites: boolean('Whether there is something to try'),
+  }),
+  run: (params, daemon: Needs) => fileOf(daemon).plan(params.content, params.requests),
+});
+
+export const applyHold = method({
+  summary: 'Reserve the PoP for one change, for ten seconds',
+  params: v.strictObject({ run }),
+  result: v.object({ trial: nullable(v.pipe(TRIAL_REPORT, v.description('The trial of this change'))) }),
+  run(params, daemon: Needs) {
+    fileOf(daemon);
+    return { trial: daemon.trials.hold(params.run) };
+  },
+});
+
+export const applyTry = method({
+  summary: 'Serve the sites of a configuration while the hold lasts',
+  params: v.strictObject({
+    run,
+    content,
+    durationMs: integer(TRIAL_MIN_MS, TRIAL_MAX_MS, 'Time after which the trial has passed, ms'),
+  }),
+  result: done,
+  async run(params, daemon: Needs) {
+    await fileOf(daemon).try(params.run, params.content, params.durationMs);
+    return { run: params.run };
+  },
+});
+
+export const applyConfirm = method({
+  summary: 'Load the configuration file, as SIGHUP does',
+  params: v.strictObject({ run, content }),
+  result: done,
+  async run(params, daemon: Needs & { reload(): void }) {
+    await fileOf(daemon).confirm(params.run, params.content);
+    daemon.reload();
+    return { run: params.run };
+  },
+});
+
+export const applyRelease = method({
+  summary: 'End a hold, and a trial that was not confirmed',
+  params: v.strictObject({ run }),
+  result: done,
+  run(params, { trials }: Needs) {
+    trials.release(params.run);
+    return { run: params.run };
+  },
+});

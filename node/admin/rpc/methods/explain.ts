@@ -1,0 +1,403 @@
+import * as v from 'valibot';
+import type { ForecastExplanation, PlanState } from '../../../../actors/demand/forecaster.ts';
+import type { CopierStatus } from '../../../../actors/placement/replicator.ts';
+import type { Actors } from '../../../../actors/supervision/actors.ts';
+import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
+import { isKey16, type PopId } from '../../../../protocol/core/ids.ts';
+import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';
+import type { CopyKind } from '../../../../protocol/placement/copies.ts';
+import type { NewFileExplanation } from '../../../../protocol/placement/families.ts';
+import type { WorthExplanation } from '../../../../protocol/placement/replica-utility.ts';
+import type { CopyRefusal } from '../../../../protocol/placement/utility.ts';
+import type { HeldReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
+import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
+import type { Identity } from '../../../cluster/identity.ts';
+import type { Cacheability } from '../../../http/fills/cacheability.ts';
+import type { ReleaseCommands } from '../../../http/preload/commands.ts';
+import { unkeyedIn } from '../../../http/semantics/unkeyed.ts';
+import {
+  counted,
+  decimal,
+  fields,
+  bytes as formatBytes,
+  instant as formatInstant,
+  printable,
+} from '../../../platform/terminal.ts';
+import type { Store } from '../../../storage/storage.ts';
+import { boolean, choice, instant, list, named, nullable, resource, text } from '../results/fields.ts';
+import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
+import { newFileStory } from '../results/new-files.ts';
+import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
+import {
+  type DescribedRequest,
+  explainRules,
+  REQUEST_OPTIONS,
+  REQUEST_PARAMS,
+  type RulesFinding,
+} from '../results/rules.ts';
+import { ASK_MS, method } from './method.ts';
+
+/** Forecasts and weights are integers, thousandths. */
+const MILLI = 1_000;
+
+const step = v.object({
+  step: choice(
+    ['rules', 'demand', 'proposals', 'decision', 'plan', 'transfer', 'purge', 'serving', 'accuracy'],
+    'Stage of the epoch',
+  ),
+  verdict: text('Outcome of the stage, in a sentence'),
+  code: nullable(text('Coded reason')),
+  at: nullable(instant('When it happened')),
+  facts: v.pipe(
+    v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))),
+    v.description('Figures of the stage'),
+  ),
+});
+type Step = v.InferOutput<typeof step>;
+
+interface State {
+  readonly isHeld: boolean;
+  /** Whether this PoP is in no cluster. */
+  readonly isAlone: boolean;
+}
+
+interface Needs extends Naming {
+  readonly store: Pick<Store, 'replicas' | 'worth'>;
+  readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
+  readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
+  readonly releases: Pick<ReleaseCommands, 'keeping'>;
+  readonly identity: Identity;
+  readonly demand: DemandClock;
+}
+
+export const explain = method({
+  summary: 'Explain why a resource is or is not stored here',
+  params: v.strictObject({ resource, ...REQUEST_PARAMS }),
+  result: v.object({
+    ...named,
+    here: boolean('Whether this PoP stores the resource'),
+    answer: text('Reason, in a sentence'),
+    steps: list(step, 'Stages in the order of an epoch'),
+  }),
+  command: {
+    usage: '<RESOURCE>',
+    options: REQUEST_OPTIONS,
+    verbose: 'Also show the figures of each step, and what each PoP expects',
+  },
+
+  async run({ resource: wanted, ...request }, daemon: Needs) {
+    const { store, names, actors, identity } = daemon;
+    const { key16, key, site } = resourceOf(daemon, wanted);
+    if (key !== undefined && site !== undefined) names.learn(key16, { key, site });
+    const [explanation, { result }] = await Promise.all([
+      actors.forecaster.ask<ForecastExplanation>((reply) => ({ type: 'explain', key16, reply }), ASK_MS),
+      actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
+    ]);
+    const nameOf = (pop: PopId) => popName(daemon, pop);
+    const replicas = await store.replicas.load(key16);
+    const [held] = replicas;
+    const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
+    const [release] = keeping.sort((a, b) => b.until - a.until);
+    const standing = held ? store.replicas.validity(held) : 'gone';
+    const newFile = store.worth.families.explain(key16);
+    const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
+    const uncacheable = daemon.edge.fills.cacheability.whyUncacheable(key16);
+    const state = { isHeld: held !== undefined, isAlone: !identity.membership };
+    // What cannot be stored has no worth, and is never copied.
+    const worth = held || !(uncacheable || rules?.action) ? store.replicas.explainWorth(key16) : undefined;
+    return {
+      ...keysOf(daemon, key16),
+      here: standing !== 'gone',
+      answer:
+        release && standing !== 'gone'
+          ? `the release ${release.id} keeps it until ${formatInstant(release.until)}`
+          : reasonOf({
+              ...explanation,
+              source: standing === 'gone' ? undefined : held?.source,
+              result,
+              index: newFile?.rates && newFile.index,
+              action: rules?.action,
+              uncacheable,
+              isAlone: state.isAlone,
+              unkeyed: [...new Set(replicas.flatMap(({ headers }) => unkeyedIn(headers)))],
+              hasQuery: keysOf(daemon, key16).key.includes('?'),
+            }),
+      steps: [
+        ...(rules ? [rulesStep(rules)] : []),
+        demandStep(explanation.demand, nameOf),
+        ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
+        ...forecastSteps(explanation.forecasts),
+        ...decisionSteps(explanation, state, nameOf),
+        ...targetSteps(explanation.targets, identity.self, nameOf),
+        ...worthSteps(worth, state),
+        ...transferSteps(result),
+        ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
+      ],
+    };
+  },
+
+  print({ key, key16, here, answer, steps }, isVerbose = false) {
+    const head = fields([
+      ['reason', answer],
+      ['resource', key],
+      ['here', here],
+      ...(isVerbose ? [['key16', key16] as const] : []),
+    ]);
+    // The decision sums up what each PoP expects.
+    const shown = steps.filter(({ facts }) => isVerbose || !('weight' in facts));
+    return `${head}\n\n${shown.map((one) => formatStep(one, isVerbose)).join('\n')}`;
+  },
+});
+
+function formatStep({ step: stage, verdict, code, at, facts }: Step, isVerbose: boolean): string {
+  const when = at === null || !isVerbose ? '' : `, ${formatInstant(at)}`;
+  // The facts of the rules are the settings that apply.
+  const figures = Object.entries(isVerbose || stage === 'rules' ? facts : {}).map(
+    ([name, value]) => `    ${name}: ${typeof value === 'number' ? decimal(value) : (value ?? '-')}`,
+  );
+  const title = stage === 'proposals' ? 'forecast' : stage;
+  const head = `${title}${when}: ${verdict}${code === null ? '' : ` [${code}]`}`;
+  return [head, ...figures].map(printable).join('\n');
+}
+
+/** Returns undefined if the URL is unknown, or if its site has no rules. */
+function rulesFor(
+  { sites }: Naming,
+  url: string | undefined,
+  request: DescribedRequest,
+): RulesFinding | undefined {
+  if (url === undefined) return undefined;
+  const { host, target } = splitUrl(url);
+  const site = sites.ofHost(host);
+  return site && rulesOf(site).length > 0 ? explainRules(site, host, target, request) : undefined;
+}
+
+const rulesStep = ({ verdict, facts }: RulesFinding): Step => ({
+  step: 'rules',
+  verdict,
+  code: null,
+  at: null,
+  facts,
+});
+
+function demandStep(demand: ForecastExplanation['demand'], nameOf: (pop: PopId) => string): Step {
+  if (!demand) {
+    const verdict = 'no PoP has reported a request for it; PoPs report once per epoch';
+    return { step: 'demand', verdict, code: 'RESOURCE_UNKNOWN', at: null, facts: {} };
+  }
+  const { requests, clients, size, regions, pops } = demand;
+  const where = pops.map(nameOf).join(', ');
+  return {
+    step: 'demand',
+    verdict: `${counted(requests, 'request')} from about ${counted(clients, 'client network')} at ${where}`,
+    code: null,
+    at: Math.floor(Math.max(0, ...regions.map(({ last }) => last))),
+    facts: {
+      requests,
+      clients,
+      bytes: size,
+      ...Object.fromEntries(regions.map((one) => [`requests in ${one.region}`, one.requests])),
+    },
+  };
+}
+
+const newFileSteps = (file: NewFileExplanation, now: number): Step[] =>
+  newFileStory(file, now).map((verdict, line) =>
+    line === 0
+      ? { step: 'demand', verdict, code: null, at: Math.floor(1_000 * file.at), facts: { index: file.index } }
+      : { step: 'proposals', verdict, code: null, at: null, facts: {} },
+  );
+
+const forecastSteps = (forecasts: ForecastExplanation['forecasts']): Step[] =>
+  forecasts.map(({ region, model, next, mean, upper }) => ({
+    step: 'proposals',
+    verdict: `${(mean / MILLI).toFixed(1)} requests expected from ${region} (${model})`,
+    code: null,
+    at: null,
+    facts: {
+      region,
+      model,
+      nextWindow: next / MILLI,
+      horizonMean: mean / MILLI,
+      horizonUpper: upper / MILLI,
+    },
+  }));
+
+function decisionSteps(
+  { decided, planned }: ForecastExplanation,
+  { isAlone }: State,
+  nameOf: (pop: PopId) => string,
+): Step[] {
+  const at = planned.madeAt || null;
+  if (decided) return [...proposalSteps(decided, nameOf), ...agreedSteps(decided, planned, at, isAlone)];
+  const verdict = `planned from forecasts of this PoP${isAlone ? '' : ': the cluster has decided nothing yet'}`;
+  return [{ step: 'decision', verdict, code: null, at, facts: { epoch: planned.epoch } }];
+}
+
+/** The proposal of each PoP. */
+const proposalSteps = ({ proposals }: DecidedResource, nameOf: (pop: PopId) => string): Step[] =>
+  proposals.map(({ pop, weight, resources, regions }) => {
+    const facts: Step['facts'] = { pop: nameOf(pop), weight: weight / MILLI, resources };
+    for (const { region, next, mean } of regions ?? []) {
+      facts[`next window in ${region}`] = next / MILLI;
+      facts[`horizon mean in ${region}`] = mean / MILLI;
+    }
+    const proposed = regions
+      ?.map(({ region, mean }) => `${(mean / MILLI).toFixed(2)} requests from ${region}`)
+      .join(', ');
+    const verdict =
+      proposed === undefined
+        ? `${nameOf(pop)} has sent no new forecast for it`
+        : `${nameOf(pop)} expects ${proposed}`;
+    return { step: 'proposals', verdict, code: null, at: null, facts };
+  });
+
+/** The decided requests for each region. */
+function agreedSteps(
+  { height, hash, agreed }: DecidedResource,
+  { basis }: PlanState,
+  at: number | null,
+  isAlone: boolean,
+): Step[] {
+  const use =
+    basis === 'agreed' ? 'the plan follows from it' : 'the active plan follows from forecasts of this PoP';
+  if (!agreed) {
+    const verdict = `the latest forecast${isAlone ? '' : ' of the cluster'} does not include it; ${use}`;
+    return [{ step: 'decision', verdict, code: null, at, facts: { height, hash } }];
+  }
+  return agreed.regions.map(({ region, expected }) => {
+    const requests = expected / MILLI;
+    const verdict = `the PoPs agree to expect ${requests.toFixed(1)} requests from ${region}; ${use}`;
+    return {
+      step: 'decision',
+      verdict,
+      code: null,
+      at,
+      facts: { height, hash, region, expected: requests },
+    };
+  });
+}
+
+/** The PoPs to which DNS sends the clients of each region. */
+const targetSteps = (
+  targets: ForecastExplanation['targets'],
+  self: PopId,
+  nameOf: (pop: PopId) => string,
+): Step[] =>
+  targets.map(({ region, pops, exclusion }) => {
+    const [first, ...others] = pops.map(nameOf);
+    const where = first === undefined ? 'no PoP can receive clients' : `clients are sent to ${first}`;
+    const rest = others.length > 0 ? `; other targets: ${others.join(', ')}` : '';
+    const own = exclusion ? `; not to this PoP, because ${EXCLUSIONS[exclusion]}` : '';
+    return {
+      step: 'plan',
+      verdict: `${region}: ${where}${rest}${own}`,
+      code: exclusion ?? null,
+      at: null,
+      facts: { region, 'place of this PoP': pops.indexOf(self) + 1 || null },
+    };
+  });
+
+export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
+  companions: 'requests for related resources',
+  parts: 'a page that refers to it',
+  dependencies: 'a package that needs it',
+  trails: 'an earlier visit that a client repeats',
+  segments: 'a stream that clients play',
+  published: 'its appearance in an index',
+  demand: 'demand at other PoPs',
+  announcement: 'an announcement',
+  burst: 'a burst at another PoP',
+  purge: 'a purge, and the demand before it',
+  join: 'demand in the cluster when the PoP joined',
+};
+const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
+  stored: 'it is already stored',
+  unlikely: 'a request is too unlikely',
+  'too-large': 'it would take more than a fifth of the storage',
+  'not-worth-its-bytes': 'it would save too little time for its size',
+};
+
+/** The worth, compared with the last evicted response, and whether a copy is worth its space. */
+function worthSteps(explanation: WorthExplanation | undefined, { isHeld, isAlone }: State): Step[] {
+  if (!explanation) return [];
+  const { requestsPerHour, savedMs, bytes, worth, lastEvicted, copy } = explanation;
+  const product = `${figure(requestsPerHour)} requests per hour × ${Math.round(savedMs)} ms saved`;
+  const evicted =
+    lastEvicted === undefined
+      ? 'nothing has been evicted yet'
+      : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
+  const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
+  const facts = { requestsPerHour, savedMs, bytes };
+  const steps: Step[] = [
+    { step: 'plan', verdict, code: null, at: null, facts },
+    missStep(explanation.miss, isAlone),
+  ];
+  if (!copy || (isAlone && !isHeld && copy.kind === 'demand')) return steps;
+  const { kind, refusal } = copy;
+  const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
+  const reason = isAlone && kind === 'demand' ? 'earlier demand' : COPY_REASONS[kind];
+  const because = `because of ${reason} (chance ${chance}, trust ${trust})`;
+  return [
+    ...steps,
+    {
+      step: 'plan',
+      verdict: refusal
+        ? `no copy ${because}: ${REFUSALS[refusal]}`
+        : `${isHeld ? 'copied' : 'worth a copy'} ${because}`,
+      code: refusal ?? null,
+      at: null,
+      facts: { chance, trust },
+    },
+  ];
+}
+
+function missStep({ originMs, peerMs, source }: WorthExplanation['miss'], isAlone: boolean): Step {
+  const fromOrigin = `a miss would take ${Math.round(originMs)} ms from the origin`;
+  const winner = source === 'peer' ? 'that PoP' : 'the origin';
+  const verdict =
+    peerMs === undefined
+      ? `${fromOrigin}${isAlone ? '' : '; no other PoP stores it'}`
+      : `${fromOrigin} and ${Math.round(peerMs)} ms from the nearest PoP that stores it; by cost, ${winner} wins`;
+  const facts = { originMs, ...(peerMs !== undefined && { peerMs }) };
+  return { step: 'plan', verdict, code: null, at: null, facts };
+}
+
+/** Converts ms per byte and second. */
+const perMiBHour = (worth: number): number => figure(worth * 3_600 * 2 ** 20);
+/** Rounds an estimate to two digits. */
+const figure = (value: number): number => Number(value.toPrecision(2));
+
+function transferSteps(result: CopierStatus['result']): Step[] {
+  if (result === undefined) return [];
+  const stored = result === 'mirrored';
+  return [
+    {
+      step: 'transfer',
+      verdict: stored ? 'copied to this PoP' : `the last copy to this PoP ended with ${result}`,
+      code: stored ? null : result,
+      at: null,
+      facts: {},
+    },
+  ];
+}
+
+const SERVING = {
+  valid: 'served from this PoP',
+  stale: 'served from this PoP after revalidation',
+  gone: 'purged, or fetched under other rules',
+} as const;
+
+const servingStep = (
+  { source, uses, version, content }: HeldReplica,
+  standing: keyof typeof SERVING,
+  slices: readonly boolean[],
+): Step => ({
+  step: 'serving',
+  verdict:
+    SERVING[standing] +
+    (slices.length > 0 ? `; ${slices.filter(Boolean).length} of ${slices.length} slices are stored` : ''),
+  code: null,
+  at: null,
+  facts: { source, uses, version: stampText(version), content },
+});

@@ -1,0 +1,100 @@
+import * as v from 'valibot';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+
+/** Longest wait for the reply of an actor, real ms. */
+export const ASK_MS = 5_000;
+
+export interface CallContext {
+  /** Aborted when the caller disconnects or the server closes. */
+  readonly signal: AbortSignal;
+  /** The caller, for the list of purges. Default: `operator`. */
+  readonly caller?: string;
+}
+
+/** The command line of a method. Help texts, ranges and defaults come from the schema of its parameters. */
+export interface MethodCommand<Call, Result> {
+  /** Arguments, such as `<URL>`. Each is the parameter of that name in lower case. */
+  readonly usage?: string;
+  /** Option of each parameter, such as `--limit <N>`. Values called `TIME` may also be ISO 8601. */
+  readonly options?: { readonly [Name in keyof Call]?: string };
+  /** Help text of `--verbose`, if `print` has more to show. */
+  readonly verbose?: string;
+  /** Line for standard error before a call that takes long. */
+  readonly progress?: (params: Call) => string | undefined;
+  /** Text for standard error after the call, if standard output must have only the result. May be empty. */
+  readonly remark?: (result: Result) => string;
+  /** Exit code; 0 by default. */
+  readonly exit?: (result: Result, params: Call) => number;
+}
+
+/** A method as the command line shows it. */
+export interface MethodView<Call, Result> {
+  /** Also the help of the command: starts with a verb, at most 60 characters, no full stop. */
+  readonly summary: string;
+  readonly params: v.GenericSchema;
+  /** Undefined if no command consists of this call alone. */
+  readonly command?: MethodCommand<Call, Result>;
+  /** Formats the result for people; JSON by default. */
+  readonly print?: (result: Result, isVerbose?: boolean) => string;
+}
+
+/** One method of the local RPC. `Needs` are the parts of the daemon that it uses. */
+export interface MethodSpec<Params extends v.GenericSchema, Result extends v.GenericSchema, Needs>
+  extends MethodView<v.InferInput<Params>, v.InferOutput<Result>> {
+  readonly params: Params;
+  readonly result: Result;
+  /** Errors reach the caller with their code. */
+  readonly run: (
+    params: v.InferOutput<Params>,
+    daemon: Needs,
+    context: CallContext,
+  ) => v.InferOutput<Result> | Promise<v.InferOutput<Result>>;
+}
+
+export interface Method<Params extends v.GenericSchema, Result extends v.GenericSchema, Needs>
+  extends MethodSpec<Params, Result, Needs> {
+  /** Runs the method with parameters from a caller. Throws `RPC_PARAMS` if they do not match the schema. */
+  readonly call: (params: unknown, daemon: Needs, context: CallContext) => Promise<v.InferOutput<Result>>;
+}
+
+export function method<Params extends v.GenericSchema, Result extends v.GenericSchema, Needs>(
+  spec: MethodSpec<Params, Result, Needs>,
+): Method<Params, Result, Needs> {
+  return {
+    ...spec,
+    async call(params, daemon, context) {
+      const parsed = v.safeParse(spec.params, params, { abortEarly: true });
+      if (parsed.success) return spec.run(parsed.output, daemon, context);
+      const [issue] = parsed.issues;
+      const path = v.getDotPath(issue);
+      throw new PresageError('RPC_PARAMS', path === null ? issue.message : `${path}: ${issue.message}`);
+    },
+  };
+}
+
+/** A method with the daemon that it runs on, as the server calls it. */
+export interface RpcMethod {
+  readonly name: string;
+  readonly summary: string;
+  readonly params: v.GenericSchema;
+  readonly result: v.GenericSchema;
+  /** Throws `RPC_PARAMS`, or the error of the method. */
+  readonly call: (params: unknown, context: CallContext) => unknown;
+}
+
+interface Callable<Needs> extends Pick<RpcMethod, 'summary' | 'params' | 'result'> {
+  readonly call: (params: unknown, daemon: Needs, context: CallContext) => unknown;
+}
+
+/** Binds methods to a daemon, which must have everything that any of them needs. */
+export const bindMethods = <Needs>(
+  methods: Readonly<Record<string, Callable<Needs>>>,
+  daemon: Needs,
+): RpcMethod[] =>
+  Object.entries(methods).map(([name, { summary, params, result, call }]) => ({
+    name,
+    summary,
+    params,
+    result,
+    call: (given, context) => call(given, daemon, context),
+  }));

@@ -1,0 +1,130 @@
+import * as v from 'valibot';
+import { decimal, instant as formatInstant, percent, printable, table } from '../../../platform/terminal.ts';
+import { choice, count, instant, list, named, nullable, number, text } from '../results/fields.ts';
+import { method } from './method.ts';
+
+const severity = choice(
+  ['failing', 'lost', 'warning', 'planned'],
+  'failing: the clients of a site get errors; lost: a PoP does not respond; warning: needs attention; planned: an operator caused it',
+);
+
+const problem = v.object({
+  severity,
+  site: v.optional(text('The site that fails')),
+  pops: list(v.string(), 'Names of the PoPs that have it'),
+  what: text('The problem'),
+  since: instant('When it began'),
+  effect: text('Its effect on clients'),
+  remedy: text('Advice for the operator'),
+});
+
+const transfer = v.object({
+  ...named,
+  size: count('Size of the body, bytes'),
+  missingBytes: count('Part that has not arrived yet, bytes'),
+  bytesPerSecond: number('Mean rate so far'),
+  sources: list(v.string(), 'Names of the PoPs that have sent chunks'),
+});
+
+const report = v.object({
+  version: text('Version of Presage'),
+  startedAt: instant('When its daemon started'),
+  requestsPerSecond: number('Client requests per second'),
+  waitMs: nullable(number('Mean time to the first byte, ms; null without requests')),
+  hitRatio: nullable(number('Share of requests served from storage; null without requests')),
+  dnsPerSecond: number('DNS queries per second'),
+  load: number('Share of its capacity in use, 0 … 1'),
+  diskBytes: count('Used storage, bytes'),
+  diskBudget: count('`storage.budget`, bytes'),
+  freeBytes: nullable(count('Free space of its file system, bytes')),
+  nearestMs: nullable(number('Round trip to the nearest PoP, ms')),
+  transfers: list(transfer, 'Large bodies that it is receiving from other PoPs'),
+});
+
+const pop = v.object({
+  name: text('Name of the PoP'),
+  region: text('Its region'),
+  state: choice(['up', 'drained', 'lost'], 'Whether it receives clients'),
+  since: instant('When this state began'),
+  certificateExpires: nullable(instant('When its certificate expires')),
+  fallback: nullable(
+    v.object({
+      name: text('PoP to which DNS sends the clients of its region without it'),
+      extraMs: number('Additional round trip for these clients according to the charter, ms'),
+    }),
+  ),
+  recent: list(
+    nullable(v.number()),
+    'Requests per second in up to 15 minutes, oldest first; null if unknown',
+  ),
+  report: v.pipe(nullable(report), v.description('Its latest report; null before the first')),
+});
+
+const dated = v.object({
+  at: instant('When it happens'),
+  what: text('The event'),
+  detail: text('Background or advice'),
+});
+
+const forecastError = v.object({
+  region: nullable(text('Region of the clients; null for all')),
+  error: number('Sum of absolute errors ÷ sum of actual requests'),
+  naiveError: nullable(number('Estimate of the same for repeating the previous period')),
+});
+
+const result = v.object({
+  name: text('Name of this PoP'),
+  version: text('Version of Presage on this PoP'),
+  now: instant('Real time'),
+  demandNow: instant('Demand time'),
+  demandSpeed: number('Demand time per real time; 1 unless a log is replayed'),
+  regions: list(v.string(), 'Regions of the charter'),
+  headline: v.object({
+    problem: text('The most serious problem, in a sentence; empty without one'),
+    effect: text('Its effect, or a sentence that all is well'),
+    before: text('The last outage or the start, in a sentence'),
+  }),
+  problems: list(problem, 'One row per cause, the most serious first'),
+  pops: list(pop, 'All PoPs, by name'),
+  upcoming: list(dated, 'Announced demand, disks that fill up and certificates that expire, earliest first'),
+  begun: list(dated, 'Announced demand that has just begun'),
+  unusedShare: nullable(number('Share of the copied bytes of all PoPs that no client has requested so far')),
+  forecasts: v.object({
+    aheadMs: count(
+      'Period that the forecasts cover: the horizon, or an epoch until a horizon has passed, ms',
+    ),
+    errors: list(forecastError, 'Errors of the forecasts of this PoP, first for all regions together'),
+  }),
+});
+
+export type Overview = v.InferOutput<typeof result>;
+export type Problem = v.InferOutput<typeof problem>;
+export type PopRow = v.InferOutput<typeof pop>;
+
+export const overview = method({
+  summary: 'Show failing sites, and the problems and load of all PoPs',
+  params: v.strictObject({}),
+  result,
+  command: {},
+
+  run: (_params, { monitor }: { readonly monitor: { overview(): Promise<Overview> } }) => monitor.overview(),
+
+  print: ({ headline, problems, pops, upcoming }) =>
+    [
+      printable(`${headline.problem} ${headline.effect}`.trim()),
+      ...problems.map(({ what, since, effect, remedy }) =>
+        paragraph(`${what}, since ${formatInstant(since)}`, effect, remedy),
+      ),
+      table(['PoP', 'region', 'state', '>requests/s', '>hits', '>load'], pops.map(popCells)),
+      ...upcoming.map(({ at, what, detail }) => paragraph(`${formatInstant(at)}: ${what}`, detail)),
+    ].join('\n\n'),
+});
+
+const paragraph = (...lines: string[]): string => lines.map(printable).join('\n  ');
+
+function popCells({ name, region, state, report: latest }: PopRow) {
+  if (!latest || state === 'lost') return [name, region, state, null, null, null];
+  const { requestsPerSecond, hitRatio, load } = latest;
+  const hits = hitRatio === null ? null : percent(hitRatio);
+  return [name, region, state, decimal(requestsPerSecond), hits, percent(load)];
+}

@@ -1,0 +1,344 @@
+import * as v from 'valibot';
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import type { NamedFile } from '../../../../protocol/replication/preload/list.ts';
+import {
+  DAY_MS,
+  HASH,
+  isActive,
+  PAGE_FILES,
+  pageCount,
+  RELEASE_ID,
+  type Release,
+  releaseId,
+  SPAN_MAX_MS,
+  urlOf,
+} from '../../../../protocol/replication/preload/preload.ts';
+import { EXAMPLES_MAX } from '../../../../protocol/replication/preload/progress.ts';
+import { STORED_KEY_MAX } from '../../../../protocol/sites/key.ts';
+import type { Sites } from '../../../../protocol/sites/sites.ts';
+import type { ClusterDocuments } from '../../../cluster/documents.ts';
+import type { Draft, Drafts, Located } from '../../../http/preload/drafts.ts';
+import { addIndex } from '../../../http/preload/indexes.ts';
+import { survey } from '../../../http/preload/survey.ts';
+import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
+import { boolean, choice, count, instant, integer, list, nullable, text } from '../results/fields.ts';
+import { regionOf, siteOfHost, splitUrl } from '../results/names.ts';
+import {
+  describeRelease,
+  failureFields,
+  failureText,
+  progress,
+  progressOf,
+  progressText,
+  type ReleaseNeeds,
+  releaseFields,
+  targetsOf,
+} from '../results/preload.ts';
+import { outlooks, outlooksOf, outlookTable } from '../results/preload-estimate.ts';
+import { method } from './method.ts';
+
+/** Maximum number of files in one call. */
+const BATCH_MAX = 10_000;
+/** Number of pages in one result of `release.files`. */
+const PAGES_PER_CALL = 16;
+
+interface Needs extends ReleaseNeeds {
+  readonly drafts: Drafts;
+  readonly sites: Sites;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
+}
+
+const id = text('Id of the release');
+const draft = text('Id of the files that `release.upload` has received');
+const files = v.pipe(
+  v.array(
+    v.strictObject({
+      url: text('URL, or host/path'),
+      hash: v.optional(
+        v.pipe(
+          v.string(),
+          v.regex(HASH),
+          v.description('SHA-256, SHA-512 or SHA-1 that the file must have, in hex'),
+        ),
+      ),
+      size: v.optional(count('Size, bytes; by default, the origin is asked')),
+    }),
+  ),
+  v.maxLength(BATCH_MAX),
+  v.description('Files'),
+);
+
+export const releaseUpload = method({
+  summary: 'Send a part of a long list for release.start',
+  params: v.strictObject({ draft: v.optional(draft), files }),
+  result: v.object({ draft, files: count('Number of different files so far') }),
+
+  run(params, daemon: Needs) {
+    const uploaded = addFiles(daemon.drafts.take(params.draft), params.files, daemon);
+    return { draft: daemon.drafts.put(uploaded, params.draft), files: uploaded.size };
+  },
+});
+
+export const releaseStart = method({
+  summary: 'Copy a list of files to the PoPs, and keep them there',
+  params: v.strictObject({
+    files: v.optional(files),
+    draft: v.optional(draft),
+    index: v.optional(text('URL of a list or an index that names the files')),
+    at: v.optional(instant('Deadline')),
+    region: v.optional(text('Only the PoPs of this region')),
+    keepMs: v.optional(
+      integer(1, SPAN_MAX_MS, 'How long the files are kept after the deadline, or from now, ms'),
+      DAY_MS,
+    ),
+    dryRun: v.optional(boolean('Whether to only check storage and bandwidth'), false),
+    force: v.optional(boolean('Whether to start even if a PoP has no room'), false),
+  }),
+  result: v.object({
+    ...releaseFields,
+    started: boolean('Whether the release has started, and survives a restart'),
+    estimated: count('Files whose size is estimated from that of the others'),
+    pops: outlooks,
+    failing: count('Files that are known to fail'),
+    problems: list(v.object({ url: text('URL of the file'), ...failureFields }), 'The first ten of them'),
+    skipped: count('URLs in the index that are left out: those of other hosts, and the next two kinds'),
+    tooLong: count('URLs that are too long to be stored'),
+    lacking: count('Package lists that the index names and the origin lacks'),
+  }),
+
+  async run(params, daemon: Needs, { signal }) {
+    const { releases, operator } = daemon;
+    const { clock, self } = releases.parts;
+    const region = regionOf(daemon, params.region);
+    const { at, keepMs } = params;
+    if (at !== undefined && Math.abs(at - clock.now()) > SPAN_MAX_MS)
+      throw new PresageError('RPC_PARAMS', `at: ${formatInstant(at)} is more than a year from now`);
+    const drafted = addFiles(daemon.drafts.take(params.draft), params.files ?? [], daemon);
+    const indexing = { files: releases.parts.files, locate: (url: string) => locate(daemon, url) };
+    const {
+      foreign = 0,
+      tooLong = 0,
+      lacking = 0,
+    } = params.index === undefined ? {} : await addIndex(drafted, params.index, indexing, signal);
+    const listed = drafted.files();
+    const { sizeOf, estimated, failures } = await survey(releases.parts, listed);
+    const common = { id: releaseId(listed, region), region, at, isCancelled: false, issuer: self.pop };
+    const until = Math.max(clock.now(), at ?? 0) + keepMs;
+    const parts = [...Map.groupBy(listed, ({ site }) => site.id).values()].map((ofSite) => {
+      const { site } = ofSite[0] as (typeof listed)[number];
+      if (targetsOf(daemon, common, site).length === 0)
+        throw new PresageError(
+          'RPC_PARAMS',
+          `region ${region}: it has no PoP that the site ${site.id} allows`,
+        );
+      const size = Math.round(ofSite.reduce((sum, file) => sum + sizeOf(file), 0));
+      return {
+        site,
+        files: ofSite,
+        terms: { ...common, site: site.id, files: ofSite.length, bytes: size, until },
+      };
+    });
+    const [first, ...others] = parts.map(({ terms }) => terms);
+    if (!first)
+      throw new PresageError('INPUT_MALFORMED', 'the list names no file', {
+        remedy:
+          foreign > 0
+            ? 'The index names only other hosts. Use the URL by which clients request it.'
+            : 'Check the list.',
+      });
+    const pops = outlooksOf(daemon, parts, await releases.collect(first.id), operator.charters.current());
+    const started = !params.dryRun && (params.force || pops.every(({ verdict }) => verdict !== 'no-room'));
+    if (signal.aborted) throw new PresageError('CANCELLED');
+    if (started) await releases.start(parts);
+    if (started) await releases.collect(first.id);
+    const failing = listed.flatMap((file) => {
+      const failure = failures.get(file);
+      return failure ? [{ url: urlOf(file), ...failure }] : [];
+    });
+    const problems = failing.slice(0, EXAMPLES_MAX);
+    return {
+      ...describeRelease(daemon, [first, ...others]),
+      started,
+      estimated,
+      pops,
+      failing: failing.length,
+      problems,
+      skipped: foreign + tooLong + lacking,
+      tooLong,
+      lacking,
+    };
+  },
+
+  print(result) {
+    const { files: total, estimated, failing, problems, skipped, at, until } = result;
+    // A daemon of an earlier release states neither.
+    const { tooLong = 0, lacking = 0 } = result;
+    const foreign = skipped - tooLong - lacking;
+    const size =
+      estimated === total ? 'size unknown' : `${estimated > 0 ? 'about ' : ''}${bytes(result.bytes)}`;
+    const times = `${at === null ? '' : `due at ${formatInstant(at)}, `}kept until ${formatInstant(until)}`;
+    return [
+      `${counted(total, 'file')}, ${size}, ${times}`,
+      outlookTable(result.pops),
+      ...problems.map((problem) => `warning: ${printable(problem.url)}: ${failureText(problem)}`),
+      failing > problems.length && `warning: ${counted(failing - problems.length, 'more file')} will fail`,
+      foreign > 0 && `skipped ${counted(foreign, 'URL')} of other hosts`,
+      tooLong > 0 && `warning: skipped ${counted(tooLong, 'URL')} of more than ${STORED_KEY_MAX} characters`,
+      lacking > 0 && `skipped ${counted(lacking, 'package list')} that the origin lacks`,
+      result.started ? `release ${result.id} has started` : 'nothing was started',
+    ]
+      .filter((line) => line !== false)
+      .join('\n');
+  },
+});
+
+export const releaseList = method({
+  summary: 'List the releases that this PoP knows',
+  params: v.strictObject({}),
+  result: v.object({
+    releases: list(
+      v.object({ ...releaseFields, state: choice(['active', 'cancelled', 'ended'], 'State') }),
+      'Releases, the one that was changed last first. Those that have ended stay for a day.',
+    ),
+  }),
+
+  async run(_, daemon: Needs) {
+    const now = daemon.releases.parts.clock.now();
+    const newest = (await daemon.releases.all()).sort((a, b) => b.revision - a.revision);
+    const releases = [...new Set(newest.map((release) => release.id))].map((one) => {
+      const parts = partsOf(newest, one);
+      const state = isActive(parts[0], now) ? 'active' : parts[0].isCancelled ? 'cancelled' : 'ended';
+      return { ...describeRelease(daemon, parts), state } as const;
+    });
+    return { releases };
+  },
+
+  print({ releases }) {
+    if (releases.length === 0) return 'no releases';
+    const rows = releases.map((one) => [
+      one.id,
+      one.state,
+      one.sites.join(', '),
+      one.files,
+      bytes(one.bytes),
+      one.region ?? 'all',
+      formatInstant(one.at),
+      formatInstant(one.until),
+      one.by,
+    ]);
+    return table(['id', 'state', 'sites', '>files', '>size', 'region', 'due', 'until', 'by'], rows);
+  },
+});
+
+export const releaseShow = method({
+  summary: 'Show which PoPs hold the files of a release',
+  params: v.strictObject({ id }),
+  result: progress,
+
+  async run(params, daemon: Needs) {
+    // A peer may know the release, or a newer revision of it.
+    const reports = await daemon.releases.collect(wellFormed(params.id));
+    return progressOf(daemon, partsOf(await daemon.releases.all(), params.id), reports);
+  },
+
+  print: progressText,
+});
+
+export const releaseCancel = method({
+  summary: 'Stop copying and keeping the files of a release',
+  params: v.strictObject({ id }),
+  result: progress,
+
+  async run(params, daemon: Needs) {
+    await daemon.releases.collect(wellFormed(params.id));
+    await daemon.releases.cancel(params.id);
+    const reports = await daemon.releases.collect(params.id);
+    return progressOf(daemon, partsOf(await daemon.releases.all(), params.id), reports);
+  },
+
+  print: progressText,
+});
+
+export const releaseFiles = method({
+  summary: 'List the hashes that this PoP holds for a release',
+  params: v.strictObject({ id, cursor: v.optional(count('`next` of the previous call'), 0) }),
+  result: v.object({
+    files: list(
+      v.object({
+        url: text('URL'),
+        sha256: nullable(text('SHA-256 of the stored bytes at the last check; null if the file is not held')),
+        failure: nullable(v.object(failureFields)),
+      }),
+      `Up to ${PAGES_PER_CALL * PAGE_FILES} files, in the order of the list`,
+    ),
+    next: nullable(count('Cursor for the following files; null at the end')),
+  }),
+
+  async run({ id: given, cursor }, daemon: Needs) {
+    const pages = partsOf(await daemon.releases.all(), given).flatMap((release) =>
+      Array.from({ length: pageCount(release) }, (_, page) => ({ release, page })),
+    );
+    const next = cursor + PAGES_PER_CALL;
+    const found = await Promise.all(
+      pages.slice(cursor, next).map(({ release, page }) => daemon.releases.findings(release, page)),
+    );
+    const rows = found.flat().map(({ file, finding }) => ({
+      url: urlOf(file),
+      sha256: finding?.held?.sha256 ?? null,
+      failure: finding?.failure ?? null,
+    }));
+    return { files: rows, next: next < pages.length ? next : null };
+  },
+
+  print: (result) =>
+    result.files
+      .map(({ url, sha256, failure }) =>
+        sha256
+          ? `${sha256}  ${printable(url)}`
+          : `# ${printable(url)}: ${failure ? failureText(failure) : 'not held'}`,
+      )
+      .join('\n'),
+});
+
+function locate({ sites }: Needs, url: string): Located {
+  const { host, target } = splitUrl(url);
+  return {
+    site: siteOfHost(sites, host),
+    host,
+    target,
+    scheme: /^\s*(https?):/i.exec(url)?.[1]?.toLowerCase(),
+  };
+}
+
+function addFiles(drafted: Draft, named: readonly NamedFile[], daemon: Needs): Draft {
+  for (const file of named) {
+    try {
+      drafted.add(drafted.describe(locate(daemon, file.url), file));
+    } catch (error) {
+      const { code, message, data } = coded(error);
+      throw new PresageError(
+        code,
+        message.startsWith(file.url) ? message : `${file.url}: ${message}`,
+        data,
+        error,
+      );
+    }
+  }
+  return drafted;
+}
+
+const unknown = (given: string) => new PresageError('RELEASE_UNKNOWN', `this PoP knows no release ${given}`);
+
+/** A peer would refuse a malformed id as a faulty message. */
+function wellFormed(given: string): string {
+  if (!RELEASE_ID.test(given)) throw unknown(given);
+  return given;
+}
+
+/** Returns the releases with an id, one for each site. Throws `RELEASE_UNKNOWN`. */
+function partsOf(releases: readonly Release[], given: string): [Release, ...Release[]] {
+  const parts = releases.filter((release) => release.id === given);
+  const [first, ...others] = parts.sort((a, b) => (a.site < b.site ? -1 : 1));
+  if (!first) throw unknown(given);
+  return [first, ...others];
+}

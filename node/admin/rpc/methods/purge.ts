@@ -1,0 +1,232 @@
+import * as v from 'valibot';
+import type { PurgeLog } from '../../../../actors/storage/purge-log.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Key16, SiteId } from '../../../../protocol/core/ids.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
+import type { Purge } from '../../../../protocol/purge/invalidation/purge.ts';
+import { fetcherTag, type PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
+import { canonicalPrefix } from '../../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../../protocol/sites/keying.ts';
+import type { ClusterDocuments } from '../../../cluster/documents.ts';
+import { surrogateKeysIn } from '../../../http/semantics/surrogate-keys.ts';
+import { printable } from '../../../platform/terminal.ts';
+import type { Store } from '../../../storage/storage.ts';
+import { deliver, delivery, deliveryTable, exitCode, WAITING_OPTIONS, waiting } from '../results/delivery.ts';
+import { type FetchedByNeeds, popsCalled } from '../results/fetched-by.ts';
+import { boolean, choice, count, text } from '../results/fields.ts';
+import { awaitFronts, type FrontDeliveryNeeds, fronts, frontTable } from '../results/front-delivery.ts';
+import { type Naming, namedResource, siteOf, siteOfHost, splitUrl } from '../results/names.ts';
+import { method } from './method.ts';
+
+const target = {
+  url: v.optional(text('URL or canonical key to purge')),
+  tag: v.optional(text('Purge everything with this surrogate key, or with any in a list')),
+  prefix: v.optional(
+    text('Purge everything whose URL starts with this text. A star at its end changes nothing.'),
+  ),
+  fetchedBy: v.optional(text('Purge everything that this PoP fetched or revalidated: a name or peer id')),
+};
+const targetObject = v.object(target);
+
+export interface PurgeNeeds extends Naming, FrontDeliveryNeeds, FetchedByNeeds {
+  readonly purgeLog: PurgeLog;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
+  readonly store: Pick<Store, 'replicas' | 'purges'>;
+}
+
+export const purge = method({
+  summary: 'Purge content by URL, surrogate key or prefix',
+  params: v.pipe(
+    v.strictObject({
+      ...target,
+      soft: v.optional(boolean('Mark content as stale instead of deleting it'), false),
+      ...waiting,
+      wait: v.optional(
+        boolean(
+          'Wait for all reachable PoPs; the command exits with 1 while a PoP is missing, unless it is drained',
+        ),
+        false,
+      ),
+      site: v.optional(text('Purge only in this site')),
+      all: v.optional(boolean('Purge all content of the site')),
+    }),
+    v.check(
+      ({ url, tag, prefix, fetchedBy, all }) =>
+        [url, tag, prefix, fetchedBy, all || undefined].filter((each) => each !== undefined).length === 1,
+      'expected exactly one of url, tag, prefix, fetchedBy and all',
+    ),
+    v.check(({ all, site }) => !all || site !== undefined, 'all needs a site'),
+    v.check(
+      ({ soft, fetchedBy }) => !soft || fetchedBy === undefined,
+      'fetchedBy cannot be soft, because a 304 would confirm a forged body',
+    ),
+  ),
+  result: v.object({
+    issuer: text('Peer id of this PoP'),
+    seq: count('Number of the purge'),
+    target: text('Canonical key, surrogate key or prefix that was purged'),
+    soft: boolean('Whether content became stale instead of being deleted'),
+    kind: choice(['url', 'tag', 'prefix', 'site'], 'Kind of the target'),
+    removed: count(
+      'Responses that the call deleted on this PoP; 0 unless `kind` is url, because other purges need no search',
+    ),
+    markedStale: count('Responses that a soft purge marked as stale on this PoP; 0 unless `kind` is url'),
+    ...delivery,
+    fronts,
+    complete: boolean('Whether the call waited and no PoP is missing'),
+  }),
+  command: {
+    usage: '[URL]',
+    options: {
+      tag: '--tag <TAG>',
+      prefix: '--prefix <PREFIX>',
+      all: '--all',
+      site: '--site <ID>',
+      fetchedBy: '--fetched-by <POP>',
+      soft: '--soft',
+      ...WAITING_OPTIONS,
+    },
+    exit: exitCode,
+  },
+
+  async run(params, daemon: PurgeNeeds, { caller = 'operator' }) {
+    const { identity, store } = daemon;
+    const { soft } = params;
+    const { sites, scopes, name, key16 } =
+      params.site === undefined
+        ? await scopeOf(params, daemon)
+        : await scopeIn(siteOf(daemon, params.site), params, daemon);
+    if (sites.length === 0) throw new PresageError('RPC_PARAMS', 'the charter has no sites');
+    const met = key16 === undefined ? [] : [...(await store.replicas.load(key16))];
+    const requests = requestsFor(store.purges, { sites, scopes }, soft);
+    const at = Math.floor(daemon.clock.now());
+    const { seqs, delivery: applied } = await deliver(daemon, requests, params);
+    const removed = soft ? 0 : countRemoved(met);
+    const kind = params.all ? ('site' as const) : (scopes[0]?.kind ?? 'tag');
+    const site = sites.length === 1 ? (sites[0] ?? null) : null;
+    await daemon.purgeLog.add({ at, kind, target: name, site, soft, by: caller }, seqs);
+    const delivered = params.wait
+      ? await awaitFronts(daemon, applied, params.timeoutMs)
+      : { ...applied, fronts: [] };
+    // A PoP that is unreachable from here may still serve the old content to its clients.
+    const complete = params.wait && delivered.missing.length === 0;
+    return {
+      issuer: identity.self,
+      seq: Math.max(...seqs),
+      target: name,
+      soft,
+      kind,
+      removed,
+      markedStale: soft ? met.length : 0,
+      ...delivered,
+      complete,
+    };
+  },
+
+  print(result) {
+    const kind = result.soft ? ' (soft)' : '';
+    const effect = result.soft
+      ? `marked as stale on this PoP: ${result.markedStale}`
+      : `deleted on this PoP: ${result.removed}`;
+    const met = result.kind !== 'url' ? '' : `; responses ${effect}`;
+    const cleared = result.fronts.length > 0 ? `${frontTable(result.fronts)}\n\n` : '';
+    return `purge ${result.seq} of ${printable(result.target)}${kind}${met}\n${patternWarning(result)}${cleared}${deliveryTable(result)}`;
+  },
+});
+
+/** A URL may contain a star, so a purge that looks like a pattern is no error. */
+function patternWarning({ kind, target }: { readonly kind: string; readonly target: string }): string {
+  const start = target.replace(kind === 'prefix' ? /\.?\*.*|(?<=\/)\.$|%$/ : /\.?\*.*/, '');
+  if (start === target) return '';
+  const meant = kind === 'tag' ? 'Name each key.' : `Did you mean --prefix ${printable(start)}?`;
+  return `warning: a purge has no patterns, so it matches only this very text. ${meant}\n`;
+}
+
+/** Number of purges that are signed, written and sent together. Other work runs between two such batches. */
+const BATCH = 16;
+
+/** Yields a purge for each site and scope, in batches. Only PoPs with a site's secret can match its purges. */
+function* requestsFor(
+  purges: Store['purges'],
+  { sites, scopes }: Pick<Scope, 'sites' | 'scopes'>,
+  soft: boolean,
+) {
+  let bodies: Purge[] = [];
+  for (const site of sites)
+    for (const scope of scopes) {
+      if (bodies.length >= BATCH) {
+        yield { kind: purges.name, bodies };
+        bodies = [];
+      }
+      bodies.push(...purges.purgesFor(site, scope, soft));
+    }
+  yield { kind: purges.name, bodies };
+}
+
+/** Replicas that a purge has reported as removed, so that concurrent purges do not count them again. */
+const reported = new WeakSet<Replica>();
+
+function countRemoved(met: readonly Replica[]): number {
+  const removed = met.filter((replica) => !reported.has(replica));
+  for (const replica of removed) reported.add(replica);
+  return removed.length;
+}
+
+/** Maximum number of surrogate keys in one call. */
+const TAGS_MAX = 32;
+
+/** Throws `RPC_PARAMS` unless a response could have each key of the list. */
+function tagScopes(list: string): PurgeScope[] {
+  const tags = surrogateKeysIn(list);
+  if (tags.length === 0 || tags.length > TAGS_MAX || tags.some((tag) => /[^\t -~\x80-\ufffc]/.test(tag)))
+    throw new PresageError(
+      'RPC_PARAMS',
+      `tag: expected 1 to ${TAGS_MAX} surrogate keys, in UTF-8 and without control characters`,
+    );
+  return tags.map((tag) => ({ kind: 'tag', tag }));
+}
+
+interface Scope {
+  readonly sites: readonly SiteId[];
+  readonly scopes: readonly PurgeScope[];
+  /** For people. */
+  readonly name: string;
+  /** Set if the purge is for one resource. */
+  readonly key16?: Key16;
+}
+
+/** Limits a purge to one site. Throws `PURGE_SCOPE` if its URL belongs to another one. */
+async function scopeIn(
+  site: SiteId,
+  params: v.InferOutput<typeof targetObject> & { readonly all?: boolean | undefined },
+  daemon: PurgeNeeds,
+): Promise<Scope> {
+  if (params.all) return { sites: [site], scopes: [{ kind: 'prefix', prefix: '' }], name: site };
+  const found = await scopeOf(params, daemon);
+  if (!found.sites.includes(site))
+    throw new PresageError('PURGE_SCOPE', `the target is not in the site ${site}`);
+  return { ...found, sites: [site] };
+}
+
+/** A surrogate key names no host, so its purge applies to all sites. */
+async function scopeOf(
+  { url, tag, prefix, fetchedBy }: v.InferOutput<typeof targetObject>,
+  daemon: PurgeNeeds,
+): Promise<Scope> {
+  if (url !== undefined) {
+    const { key16, key, site } = namedResource(daemon, url);
+    return { sites: [site], scopes: [{ kind: 'url', key }], name: key, key16 };
+  }
+  const sites = daemon.operator.charters.current().sites.map(({ id }) => id);
+  if (tag !== undefined) return { sites, scopes: tagScopes(tag), name: tag };
+  if (fetchedBy !== undefined) {
+    const scopes = (await popsCalled(daemon, fetchedBy)).map(
+      (pop): PurgeScope => ({ kind: 'tag', tag: fetcherTag(pop) }),
+    );
+    return { sites, scopes, name: `responses fetched by ${fetchedBy}` };
+  }
+  const { host, target: path } = splitUrl((prefix ?? '').replace(/\*+$/, ''));
+  const site = siteOfHost(daemon.sites, host);
+  const name = canonicalPrefix(host, path, keyingOf(site));
+  return { sites: [site.id], scopes: [{ kind: 'prefix', prefix: name }], name };
+}

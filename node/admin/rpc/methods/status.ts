@@ -1,0 +1,534 @@
+import * as v from 'valibot';
+import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
+import type { CopierStatus } from '../../../../actors/placement/replicator.ts';
+import type { WarmerStatus } from '../../../../actors/placement/warmer.ts';
+import type { NoticesStatus } from '../../../../actors/storage/notices.ts';
+import type { Actors } from '../../../../actors/supervision/actors.ts';
+import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
+import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
+import { lacksOf, type Problem, problemCodeOf } from '../../../../protocol/core/problems.ts';
+import type { ClusterDocuments } from '../../../cluster/documents.ts';
+import type { Identity } from '../../../cluster/identity.ts';
+import type { Config } from '../../../config/config.ts';
+import type { Edge } from '../../../http/edge.ts';
+import type { SignalSources } from '../../../ingest/signals/sources.ts';
+import type { Network } from '../../../p2p/network/network.ts';
+import type { MetricsRegistry } from '../../../platform/metrics.ts';
+import {
+  bytes,
+  type Cell,
+  counted,
+  decimal,
+  fields,
+  instant as formatInstant,
+  percent,
+  printable,
+  span,
+  table,
+} from '../../../platform/terminal.ts';
+import { VERSION } from '../../../platform/version.ts';
+import type { Store } from '../../../storage/storage.ts';
+import { auditRows, audits, auditsOf } from '../results/audits.ts';
+import { type CheckResults, type CheckSource, checkResults, printChecks } from '../results/checks.ts';
+import {
+  failingSites,
+  failingSitesOf,
+  failureLines,
+  NO_SITE_FAILS,
+  originLine,
+  type Reported,
+} from '../results/clients.ts';
+import { type DrainNeeds, drainLines, drainState, drainStateOf } from '../results/drain-state.ts';
+import { boolean, choice, count, instant, list, nullable, number, text } from '../results/fields.ts';
+import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
+import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
+import { outageRows, outages } from '../results/outages.ts';
+import { prefetchRows, prefetchUnset, prefetchUnsetOf } from '../results/prefetch.ts';
+import { type UnsharedNeeds, unshared, unsharedLines, unsharedOf } from '../results/unshared.ts';
+import { warming, warmingOf, warmingRows } from '../results/warming.ts';
+import { ASK_MS, method } from './method.ts';
+
+const agreement = v.object({
+  generation: count(
+    'Generation of the last decision. The founders are the first, and each list of members begins another',
+  ),
+  height: count('Last height that the cluster decided in that generation; 0 before the first'),
+  header: nullable(text('Hash of the header of that height, which covers all decisions so far')),
+  stateHash: nullable(text('Hash of the decided state')),
+  planHash: nullable(text('Hash of the active plan; null if the plan does not follow from a decision')),
+  planHeight: count('Height that the active plan follows from; 0 if it does not follow from a decision'),
+  included: count('Proposals included in the last decision'),
+  members: count('PoPs in the roster'),
+  member: boolean('Whether this PoP is a member'),
+  voting: boolean('Whether this PoP votes at the current height'),
+  degraded: boolean('Whether the cluster has decided nothing for three epochs'),
+  diverged: boolean('Whether this PoP computed another state than the cluster and stopped voting'),
+  passive: boolean('Whether this version of Presage does not support the active rules'),
+  rules: count('Version of the active rules'),
+  charterVersion: count('Version of the decided charter; 0 before the first decision'),
+  weight: number('Weight of the forecasts of this PoP, 0 … 1'),
+  resources: count('Resources in the decided demand'),
+  stateBytes: count('Size of the encoded state, bytes'),
+});
+
+const signalSource = v.object({
+  source: text('Name of the source'),
+  state: choice(['waiting', 'connected', 'failing', 'listening'], 'Connection to the source'),
+  taken: count('Accepted signals'),
+  repeated: count('Signals ignored as repetitions'),
+  refused: count('Signals rejected: unknown site, malformed, or above the rate limit'),
+  failures: count('Failed attempts to reach the source'),
+  code: nullable(text('Error code of the last failure')),
+  lastAt: nullable(instant('When the last signal was accepted')),
+});
+
+const requests = v.object({
+  total: count('Client requests since the start, also those that a rule has answered or the PoP has refused'),
+  hits: count('Requests served from storage'),
+  peerFills: count('Misses filled by a peer'),
+  originFills: count('Misses filled by the origin'),
+  mirroredHits: count('Hits on responses that were copied before a client requested them here'),
+  perSecond: number('Requests for resources per second, mean of the last minute'),
+  bytes: count('Data sent to clients since the start, bytes'),
+});
+
+const addresses = v.object({
+  http: nullable(text('URLs of the HTTP listeners, separated by commas')),
+  dns: nullable(text('Addresses of the DNS listeners')),
+  p2p: list(v.string(), 'Multiaddresses for other PoPs'),
+  rpc: list(v.string(), 'Socket and loopback URL of this RPC'),
+});
+
+const problem = v.object({
+  code: v.pipe(
+    v.string(),
+    v.description('Kind of the problem; see docs/reference/problems.md'),
+    v.transform(problemCodeOf),
+  ),
+  subject: text('The site, PoP, origin, secret or file that it concerns; may be empty'),
+  what: text('The problem; its wording may change'),
+  remedy: nullable(text('Advice for the operator')),
+  since: v.optional(instant('When it began, if that is known')),
+});
+
+const result = v.object({
+  name: text('Name of this PoP'),
+  pop: text('Peer id'),
+  region: text('Region'),
+  cluster: nullable(text('Name of the cluster; null for a standalone PoP')),
+  version: text('Version of Presage'),
+  mode: choice(
+    ['alone', 'agreed', 'degraded'],
+    'alone: standalone PoP; agreed: plans from decisions of the cluster; degraded: plans from its own forecasts',
+  ),
+  ready: boolean('Whether this PoP should get new clients'),
+  drain: drainState,
+  failingSites,
+  lacks: list(v.string(), 'Problems, each with its remedy'),
+  problems: list(problem, 'The same as data, and those that only `overview` prints'),
+  checks: v.optional(
+    v.pipe(checkResults, v.description('As from `checks`, while a rule is in trial or a PoP shares wrongly')),
+  ),
+  startedAt: instant('When the daemon started'),
+  now: instant('Real time'),
+  demandNow: instant('Demand time'),
+  addresses,
+  epoch: v.object({
+    number: count('Current epoch'),
+    startedAt: instant('When it started'),
+    lengthMs: count('Length of an epoch, real ms'),
+  }),
+  peers: v.object({ connected: count('Connected PoPs'), known: count('PoPs with a known certificate') }),
+  homeWaitMs: nullable(
+    number('Time that `shield = "home"` adds to an average miss here, ms; null if no site has this setting'),
+  ),
+  requests,
+  unshared: v.optional(unshared),
+  outages: v.optional(outages),
+  httpThreads,
+  storage: v.object({
+    replicas: count('Stored responses'),
+    contents: count('Large bodies, stored as files; equal bodies are stored once'),
+    diskBytes: count('Used disk space, bytes'),
+    diskBudget: count('`storage.budget`, bytes'),
+    memoryBytes: count('Blobs in memory, bytes'),
+    memoryBudget: count('`storage.memory`, bytes'),
+  }),
+  mirror: v.object({
+    pulledBytes: count('Data copied before a client requested it, bytes; see `accuracy`'),
+    unusedBytes: count('Part of it that was evicted without a request, bytes'),
+    speculativeBytes: count('Part of it that was copied because another PoP reported a burst, bytes'),
+    inFlight: count('Copies in progress'),
+    budget: count('`mirror.bandwidth`, bytes per second'),
+  }),
+  warming,
+  prefetchUnset,
+  demand: v.object({
+    series: count('Resources with a demand history'),
+    historyBytes: count('Memory used by the demand history, bytes'),
+    historyBudget: count('`memory.history`, bytes'),
+  }),
+  agreement: v.pipe(
+    nullable(agreement),
+    v.description('Agreement on expected requests; null if no founders are known'),
+  ),
+  forecasting: v.object({
+    workers: count('Threads for forecasts'),
+    running: count('Running threads'),
+    restarts: count('Threads that crashed and were replaced'),
+    pending: count('Series that are not forecast yet in this epoch'),
+    done: count('Forecasts since the start'),
+    cheap: count('Forecasts by the fallback method'),
+    lastMs: number('Duration of the forecasts in the last epoch, ms'),
+    network: choice(['none', 'in-use', 'training'], 'State of the neural network'),
+  }),
+  signals: list(signalSource, 'Sources of signals, by name'),
+  purges: v.object({
+    applied: count('Purges applied on this PoP'),
+    unacknowledged: count('Purges from this PoP that some PoPs have not acknowledged'),
+  }),
+  audits,
+  residentBytes: count('Resident memory of the process, bytes'),
+  limits: list(limitRow, 'Limits and their use'),
+  errors: list(v.object({ code: v.string(), count: v.number() }), 'Errors since the start by code'),
+});
+type Status = v.InferOutput<typeof result>;
+
+/** Health of the daemon process. */
+export interface Health {
+  readonly ready: boolean;
+  /** Unix ms. */
+  readonly startedAt: number;
+  readonly addresses: {
+    readonly http?: string | undefined;
+    readonly dns?: string;
+    readonly rpc: readonly string[];
+  };
+}
+
+interface Needs extends DrainNeeds, UnsharedNeeds {
+  readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'warmer' | 'notices'>;
+  readonly clock: Clock;
+  readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
+  readonly demand: DemandClock;
+  readonly edge: Pick<Edge, 'listeners' | 'responses'>;
+  readonly identity: Identity;
+  readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
+  /** Absent while the monitor itself asks. */
+  readonly monitor?: CheckSource & { peerProblems(): Reported[] };
+  readonly network: Network | undefined;
+  readonly operator: Pick<ClusterDocuments, 'charters'>;
+  readonly outages?: { list(): NonNullable<Status['outages']> };
+  readonly signals: Pick<SignalSources, 'rows'>;
+  readonly store: Store;
+  readonly traffic: Pick<Status['requests'], 'peerFills' | 'originFills' | 'mirroredHits'> & {
+    rate(nowMs: number): number;
+  };
+  readonly trainer: Pick<NetworkTrainer, 'status'>;
+  health(): Health;
+  problems(forecaster: ForecasterStatus): Problem[];
+}
+
+export const status = method({
+  summary: 'Show the health, load and storage of this PoP',
+  params: v.strictObject({}),
+  result,
+  command: { verbose: 'Also show all limits, the threads and further figures' },
+
+  async run(_params, daemon: Needs): Promise<Status> {
+    const { actors, network, metrics, clock, demand, store, trainer } = daemon;
+    const [forecaster, copier, warmer, notices, errors, threads = []] = await Promise.all([
+      actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+      actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16: undefined, reply }), ASK_MS),
+      actors.warmer.ask<WarmerStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+      actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
+      metrics.errors(),
+      daemon.edge.listeners.threads?.(),
+    ]);
+    const { ready, startedAt, addresses: opened } = daemon.health();
+    const problems = daemon.problems(forecaster);
+    return {
+      ...identityOf(daemon),
+      mode: modeOf(network, forecaster),
+      ready,
+      drain: drainStateOf(daemon, daemon.identity.self),
+      failingSites: failingSitesOf(
+        [{ name: daemon.identity.name, problems }, ...(daemon.monitor?.peerProblems() ?? [])],
+        Math.floor(clock.now()),
+      ),
+      checks: await checksOf(daemon, problems),
+      lacks: lacksOf(problems),
+      problems,
+      startedAt,
+      now: Math.floor(clock.now()),
+      demandNow: Math.floor(demand.now()),
+      addresses: {
+        http: opened.http ?? null,
+        dns: opened.dns ?? null,
+        rpc: [...opened.rpc],
+        p2p: [...(network?.addresses() ?? [])],
+      },
+      epoch: epochOf(daemon, forecaster),
+      peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
+      homeWaitMs: homeWaitOf(daemon),
+      requests: requestsOf(daemon),
+      unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
+      outages: daemon.outages?.list() ?? [],
+      httpThreads: threads,
+      ...storageOf(daemon, copier),
+      warming: warmingOf(warmer),
+      prefetchUnset: prefetchUnsetOf(daemon.operator.charters.current().sites),
+      demand: {
+        series: forecaster.resources,
+        historyBytes: forecaster.historyBytes,
+        historyBudget: daemon.config.memory.history,
+      },
+      agreement: agreementOf(daemon, forecaster),
+      // The planner forecasts in one thread, which has just replied, and never uses the fallback method.
+      forecasting: {
+        workers: 1,
+        running: 1,
+        cheap: 0,
+        ...forecaster.forecasting,
+        network: trainer.status.state,
+      },
+      signals: signalsOf(daemon),
+      purges: { applied: store.purges.size, unacknowledged: notices.unacknowledged },
+      audits: auditsOf(store),
+      residentBytes: process.memoryUsage.rss(),
+      limits: await metrics.limits(),
+      errors: [...errors],
+    };
+  },
+
+  print(found, isVerbose) {
+    const problems = found.lacks.map((lack) => `problem: ${printable(lack)}`);
+    const errors = found.errors.map(({ code, count: times }) => [code, times]);
+    const rows = [...identityRows(found), ...activityRows(found)];
+    const isDetail = (name: string) =>
+      DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
+    const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
+    return [
+      ...firstLines(found).map(printable),
+      ...problems,
+      ...unsharedLines(found.unshared),
+      ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
+      '',
+      fields(rows.filter(([name]) => isVerbose || !isDetail(name))),
+      ...(found.httpThreads.length === 0 || !isVerbose ? [] : ['', httpThreadsTable(found.httpThreads)]),
+      ...(limits.length === 0 ? [] : ['', limitsTable(limits)]),
+      ...(errors.length === 0 ? [] : ['', table(['error', '>count'], errors)]),
+    ].join('\n');
+  },
+});
+
+/** Asks the other PoPs only if there is something to show, because scripts call `status` often. */
+function checksOf({ monitor, operator }: Needs, own: readonly Problem[]): Promise<CheckResults> | undefined {
+  const all = [...own, ...(monitor?.peerProblems().flatMap(({ problems }) => problems) ?? [])];
+  const hasTrial = operator.charters.current().sites.some(({ trial }) => trial);
+  return hasTrial || all.some(({ code }) => code === 'SHARED_WRONGLY') ? monitor?.checks() : undefined;
+}
+
+function firstLines({ failingSites: failing, problems, lacks, cluster, now }: Status): string[] {
+  const lines = failing && failureLines(failing, cluster !== null, now);
+  if (lines) {
+    const others = failing.slice(1).map(({ what }) => `problem: ${what}`);
+    return [`${lines.problem} ${lines.effect}`, `  → ${failing[0]?.remedy}`, ...others];
+  }
+  // Until its restart, the daemon may run an earlier release.
+  const clients = failing
+    ? (originLine(problems) ?? NO_SITE_FAILS)
+    : 'This daemon does not know whether a site fails.';
+  return [lacks.length === 0 ? clients : `${clients} This PoP has ${counted(lacks.length, 'problem')}.`];
+}
+
+const identityOf = ({ identity }: Needs) => ({
+  name: identity.name,
+  pop: identity.self,
+  region: identity.region,
+  cluster: identity.membership?.cluster.name ?? null,
+  version: VERSION,
+});
+
+function modeOf(
+  network: Network | undefined,
+  { agreement: state, planned }: ForecasterStatus,
+): Status['mode'] {
+  if (!network) return 'alone';
+  return planned.basis === 'agreed' && state && !state.degraded && !state.diverged ? 'agreed' : 'degraded';
+}
+
+function epochOf({ clock, operator }: Needs, { epochs }: ForecasterStatus): Status['epoch'] {
+  const { epochMs } = operator.charters.current();
+  const current = Math.floor(clock.now() / epochMs);
+  const last = epochs.at(-1);
+  return { number: last ? last.epoch + 1 : current, startedAt: current * epochMs, lengthMs: epochMs };
+}
+
+function requestsOf({ edge, traffic, clock }: Needs): Status['requests'] {
+  const { requests: total, hits, bytes: sent } = edge.responses.total();
+  const { peerFills, originFills, mirroredHits } = traffic;
+  const perSecond = traffic.rate(clock.monotonic());
+  return { total, hits, peerFills, originFills, mirroredHits, perSecond, bytes: sent };
+}
+
+function storageOf({ config, store }: Needs, { active }: CopierStatus): Pick<Status, 'storage' | 'mirror'> {
+  const { worth } = store;
+  const { replicas, diskBytes, memoryBytes } = store.replicas.usage();
+  return {
+    storage: {
+      replicas,
+      diskBytes,
+      memoryBytes,
+      contents: store.blobs.usage().contents,
+      diskBudget: config.storage.budget,
+      memoryBudget: config.storage.memory,
+    },
+    mirror: {
+      pulledBytes: worth.copies.reduce((sum, { bytes: copied }) => sum + copied, 0),
+      unusedBytes: worth.copies.reduce((sum, { evictedBytes }) => sum + evictedBytes, 0),
+      speculativeBytes: worth.copies.find(({ kind }) => kind === 'burst')?.bytes ?? 0,
+      inFlight: active,
+      budget: config.mirror.bandwidth,
+    },
+  };
+}
+
+const signalsOf = ({ signals }: Needs): Status['signals'] =>
+  signals.rows().map((row) => ({
+    ...row,
+    code: row.code ?? null,
+    lastAt: row.lastAt === undefined ? null : Math.floor(row.lastAt),
+  }));
+
+function agreementOf(
+  { identity }: Needs,
+  { agreement: state, planned }: ForecasterStatus,
+): Status['agreement'] {
+  if (!state) return null;
+  const { decision, members, voting, degraded, diverged, rules, resources, stateBytes } = state;
+  const own = members.find(({ pop }) => pop === identity.self);
+  return {
+    generation: decision?.generation ?? 0,
+    height: decision?.height ?? 0,
+    header: decision?.hash ?? null,
+    stateHash: decision?.stateHash ?? null,
+    planHash: planned.basis === 'agreed' ? planned.hash : null,
+    planHeight: planned.height,
+    included: decision?.included ?? 0,
+    members: members.length,
+    member: own !== undefined,
+    voting,
+    degraded,
+    diverged,
+    passive: decision?.passive ?? false,
+    rules,
+    charterVersion: decision?.charter.version ?? 0,
+    weight: (own?.weight ?? 0) / 1_000,
+    resources,
+    stateBytes,
+  };
+}
+
+/** Rows that only `--verbose` shows. */
+const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
+/** Rows that say nothing about a standalone PoP. */
+const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers', 'prefetch']);
+
+type Row = [name: string, value: Cell];
+
+const isBeforeFirstDecision = ({ agreement: state }: Status): boolean =>
+  state?.height === 0 && !state.degraded;
+
+function identityRows(found: Status): Row[] {
+  const { addresses: opened, epoch, peers } = found;
+  const row =
+    (name: string) =>
+    (value: Cell): Row => [name, value];
+  return [
+    ['PoP', `${found.name} (${found.pop})`],
+    ['region', found.region],
+    ['cluster', found.cluster ?? 'none: standalone PoP'],
+    ['mode', isBeforeFirstDecision(found) ? `${found.mode} until the first decision` : found.mode],
+    ['ready', found.ready],
+    ...drainLines([found]).map(row('drain')),
+    ...outageRows(found.outages ?? [], found.now),
+    ...warmingRows(found.warming, found.now),
+    ['version', found.version],
+    ['up', span(found.now - found.startedAt)],
+    ...(Math.abs(found.demandNow - found.now) > 1_000 ? [formatInstant(found.demandNow)] : []).map(
+      row('demand time'),
+    ),
+    ['http', opened.http],
+    ['dns', opened.dns],
+    ...opened.p2p.map(row('p2p')),
+    ...opened.rpc.map(row('rpc')),
+    ['epoch', `${epoch.number}, ${span(epoch.lengthMs)} each`],
+    ...agreementRows(found),
+    ['peers', `${peers.connected} of ${peers.known} connected`],
+    ...(found.homeWaitMs ? [`"home" adds about ${found.homeWaitMs} ms to a miss`] : []).map(row('shield')),
+    ...prefetchRows(found.prefetchUnset ?? []),
+  ];
+}
+
+/** Any PoP is equally likely to be the home of a file, this one included. */
+function homeWaitOf({ operator, network }: Needs): number | null {
+  if (!network || !operator.charters.current().sites.some(({ shield }) => shield === 'home')) return null;
+  const { peers } = network;
+  const others = peers.connected();
+  const totalMs = others.reduce((sum, pop) => sum + (peers.roundTripMs(pop) ?? 0), 0);
+  return Math.round(totalMs / (others.length + 1));
+}
+
+function agreementRows({ agreement: state }: Status): Row[] {
+  if (!state) return [];
+  const short = (hash: string | null) => hash?.slice(0, 16) ?? '-';
+  const proposals = `${state.included} of ${counted(state.members, 'proposal')}`;
+  const voting = state.voting ? '' : ', not voting';
+  return [
+    ['agreement', `height ${state.height}, ${proposals}, weight ${decimal(state.weight)}${voting}`],
+    ['state, plan', `${short(state.stateHash)}, ${short(state.planHash)}`],
+  ];
+}
+
+function activityRows(found: Status): Row[] {
+  const { requests: served, storage, mirror, demand, forecasting, purges } = found;
+  const hits = served.total === 0 ? '-' : percent(served.hits / served.total);
+  return [
+    [
+      'requests',
+      `${served.total}, ${decimal(served.perSecond)}/s, ${hits} hits, ${served.mirroredHits} on mirrored content`,
+    ],
+    ['fills', `${served.peerFills} from peers, ${served.originFills} from the origin`],
+    ['sent', bytes(served.bytes)],
+    [
+      'stored',
+      `${counted(storage.replicas, 'response')}, ${counted(storage.contents, 'large body', 'large bodies')}`,
+    ],
+    ['disk', `${bytes(storage.diskBytes)} of ${bytes(storage.diskBudget)}`],
+    ['memory tier', `${bytes(storage.memoryBytes)} of ${bytes(storage.memoryBudget)}`],
+    [
+      'mirrored',
+      `${bytes(mirror.pulledBytes)}, including ${bytes(mirror.speculativeBytes)} speculative and ` +
+        `${bytes(mirror.unusedBytes)} unused; ${counted(mirror.inFlight, 'copy', 'copies')} in progress`,
+    ],
+    [
+      'history',
+      `${counted(demand.series, 'resource')}, ${bytes(demand.historyBytes)} of ${bytes(demand.historyBudget)}`,
+    ],
+    [
+      'forecasts',
+      `${forecasting.done} since the start, ${forecasting.pending} pending; neural network: ${forecasting.network}`,
+    ],
+    ...found.signals.map((one): Row => {
+      const counts = `${one.taken} accepted, ${one.repeated} repeated, ${one.refused} rejected`;
+      return [
+        'signals',
+        `${one.source}: ${one.state}, ${counts}${one.code === null ? '' : ` [${one.code}]`}`,
+      ];
+    }),
+    ['purges', `${purges.applied} applied, ${purges.unacknowledged} not acknowledged by all PoPs`],
+    ...auditRows(found.audits),
+    ['resident', bytes(found.residentBytes)],
+  ];
+}

@@ -1,0 +1,174 @@
+import * as v from 'valibot';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { Peers } from '../../../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import { type PurgeToken, TOKENS_PROTOCOL } from '../../../../protocol/purge/invalidation/tokens.ts';
+import { expiresSoon } from '../../../cluster/ending-tokens.ts';
+import type { PurgeTokens } from '../../../cluster/purge-tokens.ts';
+import type { Network } from '../../../p2p/network/network.ts';
+import { instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
+import { popFields } from '../results/delivery.ts';
+import { choice, instant, integer, list, nullable, text } from '../results/fields.ts';
+import { type Naming, popName, siteOf } from '../results/names.ts';
+import { method } from './method.ts';
+
+const LIFE_MAX_MS = 3_650 * 86_400_000;
+
+const STATES = ['valid', 'expiring', 'expired', 'untrusted'] as const;
+
+interface Needs extends Pick<Naming, 'sites' | 'nameOf'> {
+  readonly network: Pick<Network, 'known'> | undefined;
+  readonly peers: Peers;
+  readonly streams: Streams;
+  readonly clock: Clock;
+  readonly tokens: PurgeTokens;
+}
+
+const name = text('Name of the token');
+const described = {
+  name,
+  site: text('Site that it can purge'),
+  createdAt: instant('When it was created'),
+  expiresAt: nullable(instant('When it expires')),
+};
+
+const missingPop = v.object({
+  ...popFields,
+  code: choice(['PEER_UNKNOWN', 'PEER_TIMEOUT', 'PEER_INCOMPATIBLE'], 'Not connected, silent, or too old'),
+});
+const missing = list(
+  missingPop,
+  'PoPs that do not know it yet; they learn it once they are connected and upgraded',
+);
+type Missing = v.InferOutput<typeof missingPop>;
+
+export const tokenCreate = method({
+  summary: 'Create a token that can purge one site',
+  params: v.strictObject({
+    name: v.pipe(
+      v.string(),
+      v.regex(/^[\w.-]{1,64}$/, 'expected 1 to 64 letters, digits, dots, underscores and hyphens'),
+      v.description('Name for the list of purges, such as cms'),
+    ),
+    site: v.optional(text('Site that it can purge; needed if there are several')),
+    forMs: v.optional(integer(1, LIFE_MAX_MS, 'Time after which it expires, ms')),
+  }),
+  result: v.object({ ...described, token: text('The secret, which cannot be shown again'), missing }),
+  command: {
+    usage: '<NAME>',
+    options: { site: '--site <ID>', forMs: '--for <DURATION>' },
+    remark: (result) => missingLines(result.missing).join('\n'),
+  },
+
+  async run(params, daemon: Needs) {
+    const site = params.site === undefined ? onlySite(daemon) : siteOf(daemon, params.site);
+    const createdAt = Math.floor(daemon.clock.now());
+    const expiresAt = params.forMs === undefined ? null : createdAt + params.forMs;
+    const fields = { name: params.name, site, createdAt, expiresAt };
+    const { secret, reached } = await daemon.tokens.create(fields);
+    return { ...fields, token: secret, missing: missingOf(daemon, reached) };
+  },
+
+  print: ({ token }) => token,
+});
+
+export const tokenList = method({
+  summary: 'List the tokens of all PoPs',
+  params: v.strictObject({}),
+  result: v.object({
+    tokens: list(
+      v.object({
+        ...described,
+        createdOn: text('PoP that made it'),
+        state: choice(
+          STATES,
+          '`expiring` within 14 days of its end; `untrusted` if it comes from a revoked PoP',
+        ),
+      }),
+      'Oldest first',
+    ),
+  }),
+  command: {},
+
+  async run(_params, daemon: Needs) {
+    const tokens = await daemon.tokens.load();
+    const now = daemon.clock.now();
+    const stateOf = (token: PurgeToken): (typeof STATES)[number] => {
+      if ((token.expiresAt ?? Number.POSITIVE_INFINITY) <= now) return 'expired';
+      if (tokens.suspectOf(token)) return 'untrusted';
+      return expiresSoon(token, now) ? 'expiring' : 'valid';
+    };
+    return {
+      tokens: tokens.unrevoked.map((token) => ({
+        name: token.name,
+        site: token.site,
+        createdAt: token.createdAt,
+        expiresAt: token.expiresAt,
+        createdOn: popName(daemon, token.via[0]?.[0] ?? daemon.peers.self),
+        state: stateOf(token),
+      })),
+    };
+  },
+
+  print({ tokens }) {
+    const rows = tokens.map((one) => [
+      one.name,
+      one.site,
+      formatInstant(one.createdAt),
+      formatInstant(one.expiresAt),
+      one.state,
+      one.createdOn,
+    ]);
+    return rows.length === 0
+      ? 'no tokens'
+      : table(['name', 'site', 'created', 'expires', 'state', 'created on'], rows);
+  },
+});
+
+export const tokenRevoke = method({
+  summary: 'Revoke a token on all PoPs',
+  params: v.strictObject({
+    name,
+    site: v.optional(text('Its site; needed if tokens of several sites have the name')),
+  }),
+  result: v.object({ name, missing }),
+  command: { usage: '<NAME>', options: { site: '--site <ID>' } },
+
+  async run(params, daemon: Needs) {
+    // The site of a token may have left the charter.
+    const reached = await daemon.tokens.revoke(params.name, params.site, daemon.clock.now());
+    return { name: params.name, missing: missingOf(daemon, reached) };
+  },
+
+  print: (result) =>
+    [`the token ${printable(result.name)} is revoked`, ...missingLines(result.missing)].join('\n'),
+});
+
+function missingOf(daemon: Needs, reached: readonly PopId[]): Missing[] {
+  const { network, peers, streams } = daemon;
+  const codeOf = (pop: PopId) => {
+    if (!peers.connected().includes(pop)) return 'PEER_UNKNOWN';
+    return streams.speaks(pop, TOKENS_PROTOCOL) ? 'PEER_TIMEOUT' : 'PEER_INCOMPATIBLE';
+  };
+  return (network?.known() ?? [])
+    .filter((pop) => pop !== peers.self && !reached.includes(pop))
+    .map((pop) => ({ pop, name: popName(daemon, pop), code: codeOf(pop) }));
+}
+
+const missingLines = (pops: readonly Missing[]): string[] =>
+  pops.map(({ name: pop, code }) =>
+    code === 'PEER_INCOMPATIBLE'
+      ? `${printable(pop)} runs a release that has only tokens of its own: upgrade it, or run the command there too`
+      : `${printable(pop)} has not confirmed it, and learns it as soon as it is connected`,
+  );
+
+function onlySite({ sites }: Needs): SiteId {
+  const ids = sites.all.map(({ id }) => id);
+  if (ids[0] !== undefined && ids.length === 1) return ids[0];
+  throw new PresageError(
+    'RPC_PARAMS',
+    `choose a site with --site: the charter has ${ids.join(', ') || 'no sites'}`,
+  );
+}

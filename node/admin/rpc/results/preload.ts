@@ -1,0 +1,218 @@
+import * as v from 'valibot';
+import type { Member } from '../../../../actors/preload/parts.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import { type PopReport, RELEASES_PROTOCOL } from '../../../../protocol/replication/preload/messages.ts';
+import {
+  isActive,
+  isTarget,
+  type Release,
+  type Terms,
+  urlOf,
+} from '../../../../protocol/replication/preload/preload.ts';
+import {
+  FAILURES,
+  type FailureReason,
+  POP_STATES,
+  type PopState,
+  proofsDiffer,
+  STATES,
+  stateOfRelease,
+  stateOfReport,
+} from '../../../../protocol/replication/preload/progress.ts';
+import type { Drains } from '../../../../protocol/routing/drains.ts';
+import type { ReleaseCommands } from '../../../http/preload/commands.ts';
+import type { Census } from '../../../p2p/network/census.ts';
+import type { Network } from '../../../p2p/network/network.ts';
+import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
+import { popFields } from './delivery.ts';
+import { choice, count, instant, list, nullable, text } from './fields.ts';
+import { byName, popName } from './names.ts';
+
+export interface ReleaseNeeds {
+  readonly releases: ReleaseCommands;
+  readonly census: Pick<Census, 'others' | 'certificateOf'>;
+  readonly network: Pick<Network, 'profileOf'> | undefined;
+  readonly streams: Pick<Streams, 'speaks'>;
+  readonly drains: Pick<Drains, 'of'>;
+  nameOf(pop: PopId): string | undefined;
+}
+
+const REASONS = Object.keys(FAILURES) as [FailureReason, ...FailureReason[]];
+
+export const failureFields = {
+  reason: choice(REASONS, 'Why the file is not held'),
+  detail: text('Such as the status of the origin, or the hash that the file has; may be empty'),
+};
+
+export const releaseFields = {
+  id: text('Id of the release, which follows from its files and its region'),
+  sites: list(v.string(), 'Sites of the files'),
+  files: count('Number of files'),
+  bytes: count('Size of all files, as expected at the start'),
+  region: nullable(text('Region of the target PoPs; null for all')),
+  at: nullable(instant('Deadline')),
+  until: instant('End of the release'),
+  by: text('Name of the PoP that started or changed it last'),
+};
+
+export const progress = v.object({
+  ...releaseFields,
+  state: choice(
+    STATES,
+    '`confirmed` if all target PoPs hold the same files; `failed` if that needs the operator',
+  ),
+  pops: list(
+    v.object({
+      ...popFields,
+      site: text('Site'),
+      state: choice(POP_STATES, 'A PoP that is `unreachable` is awaited, and one that is `drained` is not'),
+      files: count('Number of files of the site'),
+      held: count('Files that the PoP has verified and keeps'),
+      failed: count('Files that it cannot hold without a change by the operator'),
+      expiring: count('Held files whose lifetime is too short to keep them fresh'),
+      bytes: count('Bytes that it keeps'),
+      proof: nullable(
+        text('SHA-256 over the URLs and the hashes of its stored bytes; null unless it holds all files'),
+      ),
+    }),
+    'The target PoPs, with one row for each site',
+  ),
+  problems: list(
+    v.object({ url: text('URL of the file'), ...failureFields, pops: list(v.string(), 'Names of the PoPs') }),
+    'The first ten files that each PoP does not hold',
+  ),
+});
+export type Progress = v.InferOutput<typeof progress>;
+
+/** Returns the `releaseFields` of the releases that have one id. */
+export function describeRelease(daemon: ReleaseNeeds, parts: readonly [Terms, ...Terms[]]) {
+  const [{ id, region, at, until, issuer }] = parts;
+  return {
+    id,
+    sites: parts.map(({ site }) => site),
+    files: parts.reduce((sum, part) => sum + part.files, 0),
+    bytes: parts.reduce((sum, part) => sum + part.bytes, 0),
+    region: region ?? null,
+    at: at ?? null,
+    until,
+    by: popName(daemon, issuer),
+  };
+}
+
+/** Returns the PoPs that must hold files of a site, connected or not. */
+export function targetsOf(
+  { releases, census }: ReleaseNeeds,
+  release: Pick<Release, 'region'>,
+  site: Site,
+): Member[] {
+  const members = [releases.parts.self, ...census.others().flatMap((pop) => census.certificateOf(pop) ?? [])];
+  return byName(members.filter((one) => isTarget(release, site, one)));
+}
+
+/** Returns why a PoP has sent no report. */
+export function absenceOf({ network, streams, drains }: ReleaseNeeds, pop: PopId) {
+  if (drains.of(pop)) return 'drained';
+  return network?.profileOf(pop) && !streams.speaks(pop, RELEASES_PROTOCOL) ? 'incompatible' : 'unreachable';
+}
+
+/** Joins the reports of the PoPs. A report on another revision proves nothing. */
+export async function progressOf(
+  daemon: ReleaseNeeds,
+  parts: readonly [Release, ...Release[]],
+  reports: ReadonlyMap<PopId, PopReport>,
+): Promise<Progress> {
+  const { sites, clock } = daemon.releases.parts;
+  const pops: Progress['pops'] = [];
+  const problems = new Map<string, Progress['problems'][number]>();
+  for (const release of parts.filter((part) => isActive(part, clock.now()))) {
+    const site = sites.ofId(release.site);
+    for (const { pop, name } of site ? targetsOf(daemon, release, site) : []) {
+      const isSame = ({ release: other }: PopReport['releases'][number]) =>
+        other.site === release.site && other.revision === release.revision;
+      const report = reports.get(pop)?.releases.find(isSame)?.report;
+      const withoutReport: PopState = reports.has(pop) ? 'copying' : absenceOf(daemon, pop);
+      const {
+        held = 0,
+        failed = 0,
+        expiring = 0,
+        bytes: kept = 0,
+        proof = null,
+        examples = [],
+      } = report ?? {};
+      const state = report ? stateOfReport(release, report) : withoutReport;
+      pops.push({
+        pop,
+        name,
+        site: release.site,
+        state,
+        files: release.files,
+        held,
+        failed,
+        expiring,
+        bytes: kept,
+        proof,
+      });
+      for (const { index, reason, detail } of examples) {
+        const file = await daemon.releases.file(release, index);
+        const url = file ? urlOf(file) : `file ${index + 1}`;
+        const problem = problems.get(url + reason) ?? { url, reason, detail, pops: [] };
+        problems.set(url + reason, { ...problem, pops: [...problem.pops, name] });
+      }
+    }
+  }
+  const state = stateOfRelease(parts[0], pops, clock.now());
+  return { ...describeRelease(daemon, parts), state, pops, problems: [...problems.values()] };
+}
+
+export const failureText = ({ reason, detail }: { reason: FailureReason; detail: string }): string =>
+  printable(FAILURES[reason] + (detail && ` (${detail})`));
+
+export const namesText = (pops: readonly { readonly name: string }[]): string =>
+  printable([...new Set(pops.map(({ name }) => name))].join(', '));
+
+export function progressText(shown: Progress): string {
+  const { id, files, sites, pops, problems } = shown;
+  const withSite = <T>(cell: T) => (sites.length > 1 ? [cell] : []);
+  const rows = pops.map((pop) => {
+    const hasReplied = pop.state === 'confirmed' || pop.state === 'copying' || pop.state === 'failed';
+    const figures = [`${pop.held} of ${pop.files}`, bytes(pop.bytes), pop.proof?.slice(0, 16) ?? ''];
+    return [pop.name, ...withSite(pop.site), pop.state, ...(hasReplied ? figures : ['', '', ''])];
+  });
+  const titles = ['PoP', ...withSite('site'), 'state', '>files', '>stored', 'proof'];
+  return [
+    `release ${id}: ${counted(files, 'file')} of ${sites.join(', ')}`,
+    ...(rows.length > 0 ? [table(titles, rows)] : []),
+    ...problems.map(
+      (one) => `${printable(one.url)} on ${printable(one.pops.join(', '))}: ${failureText(one)}`,
+    ),
+    ...remarks(shown),
+    verdict(shown),
+  ].join('\n');
+}
+
+function remarks({ id, pops, problems }: Progress): string[] {
+  const most = (name: 'failed' | 'expiring') => Math.max(0, ...pops.map((pop) => pop[name]));
+  const incompatible = pops.filter(({ state }) => state === 'incompatible');
+  return [
+    most('failed') > problems.length && `\`presage release files ${id}\` on a PoP lists all of its failures`,
+    incompatible.length > 0 &&
+      `${namesText(incompatible)} must be upgraded: this version of Presage has no releases`,
+    proofsDiffer(pops) &&
+      `the PoPs hold different bytes: compare \`presage release files ${id}\` on them, and purge the files that differ`,
+    most('expiring') > 0 &&
+      `warning: the lifetime of ${counted(most('expiring'), 'file')} is too short to keep them fresh, so clients will wait for revalidations`,
+  ].filter((line) => line !== false);
+}
+
+function verdict({ id, state, pops, at, until }: Progress): string {
+  if (state === 'confirmed')
+    return `all target PoPs hold the files, and keep them until ${formatInstant(until)}`;
+  if (state === 'cancelled' || state === 'ended')
+    return `${state} at ${formatInstant(until)}; the files may be evicted`;
+  if (state === 'failed') return 'not confirmed; repeat the command when the cause is removed';
+  const awaited = pops.filter((pop) => pop.state === 'copying' || pop.state === 'unreachable');
+  const deadline = at === null ? '' : `; the deadline is ${formatInstant(at)}`;
+  return `waiting for ${namesText(awaited) || 'a target PoP'}${deadline}; \`presage release show ${id} --wait\` follows it`;
+}

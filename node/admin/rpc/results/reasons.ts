@@ -1,0 +1,93 @@
+import type { ForecastExplanation } from '../../../../actors/demand/forecaster.ts';
+import type { CopyResult } from '../../../../actors/placement/replication-queue.ts';
+import type { ReplicaSource } from '../../../../protocol/core/replica.ts';
+import { QUERY_PREFIXES_MIN } from '../../../../protocol/demand/window.ts';
+import type { Exclusion } from '../../../../protocol/placement/targets.ts';
+import type { Action } from '../../../../protocol/sites/actions.ts';
+import type { Uncacheable } from '../../../http/fills/fill.ts';
+
+/** Reasons why a PoP does not receive clients for a region. */
+export const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
+  'not-allowed': 'the site does not allow it',
+  drain: 'it is being drained',
+  sick: 'it is unhealthy or does not respond',
+  overloaded: 'it is overloaded',
+  'too-far': 'it is too far from these clients',
+};
+
+const SOURCES: Readonly<Record<ReplicaSource, string>> = {
+  client: 'a client requested it',
+  plan: 'Presage copied it before a client of this PoP requested it',
+  speculative: 'another PoP reported a burst',
+};
+
+const UNCACHEABLE: Readonly<Record<Uncacheable, string>> = {
+  'no-store': 'Cache-Control says no-store',
+  private: "the origin's Cache-Control says private",
+  freshness:
+    'the response has no freshness. Give the site a preset or a rule with `lifetime`, or let the origin send Cache-Control with max-age',
+  'set-cookie': 'the response sets a cookie',
+  cookie:
+    'the request had cookies, and no request without them has got the same response yet. If cookies do not matter for this path, set `stripCookies = true`',
+  unchanged:
+    'the request kept the cookies or parameters that the rules remove, because the URL was not known to be shareable',
+  authorization: "the request has Authorization, and the origin's Cache-Control does not say public",
+  vary: 'Vary is *, or names request headers that are too long',
+  status: "the status of the origin's response cannot be stored",
+  'event-stream': 'the response is a stream of server-sent events',
+  'must-understand': 'Cache-Control says must-understand, and the status is unknown',
+  partial: 'the origin sent only a part of it',
+  size: 'its body exceeds storage.maxObject, or its URL or headers are too long',
+  overload: 'the disk was too slow, or memory was short',
+  framing: 'the response has neither a length nor chunks, so it could be incomplete',
+};
+
+interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
+  /** Undefined if the resource is not stored. */
+  readonly source: ReplicaSource | undefined;
+  readonly uncacheable: Uncacheable | undefined;
+  readonly result: CopyResult | undefined;
+  readonly hasQuery: boolean;
+  /** Whether this PoP is in no cluster, so that nothing is mirrored. */
+  readonly isAlone?: boolean;
+  /** Names of the unknown request headers for whose values responses are stored. */
+  readonly unkeyed?: readonly string[];
+  /** The index that has listed it as new, until its first request here. */
+  readonly index?: string | undefined;
+  /** What a rule does with the request instead of using the cache. */
+  readonly action?: Action | undefined;
+}
+
+/** Says in a sentence why a resource is or is not stored at this PoP. */
+export function reasonOf(findings: Findings): string {
+  const { source, hasQuery, demand, action, index, isAlone, unkeyed = [] } = findings;
+  if (action) {
+    const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
+    return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
+  }
+  if (!source) return `It is not here: ${absenceOf(findings)}.`;
+  if (index && source === 'plan')
+    return `It is here because ${index} lists it as new, and a request here is likely.`;
+  if (unkeyed.length > 0)
+    return (
+      `It is here because ${SOURCES[source]}, with the unknown ${unkeyed.length > 1 ? 'headers' : 'header'} ${unkeyed.join(', ')}. ` +
+      'That response serves only the same values, and stays on this PoP. If a header changes no response and is no ' +
+      'credential, add it to `harmlessHeaders` of the site.'
+    );
+  const unshared = hasQuery && !demand && !isAlone ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
+  return `It is here because ${SOURCES[source]}.${unshared}`;
+}
+
+const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with a query needs ${QUERY_PREFIXES_MIN}`;
+
+function absenceOf({ uncacheable, result, targets, demand, hasQuery, index, isAlone }: Findings): string {
+  if (uncacheable) return UNCACHEABLE[uncacheable];
+  if (result === 'mirrored') return 'a copy was made and has been evicted or purged';
+  if (result) return `the last copy ended with ${result}`;
+  const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;
+  if (exclusion) return `this PoP receives no clients for it, because ${EXCLUSIONS[exclusion]}`;
+  if (index) return `${index} lists it as new, but a request here is not likely enough yet for its size`;
+  if (demand)
+    return `it was purged or evicted${isAlone ? '' : ', or a copy has not been worth its space yet'}`;
+  return hasQuery && !isAlone ? TOO_FEW_NETWORKS : 'it was purged or evicted, or no client has requested it';
+}

@@ -1,0 +1,167 @@
+import * as v from 'valibot';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { printDuration } from '../../../../protocol/core/durations.ts';
+import { addressBytes } from '../../../../protocol/core/networks.ts';
+import {
+  type Action,
+  actionOf,
+  type Limiter,
+  limiterOf,
+  locationOf,
+  queryOf,
+} from '../../../../protocol/sites/actions.ts';
+import { type RuledRequest, reasonOf } from '../../../../protocol/sites/conditions.ts';
+import {
+  type CompiledRule,
+  type Ruling,
+  rulingOf,
+  type Source,
+} from '../../../../protocol/sites/effective-rules.ts';
+import { canonicalTarget } from '../../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../../protocol/sites/keying.ts';
+import { inlineToml } from '../../../cluster/toml-issues.ts';
+import { text } from './fields.ts';
+
+/** Parameters that describe a request for a URL. */
+export const REQUEST_PARAMS = {
+  method: v.optional(
+    v.pipe(
+      v.string(),
+      v.regex(/^[A-Za-z-]{1,32}$/, 'expected a method such as POST'),
+      v.description('Method of the request [GET]'),
+    ),
+  ),
+  headers: v.optional(
+    v.pipe(
+      v.array(v.pipe(text('Header'), v.regex(/^[^\s:]+:/, 'expected "Name: value"'))),
+      v.maxLength(128),
+      v.description('Headers of the request, each as "Name: value"'),
+    ),
+  ),
+  from: v.optional(
+    v.pipe(
+      text('Address'),
+      v.check((address) => addressBytes(address).length > 0, 'expected an IP address'),
+      v.description('Address of the client'),
+    ),
+  ),
+};
+
+export const REQUEST_OPTIONS = {
+  method: '--method <METHOD>',
+  headers: '--header <HEADER>',
+  from: '--from <ADDRESS>',
+} as const;
+
+export type DescribedRequest = v.InferOutput<v.ObjectSchema<typeof REQUEST_PARAMS, undefined>>;
+
+/** What the rules of a site do with a request. */
+export interface RulesFinding {
+  readonly verdict: string;
+  /** Undefined if the cache handles the request. */
+  readonly action: Action | undefined;
+  /** Each setting that applies, as `value (rule)`. */
+  readonly facts: Record<string, string>;
+}
+
+/** Applies the rules of a site as the edge does. Throws `HTTP_MALFORMED` for a target that the edge refuses. */
+export function explainRules(
+  site: Site,
+  host: string,
+  target: string,
+  described: DescribedRequest,
+): RulesFinding {
+  const { path, verbatim, signed } = canonicalTarget(host, target, keyingOf(site));
+  const ruling = rulingOf(site, host, path);
+  const request: RuledRequest = {
+    method: described.method?.toUpperCase() ?? 'GET',
+    query: queryOf(verbatim),
+    address: described.from ?? '',
+    raw: (described.headers ?? []).flatMap((line) => {
+      const colon = line.indexOf(':');
+      return [line.slice(0, colon), line.slice(colon + 1).trim()];
+    }),
+  };
+  const action = actionOf(ruling, request);
+  const isRead = request.method === 'GET' || request.method === 'HEAD';
+  const sources = ruling.sources.filter(({ setting }) => {
+    if (action?.kind === 'respond') return setting === 'responseHeaders';
+    return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
+  });
+  const limiter = action?.kind === 'respond' ? undefined : limiterOf(ruling, request);
+  const facts = { ...actionFacts(action, path, request), ...(limiter && rateFacts(limiter, request)) };
+  for (const source of sources) Object.assign(facts, settingFacts(source));
+  if (ruling.rewritten !== undefined && facts.rewrite) facts['path at the origin'] = ruling.rewritten;
+  const above = limiter ? '; answered with 429 above its rate' : '';
+  return { verdict: verdictOf(ruling, action, isRead, signed) + above, action, facts };
+}
+
+function verdictOf(
+  { overruledBy, settings }: Ruling,
+  action: Action | undefined,
+  isRead: boolean,
+  isSigned: boolean,
+): string {
+  if (action?.kind === 'respond') return `answered with ${action.status}, without the origin`;
+  if (action || !isRead) return 'passed to the origin';
+  if (!overruledBy) return "cached as the origin's headers allow";
+  if (isSigned) return "cached as the origin's headers allow, because the URL has a token or signature";
+  const cookies =
+    settings.key?.cookies || settings.stripCookies
+      ? ''
+      : '; the response to a request with cookies is not shared';
+  return `cached as the rules and the origin's headers allow${cookies}`;
+}
+
+function actionFacts(
+  action: Action | undefined,
+  path: string,
+  request: RuledRequest,
+): Record<string, string> {
+  if (!action) return {};
+  const { rule } = action;
+  const by =
+    action.kind === 'bypass' && action.isForCredentials
+      ? `(${rule.name}: overrules the origin, and the request has Authorization)`
+      : whyApplied(rule, request);
+  if (action.kind === 'bypass') return { bypass: `true ${by}` };
+  const location = locationOf(rule, path, request.query);
+  return { respond: `${action.status} ${by}`, ...(location && { location: `${location} (${rule.name})` }) };
+}
+
+const COUNTED = {
+  client: 'of each client',
+  network: 'of each client network',
+  rule: 'of all clients together',
+} as const;
+
+function rateFacts({ rule, rate }: Limiter, request: RuledRequest): Record<string, string> {
+  const { requests, periodMs, burst, by } = rate;
+  const limit = `${requests} in ${printDuration(periodMs)} ${COUNTED[by]} at each PoP, up to ${burst} at once`;
+  return { rate: `${limit} ${whyApplied(rule, request)}` };
+}
+
+function whyApplied({ name, tests }: CompiledRule, request: RuledRequest): string {
+  const reasons = tests.map((test) => reasonOf(test, request));
+  return `(${name}${reasons.length > 0 ? `: ${reasons.join(', ')}` : ''})`;
+}
+
+function settingFacts({ setting, entries, rule }: Source): Record<string, string> {
+  const written = rule.written[setting];
+  const shown = (value: unknown) => `${typeof value === 'string' ? value : inlineToml(value)} (${rule.name})`;
+  if (!entries) return { [setting]: shown(written) };
+  if (typeof written !== 'object') {
+    const isWhole = entries.length === Object.keys(rule.settings[setting] ?? {}).length;
+    return Object.fromEntries(
+      (isWhole ? [setting] : entries.map((entry) => `${setting}.${entry}`)).map((key) => [
+        key,
+        shown(written),
+      ]),
+    );
+  }
+  // The names of headers are converted to lower case.
+  const decided = Object.entries(written ?? {}).filter(
+    ([entry]) => entries.includes(entry) || entries.includes(entry.toLowerCase()),
+  );
+  return Object.fromEntries(decided.map(([entry, value]) => [`${setting}.${entry}`, shown(value)]));
+}

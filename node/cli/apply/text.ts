@@ -1,0 +1,99 @@
+import type { Effect, Figures } from '../../../protocol/admin/canary/reports.ts';
+import type { Difference } from '../../admin/canary/difference.ts';
+import type { Plan } from '../../admin/canary/plan.ts';
+import { counted, percent, span, table } from '../../platform/terminal.ts';
+import type { RunResult, Trial } from './run.ts';
+
+/** Maximum number of lines of one list. `--json` has all. */
+const LINES_MAX = 60;
+/** Fewest requests from which a trial says something. */
+const TELLING_REQUESTS = 20;
+
+const number = (count: number): string => count.toLocaleString('en');
+
+function indented(lines: readonly string[]): string[] {
+  const more =
+    lines.length > LINES_MAX ? [`… and ${number(lines.length - LINES_MAX)} more; --json lists all`] : [];
+  return [...lines.slice(0, LINES_MAX), ...more].map((line) => `  ${line}`);
+}
+
+function differenceLine({ where, key, from, to }: Difference): string {
+  const place = [where, key].filter(Boolean).join(': ');
+  if (from === null) return `+ ${place} = ${to}`;
+  return to === null ? `- ${place} = ${from}` : `~ ${place} = ${from} → ${to}`;
+}
+
+function effectLines({ requests, sites, shifts }: Effect): string[] {
+  if (requests === 0) return ['There are no recent requests to predict an effect on.'];
+  if (shifts.length === 0)
+    return [`Status, origin and use of the cache stay the same for ${counted(requests, 'recent request')}.`];
+  const lines = shifts.map(({ site, from, to, rule, requests: changed }) => {
+    const all = counted(sites.find((one) => one.site === site)?.requests ?? 0, 'request');
+    const by = rule === null ? '' : `, by the rule ${site}/${rule}`;
+    return `${number(changed)} of ${all} to ${site || 'unknown hosts'} change from ${from} to ${to}${by}`;
+  });
+  return ['Effect on recent requests:', ...indented(lines)];
+}
+
+export function planLines(
+  { differences, effect, risks, changesSites }: Plan,
+  version: number | null,
+): string[] {
+  if (differences.length === 0) return [];
+  return [
+    `Difference from ${version === null ? 'the running configuration' : `version ${version}`}:`,
+    ...indented(differences.map(differenceLine)),
+    ...(changesSites ? effectLines(effect) : []),
+    ...(risks.length > 0 ? ['Risks:', ...indented(risks)] : []),
+  ];
+}
+
+export function trialLines({ pop, state, elapsedMs, before, during, reasons }: Trial): string[] {
+  if (state === 'failed')
+    return [`The trial on ${pop} failed after ${span(elapsedMs)}:`, ...indented(reasons)];
+  if (during.requests === 0)
+    return [`${pop} had no traffic for the changed sites, so the trial has shown nothing.`];
+  const row = (name: string, { requests, hits, redirects, clientErrors, serverErrors }: Figures) => [
+    name,
+    number(requests),
+    ...[hits, redirects, clientErrors, serverErrors].map((count) => percent(count / requests)),
+  ];
+  const rows = table(
+    ['', '>requests', '>hits', '>3xx', '>4xx', '>5xx'],
+    [row('before', before), row('trial', during)],
+  );
+  const little = during.requests < TELLING_REQUESTS ? ', with too little traffic to show much' : '';
+  return [`The trial on ${pop} passed${little}:`, ...indented(rows.split('\n'))];
+}
+
+export function outcomeLines(result: RunResult, file: string): string[] {
+  const { outcome, version, acknowledged, missing, renewed, trial } = result;
+  const subject = version === null ? 'the configuration' : `version ${version}`;
+  const others = [
+    ...indented(missing.map(({ name, reason }) => `${name} has not acknowledged: ${reason}`)),
+    ...(renewed.length > 0 ? [`Renewed the certificates of ${renewed.join(', ')}.`] : []),
+  ];
+  switch (outcome) {
+    case 'unchanged':
+      return [`Unchanged: ${subject} in effect is that of ${file}.`, ...others];
+    case 'planned':
+      return ['Dry run: nothing was changed.'];
+    case 'refused':
+      return ['Refused: nothing was changed. If you accept these risks, add --force.'];
+    case 'rolled-back':
+      return [
+        `Rolled back: ${trial?.pop} serves ${version === null ? 'the previous sites' : subject} again.`,
+        `Correct ${file}. If this effect is intended, add --now.`,
+      ];
+    case 'applied':
+      return [
+        `Applied ${subject}. ${version === null ? '' : `All PoPs have acknowledged: ${acknowledged.join(', ')}.`}`.trim(),
+        ...others,
+      ];
+    case 'incomplete':
+      return [
+        `Applied ${subject} on ${acknowledged.join(', ') || 'no PoP that replies'}, but not on all PoPs:`,
+        ...others,
+      ];
+  }
+}

@@ -1,0 +1,141 @@
+import { join } from 'node:path';
+import { type RpcClient, rpcClient } from '../../../admin/rpc/client.ts';
+import { dashboardLink } from '../../../admin/rpc/dashboard-link.ts';
+import { Daemon } from './daemon.ts';
+import { EventFeed, type FeedEvent } from './event-feed.ts';
+
+export interface PopOptions {
+  readonly name: string;
+  /** Position in `PLACES`. */
+  readonly region: number;
+  /** The address that DNS returns for it; see `popAddress`. */
+  readonly address: string;
+  /** Its ports on `LOOPBACK`. */
+  readonly ports: Readonly<Record<'http' | 'dns' | 'p2p' | 'transfer', number>>;
+  /** Directory with its configuration, its data and its log. */
+  readonly directory: string;
+}
+
+/** The parts of a PoP's status that the demo needs. */
+export interface PopState {
+  readonly peersConnected: number;
+  /** Whether it is connected to peers and its purge digest equals that of every one of them. */
+  readonly purgesInStep: boolean;
+  /** Series in its demand history. */
+  readonly series: number;
+  readonly replicas: number;
+  readonly diskBytes: number;
+  readonly epoch: number;
+}
+
+/** Bytes that a PoP copied for one reason, and the part that its clients requested. */
+export interface CopyTotals {
+  readonly kind: string;
+  readonly bytes: number;
+  readonly usedBytes: number;
+}
+
+/** Timeout for the acknowledgments of a purge, ms. */
+const PURGE_MS = 10_000;
+/** Timeout of an RPC call, ms. */
+const CALL_MS = 10_000;
+
+/** A PoP of the demo: its daemon, its RPC and its events. */
+export class Pop {
+  readonly options: PopOptions;
+  readonly #daemon: Daemon;
+  readonly #rpc: RpcClient;
+  readonly #feed: EventFeed;
+
+  constructor(
+    options: PopOptions,
+    dependencies: {
+      readonly crashed: (reason: string) => void;
+      readonly onEvent: (pop: Pop, event: FeedEvent) => void;
+    },
+  ) {
+    this.options = options;
+    const dataDir = join(options.directory, 'data');
+    this.#daemon = new Daemon(options, { crashed: dependencies.crashed });
+    this.#rpc = rpcClient(dataDir);
+    this.#feed = new EventFeed(
+      { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision'] },
+      { onEvent: (event) => dependencies.onEvent(this, event) },
+    );
+  }
+
+  get name(): string {
+    return this.options.name;
+  }
+
+  get address(): string {
+    return this.options.address;
+  }
+
+  /** Starts the daemon; resolves when it is ready. */
+  async start(): Promise<void> {
+    await this.#daemon.start();
+    this.#feed.open();
+  }
+
+  async kill(): Promise<void> {
+    this.#feed.close();
+    await this.#daemon.kill();
+  }
+
+  /** Kills the daemon without waiting, for use in an `exit` handler. */
+  abandon(): void {
+    this.#daemon.abandon();
+  }
+
+  /** Shuts the daemon down. Returns its exit code, or `null` if it had to be killed. */
+  async stop(): Promise<number | null> {
+    this.#feed.close();
+    return this.#daemon.stop();
+  }
+
+  dashboardLink(): Promise<string> {
+    return dashboardLink(join(this.options.directory, 'data'));
+  }
+
+  async state(): Promise<PopState> {
+    const [status, { peers }] = await Promise.all([
+      this.#rpc.call('status', {}, { timeoutMs: CALL_MS }),
+      this.#rpc.call('peers', {}, { timeoutMs: CALL_MS }),
+    ]);
+    const connected = peers.filter(({ state }) => state === 'connected');
+    return {
+      peersConnected: status.peers.connected,
+      purgesInStep: connected.length > 0 && connected.every(({ purgesInStep }) => purgesInStep === true),
+      series: status.demand.series,
+      replicas: status.storage.replicas,
+      diskBytes: status.storage.diskBytes,
+      epoch: status.epoch.number,
+    };
+  }
+
+  /** Purges, and returns the name and error code of each PoP that has not acknowledged it. */
+  async purge(
+    target: { readonly url: string } | { readonly tag: string },
+    wait = true,
+  ): Promise<readonly string[]> {
+    const result = await this.#rpc.call(
+      'purge',
+      { ...target, wait, timeoutMs: PURGE_MS },
+      { timeoutMs: PURGE_MS + CALL_MS },
+    );
+    return result.missing.map(({ name, code }) => `${name} (${code})`);
+  }
+
+  async copies(): Promise<readonly CopyTotals[]> {
+    return (await this.#rpc.call('accuracy', {}, { timeoutMs: CALL_MS })).copies;
+  }
+
+  /** Returns the bytes that this PoP has pulled from peers. */
+  async pulledBytes(): Promise<number> {
+    const samples = (await this.#rpc.get('/metrics', { timeoutMs: CALL_MS })).matchAll(
+      /^presage_pulled_bytes_total\S* (\S+)$/gm,
+    );
+    return [...samples].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+  }
+}

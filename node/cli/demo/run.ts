@@ -1,0 +1,195 @@
+import type { Thread } from '../../../forecasting/workers/thread.ts';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { bytes } from '../../platform/terminal.ts';
+import { type ClientResult, Clients } from './cluster/clients.ts';
+import { Cluster } from './cluster/cluster.ts';
+import { DecisionLog } from './cluster/decision-log.ts';
+import type { FeedEvent } from './cluster/event-feed.ts';
+import { ORIGIN_PACE, type Origin, startOrigin } from './cluster/origin.ts';
+import { demandTime, play } from './cluster/player.ts';
+import type { Pop } from './cluster/pop.ts';
+import { Resolver } from './cluster/resolver.ts';
+import { purgeTrial } from './drills/purge.ts';
+import { restartTrial } from './drills/restart.ts';
+import { trialTargets } from './drills/targets.ts';
+import { ExpectedContent } from './load/content.ts';
+import { DEMO_HOST, itemAt } from './load/load.ts';
+import { LOOPBACK, places, roundTripMs } from './load/places.ts';
+import type { Findings, MirrorRecord, RunOptions } from './report/report.ts';
+import type { View } from './report/view.ts';
+
+/** One run of the demo: starts the origin, the cluster and the clients, plays the load, then runs the trials. */
+export class Run {
+  readonly #options: RunOptions;
+  readonly #signal: AbortSignal;
+  readonly #view: View;
+  readonly #mirrors: MirrorRecord[] = [];
+  readonly #decisions = new DecisionLog();
+  readonly #wrong: string[] = [];
+  readonly #expected: ExpectedContent;
+  readonly #resolvers: Resolver[] = [];
+  readonly #origin: Thread<Origin>;
+  #cluster: Cluster | undefined;
+  #clients: Clients | undefined;
+  #hasShownBurst = false;
+
+  constructor(options: RunOptions, dependencies: { readonly signal: AbortSignal; readonly view: View }) {
+    const { seed, load } = options;
+    this.#options = options;
+    this.#signal = dependencies.signal;
+    this.#view = dependencies.view;
+    this.#expected = new ExpectedContent(load.files);
+    this.#origin = startOrigin({ seed, pace: ORIGIN_PACE, files: [...load.files.values()] });
+  }
+
+  /** Directory with the data and logs of the PoPs, once it exists. */
+  get directory(): string | undefined {
+    return this.#cluster?.directory;
+  }
+
+  /** Runs the demo. Throws `CANCELLED` if the signal is aborted. */
+  async findings(): Promise<Findings> {
+    const startedAt = Date.now();
+    const cluster = await this.#start();
+    const clients = await this.#connect(cluster);
+    const played = await this.#play(cluster, clients);
+    const trials = await this.#trials(cluster, clients);
+    const exits = await cluster.stop();
+    return {
+      ...this.#options,
+      ...played,
+      ...trials,
+      wrongResponses: this.#wrong,
+      decisions: this.#decisions.compare(),
+      crashes: cluster.crashes,
+      exits,
+      realSeconds: (Date.now() - startedAt) / 1000,
+    };
+  }
+
+  /** Stops everything that the run started. Safe to call at any time and more than once. */
+  async end(options: { readonly keep: boolean }): Promise<void> {
+    this.#clients?.close();
+    for (const resolver of this.#resolvers) resolver.close();
+    await this.#cluster?.stop();
+    await this.#origin.terminate();
+    if (!options.keep) await this.#cluster?.remove();
+  }
+
+  /** Kills the daemons without waiting, for use in an `exit` handler. */
+  abandon(): void {
+    for (const pop of this.#cluster?.pops ?? []) pop.abandon();
+  }
+
+  async #start(): Promise<Cluster> {
+    const { load, speed, pops, planning, epochMs, storageBytes } = this.#options;
+    const originPort = await this.#origin.remote.listen(LOOPBACK);
+    const time = demandTime(load.start, Date.now(), speed);
+    this.#cluster = await Cluster.prepare(
+      { pops, originPort, time, epochMs, storageBytes, agree: planning === 'agreed' },
+      { onEvent: (pop, event) => this.#onEvent(pop, event) },
+    );
+    this.#view.step(
+      `Starting ${pops} real PoPs with only ${bytes(storageBytes)} each. The origin takes ${ORIGIN_PACE.latencyMs.join(' to ')} ms to respond.`,
+    );
+    await this.#cluster.start(this.#signal);
+    this.#view.step(`Watch them in the dashboard: ${await itemAt(this.#cluster.pops, 0).dashboardLink()}`);
+    return this.#cluster;
+  }
+
+  async #connect(cluster: Cluster): Promise<Clients> {
+    for (const region of places(this.#options.pops).keys()) {
+      const nearestFirst = cluster.pops.toSorted(
+        (a, b) => roundTripMs(region, a.options.region) - roundTripMs(region, b.options.region),
+      );
+      const resolver = new Resolver(
+        nearestFirst.map(({ options }) => ({ address: LOOPBACK, port: options.ports.dns })),
+      );
+      await resolver.open();
+      this.#resolvers.push(resolver);
+    }
+    const ports = new Map(cluster.pops.map(({ address, options }) => [address, options.ports.http]));
+    this.#clients = new Clients({ ports }, { resolvers: this.#resolvers });
+    return this.#clients;
+  }
+
+  async #play({ pops }: Cluster, clients: Clients) {
+    const { load, speed } = this.#options;
+    const before = await itemAt(pops, 0).state();
+    const results: ClientResult[] = [];
+    const scenes = [...load.scenes];
+    await this.#origin.remote.begin(speed);
+    // The demand clock has been running since the PoPs started, so the load is shifted by the startup time.
+    const lateness = await play(load.requests, demandTime(load.start, Date.now(), speed), clients, {
+      signal: this.#signal,
+      onResult: (result) => {
+        if (this.#signal.aborted) return;
+        results.push(result);
+        this.#verify(result);
+        this.#view.progress(results.length / load.requests.length);
+        if (scenes[0] === undefined || result.at < scenes[0].at) return;
+        this.#view.step(scenes[0].text);
+        scenes.shift();
+      },
+    });
+    this.#view.hideProgress();
+    this.#signal.throwIfAborted();
+    const after = await Promise.all(pops.map((pop) => pop.state()));
+    const pulled = await Promise.all(pops.map((pop) => pop.pulledBytes()));
+    return {
+      results,
+      lateness,
+      mirrors: [...this.#mirrors],
+      fetches: await this.#origin.remote.fetches(),
+      copies: (await Promise.all(pops.map((pop) => pop.copies()))).flat(),
+      peerBytes: pulled.reduce((sum, one) => sum + one, 0),
+      storedBytes: Math.max(...after.map(({ diskBytes }) => diskBytes)),
+      epochs: itemAt(after, 0).epoch - before.epoch,
+    };
+  }
+
+  async #trials({ pops }: Cluster, clients: Clients) {
+    const { load, seed } = this.#options;
+    // The live event is over, so the trials use the other files.
+    const traffic = load.requests.filter(({ path }) => load.files.get(path)?.publishedMs === undefined);
+    const { path, tag, tagged, restartPath } = trialTargets(load.files, traffic);
+    const change = (changed: string) => this.#origin.remote.change(changed);
+    const context = { pops, clients, expected: this.#expected, change };
+    this.#view.step('Popular files change and are purged. No PoP may serve the old ones again.');
+    const purges = [
+      await purgeTrial('url', path, [path], context),
+      await purgeTrial('tag', tag, tagged, context),
+    ];
+    this.#signal.throwIfAborted();
+    const victim = itemAt(pops, pops.length - 1);
+    this.#view.step(
+      `The PoP ${victim.name} is killed and misses a purge. It must catch up when it restarts.`,
+    );
+    const restart = await restartTrial(victim, restartPath, {
+      ...context,
+      traffic,
+      random: seededRandom(seed),
+      onResult: (result) => this.#verify(result),
+    });
+    this.#signal.throwIfAborted();
+    return { purges, restart };
+  }
+
+  /** Compares a response body with the origin's content for the version in its entity tag. */
+  #verify({ path, version, hash, status, pop }: ClientResult): void {
+    if (status === 0 || status >= 500) return;
+    if (status === 200 && version !== undefined && hash === this.#expected.hash(path, version)) return;
+    this.#wrong.push(`${path} from ${pop}: status ${status}, version ${version ?? 'unknown'}`);
+  }
+
+  #onEvent(pop: Pop, event: FeedEvent): void {
+    if (event.type === 'decision') this.#decisions.add(pop.name, event.data);
+    if (event.type !== 'mirror') return;
+    const { key, source, at } = event.data;
+    const path = key.slice(DEMO_HOST.length);
+    this.#mirrors.push({ pop: pop.address, path, source, at });
+    if (source !== 'speculative' || this.#hasShownBurst) return;
+    this.#hasShownBurst = true;
+    this.#view.step(`A PoP reports a burst. ${pop.name} copies ${path} without waiting for a forecast.`);
+  }
+}

@@ -1,0 +1,74 @@
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { parseDuration } from '../config/units.ts';
+import type { CommandIo } from '../platform/terminal.ts';
+import { DAEMON_COMMANDS, type DaemonOptions, duration, time, withDaemon } from './daemon-options.ts';
+import type { StartOptions, WaitOptions } from './preload.ts';
+
+const KEEP = '24h';
+
+/** Adds `presage release`. Without a subcommand, it starts one. */
+export function releaseCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
+  const load = () => import('./preload.ts');
+  const group = program
+    .command('release')
+    .helpGroup(DAEMON_COMMANDS)
+    .summary('Copy a list of files to all PoPs, with proof')
+    .description(
+      'Copy a list of files to the PoPs before clients request them, verify them, and keep them there.',
+    )
+    .usage('<LIST> [options] | <command>');
+  const command = (name: string, summary: string, isDefault = false) =>
+    group.command(name, { isDefault }).summary(summary).description(`${summary}.`);
+  const ofRelease = (name: string, summary: string) =>
+    command(name, summary).argument('<ID>', 'Id of the release');
+
+  const start = command('start', 'Start a release, or repeat one; the default', true)
+    .argument(
+      '<LIST>',
+      'File with URLs or lines of sha256sum, - for standard input, or the URL of such a file or an index',
+    )
+    .option('--base <URL>', 'URL of the folder that the names in the file are relative to', folder)
+    .option('--at <TIME>', 'Deadline, ISO 8601, or from now: +2h. Copying starts immediately', time)
+    .option('--region <REGION>', 'Only the PoPs of this region')
+    .addOption(
+      new Option('--keep <DURATION>', 'How long the files are kept after the deadline, or from now')
+        .argParser(duration)
+        .default(parseDuration(KEEP), KEEP),
+    )
+    .option('--dry-run', 'Only check storage and bandwidth; exit with 1 unless all PoPs can be in time')
+    .option('--force', 'Start even if a PoP has no room');
+  withDaemon(withWait(start)).action(async (source: string, options: StartOptions) =>
+    exit(await (await load()).start(source, options, io)),
+  );
+  withDaemon(command('list', 'List the releases that this PoP knows')).action(
+    async (options: DaemonOptions) => (await load()).list(options, io),
+  );
+  withDaemon(withWait(ofRelease('show', 'Show which PoPs hold the files of a release'))).action(
+    async (id: string, options: WaitOptions) => exit(await (await load()).show(id, options, io)),
+  );
+  withDaemon(ofRelease('files', 'List the hashes that this PoP holds for a release')).action(
+    async (id: string, options: DaemonOptions) => (await load()).files(id, options, io),
+  );
+  withDaemon(ofRelease('cancel', 'Stop copying and keeping the files of a release')).action(
+    async (id: string, options: DaemonOptions) => (await load()).cancel(id, options, io),
+  );
+  group.addHelpText('after', () => `\n${start.helpInformation().trimEnd()}`);
+}
+
+const withWait = (command: Command): Command =>
+  command
+    .option('--wait', 'Show the progress, and exit with 0 only when all target PoPs have confirmed')
+    .addOption(
+      new Option(
+        '--timeout <DURATION>',
+        'Longest wait; by default until the deadline, or the end of the release',
+      )
+        .argParser(duration)
+        .implies({ wait: true }),
+    );
+
+function folder(text: string): string {
+  if (!/^https?:\/\//i.test(text) || !URL.canParse(text))
+    throw new InvalidArgumentError('expected a URL such as https://cdn.example/v2/');
+  return text.endsWith('/') ? text : `${text}/`;
+}

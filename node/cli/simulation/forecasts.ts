@@ -1,0 +1,125 @@
+import { LEVEL, Outlook, pairOf } from '../../../forecasting/planner/outlook.ts';
+import type { VectorRegion } from '../../../protocol/consensus/decision/demand-vector.ts';
+import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { HISTORY_BYTES } from '../../../protocol/demand/history.ts';
+import { isFamily } from '../../../protocol/demand/publication.ts';
+import type { Summary, SummaryResource } from '../../../protocol/demand/summary.ts';
+
+/** The default of the charter, s. */
+const HORIZON_S = 7_200;
+/**
+ * The models take as long for one resource as the replay takes for dozens of requests. So each request pays for this
+ * share of a resource, and the resources with the most news come first.
+ */
+const FORECASTS_PER_REQUEST = 1 / 64;
+/** Number of rounds that share the priors of short series. */
+const PROFILE_ROUNDS = 24;
+
+export const SITE = 'site' as SiteId;
+export const keyOf = (resource: number): Key16 => String(resource).padStart(32, '0') as Key16;
+export const resourceOf = (key16: Key16): number => Number(key16);
+
+/** A window of the whole cluster, without what the forecaster ignores. */
+const WINDOW = {
+  pop: 'all' as PopId,
+  requests: 0,
+  bytes: 0,
+  tail: { requests: 0, bytes: 0 },
+  capacities: { storageBudgetMiB: 0, storageFreeMiB: 0, fillKiBps: 0, load: 0, state: 'up' },
+  rateSums: [],
+  companions: [],
+} as const;
+
+/**
+ * The forecaster of the daemon in a replay, in which each PoP is a region. Correct PoPs with the same summaries propose
+ * the same numbers, so one stands for all, and for their agreement. Times are in seconds.
+ */
+export class Forecasts {
+  readonly #outlook: Outlook;
+  readonly #regions: readonly RegionId[];
+  /** Requests in the current window, by resource and PoP. */
+  readonly #window = new Map<number, Map<number, number>>();
+  /** Requests since the last forecast of each resource that has a series. */
+  readonly #news = new Map<Key16, number>();
+  /** Requests per second at each PoP, and until when they hold. */
+  readonly #rates = new Map<Key16, { readonly rates: readonly number[]; readonly until: number }>();
+  #from: number;
+  #credit = 0;
+
+  constructor(pops: number, start: number, intervalS: number) {
+    this.#outlook = new Outlook(HISTORY_BYTES, 1_000 * PROFILE_ROUNDS * intervalS);
+    this.#regions = Array.from({ length: pops }, (_, pop) => String(pop) as RegionId);
+    this.#from = start;
+  }
+
+  count(resource: number, pop: number): void {
+    const counts = this.#window.get(resource) ?? new Map<number, number>();
+    this.#window.set(resource, counts.set(pop, (counts.get(pop) ?? 0) + 1));
+    this.#credit += FORECASTS_PER_REQUEST;
+  }
+
+  /** Ends the window and forecasts anew. `counted` may add series to the summary. */
+  update(now: number, counted: (summary: Summary) => Summary): void {
+    const summary = counted(this.#close(now));
+    this.#outlook.add(summary);
+    for (const { key16, regions } of summary.resources) {
+      if ((this.#outlook.history.get(key16)?.slot ?? -1) < 0) continue;
+      const requests = regions.reduce((sum, { count }) => sum + count, 0);
+      this.#news.set(key16, (this.#news.get(key16) ?? 0) + requests);
+    }
+    for (const [key16, { until }] of this.#rates) if (until <= now) this.#rates.delete(key16);
+    this.#forecast(this.#takeDue(), now, summary.to - summary.from);
+  }
+
+  /** The resources and families with expected requests at a PoP, and how many per second. */
+  at(pop: number): { readonly key16: Key16; readonly rate: number }[] {
+    return [...this.#rates]
+      .map(([key16, { rates }]) => ({ key16, rate: rates[pop] ?? 0 }))
+      .filter(({ rate }) => rate > 0);
+  }
+
+  #close(now: number): Summary {
+    const resources = [...this.#window].map(([resource, counts]): SummaryResource => {
+      const regions = [...counts].map(([pop, count]) => ({ region: this.#regions[pop]!, count, bytes: 0 }));
+      return { key16: keyOf(resource), site: SITE, size: 0, kind: 0, group: 0, clients: [0, 0], regions };
+    });
+    const [from, to] = [Math.floor(1_000 * this.#from), Math.floor(1_000 * now)];
+    this.#window.clear();
+    this.#from = now;
+    return { ...WINDOW, sequence: to, from, to, resources };
+  }
+
+  /** All families, and as many resources as have been paid for. */
+  #takeDue(): Set<Key16> {
+    const families = [...this.#news.keys()].filter(isFamily);
+    const resources = [...this.#news]
+      .filter(([key16]) => !isFamily(key16))
+      .sort((a, b) => b[1] - a[1])
+      .slice(0, Math.floor(this.#credit))
+      .map(([key16]) => key16);
+    this.#credit -= resources.length;
+    for (const key16 of resources) this.#news.delete(key16);
+    return new Set([...families, ...resources]);
+  }
+
+  #forecast(due: ReadonlySet<Key16>, nowS: number, windowMs: number): void {
+    if (due.size === 0) return;
+    const now = Math.floor(1_000 * nowS);
+    const request = { now, windowMs, horizonMs: 1_000 * HORIZON_S, level: LEVEL };
+    const forecasts = new Map<Key16, VectorRegion[]>([...due].map((key16) => [key16, []]));
+    for (const read of this.#outlook.series(now, (key16) => due.has(key16))) {
+      const series = read();
+      if (!series) continue;
+      const { key16, region } = pairOf(series.id);
+      const { mean } = this.#outlook.forecast(series, request);
+      if (mean > 0) forecasts.get(key16)?.push({ region, expected: mean });
+    }
+    for (const [key16, known] of forecasts) {
+      const expectedIn = (region: RegionId) =>
+        known.find((one) => one.region === region)?.expected ??
+        this.#outlook.borrowed(key16, region, known, now);
+      const rates = this.#regions.map((region) => expectedIn(region) / 1_000 / HORIZON_S);
+      this.#rates.set(key16, { rates, until: nowS + HORIZON_S });
+    }
+  }
+}

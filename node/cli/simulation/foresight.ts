@@ -1,0 +1,140 @@
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { familyOf, isFamily } from '../../../protocol/demand/publication.ts';
+import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
+import { accountOf, Families, type NewFile, type Scope } from '../../../protocol/placement/families.ts';
+import type { CopyOrder, Worth } from '../../../protocol/placement/utility.ts';
+import { Forecasts, keyOf, resourceOf, SITE } from './forecasts.ts';
+import type { Contribution, Replay } from './replay.ts';
+import type { PublishedName } from './trace.ts';
+
+/** The replay forecasts this many times, but at most once per epoch, and at least at this interval, s. */
+const ROUNDS = 100;
+const INTERVAL_MAX_S = 1_800;
+const NO_SECRET = new Uint8Array(1);
+
+/** Name of the policy that shows what the forecasts contribute. */
+export const WITHOUT_FORECASTS = 'no-forecasts';
+
+const FIGURES = ['copies', 'bytes', 'uses', 'usedBytes', 'savedMs'] as const;
+
+/** Gives the replayed PoPs what the daemon knows in advance: forecasts, and the new files of indexes. */
+export class Foresight {
+  readonly #replay: Replay;
+  readonly #pops: readonly Worth[];
+  readonly #families: readonly Families[];
+  readonly #forecasts: Forecasts | undefined;
+  /** The totals of each PoP at the end of the warm-up. PoPs that were replaced since then stay in here. */
+  readonly #before = new Map<Worth, readonly Contribution[]>();
+
+  /** `pops` may change when a PoP is replaced. */
+  constructor(replay: Replay, pops: readonly Worth[], epochS: number, hasForecasts: boolean) {
+    const { trace, options, now } = replay;
+    this.#replay = replay;
+    this.#pops = pops;
+    this.#families = pops.map(() => new Families());
+    const epochs = Math.min(INTERVAL_MAX_S, ((trace.at.at(-1) ?? 0) - now) / ROUNDS) / epochS;
+    const intervalS = epochS * Math.max(1, Math.floor(epochs));
+    this.#forecasts = hasForecasts ? new Forecasts(trace.pops, now, intervalS) : undefined;
+    this.#repeat(intervalS);
+    this.#publish(trace.published ?? [], 0);
+    if (options.warmUpS)
+      replay.schedule(now + options.warmUpS, () => {
+        this.#before.clear();
+        for (const worth of pops) this.#before.set(worth, totalsOf(worth));
+      });
+  }
+
+  requested(resource: number, pop: number): void {
+    const { trace, now } = this.#replay;
+    this.#forecasts?.count(resource, pop);
+    if (trace.published) this.#families[pop]?.requested(keyOf(resource), now);
+  }
+
+  /** The kinds of copies that were made. */
+  contributions(): Contribution[] {
+    const sums = COPY_KINDS.map((kind) => ({ kind, copies: 0, bytes: 0, uses: 0, usedBytes: 0, savedMs: 0 }));
+    for (const worth of new Set([...this.#before.keys(), ...this.#pops])) {
+      const [after, before] = [totalsOf(worth), this.#before.get(worth)];
+      sums.forEach((sum, kind) => {
+        for (const figure of FIGURES)
+          sum[figure] += (after[kind]?.[figure] ?? 0) - (before?.[kind]?.[figure] ?? 0);
+      });
+    }
+    return sums
+      .filter(({ copies }) => copies > 0)
+      .map((sum) => ({ ...sum, savedMs: Math.round(sum.savedMs) }));
+  }
+
+  #repeat(intervalS: number): void {
+    const replay = this.#replay;
+    replay.schedule(intervalS * (1 + Math.floor(replay.now / intervalS)), () => {
+      this.#forecasts?.update(replay.now, (summary) => this.#families[0]?.counted(summary) ?? summary);
+      for (const [pop, worth] of this.#pops.entries()) this.#expect(pop, worth);
+      this.#repeat(intervalS);
+    });
+  }
+
+  /** As `ReplicaWorth.expect`. */
+  #expect(pop: number, worth: Worth): void {
+    if (!this.#before.has(worth)) this.#before.set(worth, []);
+    const forecasts = this.#forecasts?.at(pop) ?? [];
+    const rates = forecasts
+      .filter(({ key16 }) => !isFamily(key16))
+      .map(({ key16, rate }) => [resourceOf(key16), rate] as const);
+    worth.setForecasts(rates);
+    this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
+    this.#copyNewFiles(pop, worth, 'all');
+    for (const [resource] of rates) this.#copy(pop, worth, worth.demandElsewhere(resource, this.#replay.now));
+  }
+
+  /** Publishes the names from `first` on, each at its time. */
+  #publish(names: readonly PublishedName[], first: number): void {
+    const replay = this.#replay;
+    const at = names[first]?.at;
+    if (at === undefined) return;
+    replay.schedule(at, () => {
+      let next = first;
+      for (let name = names[next]; name && name.at <= replay.now; name = names[next]) {
+        const file = newFileOf(name);
+        for (const families of this.#families) families.add(file);
+        next += 1;
+      }
+      for (const [pop, worth] of this.#pops.entries()) this.#copyNewFiles(pop, worth, 'added');
+      this.#publish(names, next);
+    });
+  }
+
+  /** As `ReplicaWorth.published`. */
+  #copyNewFiles(pop: number, worth: Worth, scope: Scope): void {
+    const { now } = this.#replay;
+    const families = this.#families[pop]!;
+    if (scope === 'all') for (const key16 of families.expire(now)) worth.outdated(resourceOf(key16));
+    for (const borrowed of families.estimate(scope, now, (key16) => worth.expected(resourceOf(key16), now))) {
+      const { key16, family } = borrowed.file;
+      const order = worth.published(resourceOf(key16), accountOf(family), borrowed);
+      if (order) families.ordered(key16, now);
+      this.#copy(pop, worth, order);
+    }
+  }
+
+  #copy(pop: number, worth: Worth, order: CopyOrder | undefined): void {
+    if (!order) return;
+    this.#replay.copy(pop, order.resource);
+    worth.copied(order, this.#replay.now);
+  }
+}
+
+const totalsOf = ({ copies }: Worth): Contribution[] =>
+  COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+
+const newFileOf = ({ at, resource, index, predecessor }: PublishedName): NewFile => ({
+  key16: keyOf(resource),
+  key: String(resource) as ResourceKey,
+  site: SITE,
+  index: index as ResourceKey,
+  family: familyOf(index as ResourceKey, NO_SECRET),
+  at,
+  size: 0,
+  predecessor: predecessor === undefined ? undefined : keyOf(predecessor),
+  fields: [],
+});

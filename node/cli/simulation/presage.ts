@@ -1,0 +1,202 @@
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { clientBit } from '../../../protocol/demand/summary.ts';
+import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
+import { leastWorth } from '../../../protocol/placement/least-utility.ts';
+import { weightsOf } from '../../../protocol/placement/rate-weights.ts';
+import type { Sighting } from '../../../protocol/placement/sightings.ts';
+import { Worth } from '../../../protocol/placement/utility.ts';
+import type { Disruption } from './disruptions.ts';
+import type { EvictionOrder } from './eviction-order.ts';
+import { Foresight, WITHOUT_FORECASTS } from './foresight.ts';
+import { partsOf } from './parts.ts';
+import { Refreshes } from './refreshes.ts';
+import type { Contribution, Policy, Replay } from './replay.ts';
+import { ReplayedTrails } from './sequences.ts';
+import { warmAfterPurge, warmNewPop } from './warming.ts';
+
+/** Default time between two exchanges of summaries, s. */
+const EPOCH_S = 30;
+/** Time in which a browser finds the parts of a page that has arrived, ms. */
+const PARSE_MS = 20;
+/** Mean time until the other PoPs know that a resource rises, and its name, s. */
+const REPORT_S = 0.8;
+/** Number of the only site. Parts are trusted by site, and 0 would mean none. */
+const SITE = 1;
+
+/** The policy of the daemon. All PoPs receive the same summaries, so the replayed ones share one `ClusterDemand`. */
+export class PresagePolicy implements Policy {
+  readonly name: string;
+  readonly upstream = 'peers';
+  readonly isPresage = true;
+  readonly pops: Worth[] = [];
+  #cluster: ClusterDemand | undefined;
+  /** Requests of this epoch at each PoP, by resource. */
+  readonly #requests: Map<number, Sighting>[] = [];
+  /** One for each PoP, if responses expire. */
+  readonly #refreshes: Refreshes[] = [];
+  /** For each PoP, creates the state of a new one in its place. */
+  readonly #createWorth: (() => Worth)[] = [];
+  #parts: ReadonlyMap<number, ReadonlySet<number>> | undefined;
+  /** Reports of rising resources that are on their way, oldest first. */
+  readonly #rising: { readonly resource: number; readonly reporter: number; readonly at: number }[] = [];
+  #epochEnd = 0;
+  readonly #hasForecasts: boolean;
+  #foresight: Foresight | undefined;
+  #trails: ReplayedTrails | undefined;
+
+  constructor({ hasForecasts = true } = {}) {
+    this.name = hasForecasts ? 'presage' : WITHOUT_FORECASTS;
+    this.#hasForecasts = hasForecasts;
+  }
+
+  contributions(): Contribution[] {
+    return this.#foresight?.contributions() ?? [];
+  }
+
+  createOrder(pop: number, replay: Replay): EvictionOrder {
+    const { trace, options } = replay;
+    const capacity = trace.sizes.length;
+    const random = seededRandom(pop + 1);
+    this.#cluster ??= new ClusterDemand(capacity);
+    this.#cluster.pops = trace.pops;
+    const cluster = this.#cluster;
+    const createWorth = () =>
+      new Worth({
+        pop,
+        capacity,
+        cluster,
+        surroundings: {
+          isStored: (resource) => replay.has(pop, resource),
+          sizeOf: (resource) => trace.sizes[resource] ?? 0,
+          nearestPeer: (resource) => replay.sources.nearestPeer(pop, resource),
+          originOf: () => replay.sources.origin(pop),
+          storage: options.storage,
+          randomStored: () => {
+            const stored = replay.stored(pop);
+            return stored[Math.floor(random.float() * stored.length)];
+          },
+        },
+      });
+    this.#createWorth.push(createWorth);
+    this.pops.push(createWorth());
+    this.#requests.push(new Map());
+    if (options.lifetimeS) this.#refreshes.push(new Refreshes(pop, options.lifetimeS, capacity));
+    const storedAt = new Float64Array(capacity);
+    return {
+      stored: (resource) => {
+        storedAt[resource] = replay.now;
+      },
+      used: () => undefined,
+      victim: (stored) =>
+        leastWorth(stored, random, (resource) => this.pops[pop]!.worth(resource, replay.now)),
+      evicted: (resource) => this.pops[pop]!.evicted(resource, storedAt[resource] ?? 0, replay.now),
+      cleared: () => undefined,
+    };
+  }
+
+  emptied(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void {
+    const peers = this.pops.filter((_, other) => other !== pop);
+    if (kind === 'new-pop') this.pops[pop] = this.#createWorth[pop]!();
+    const worth = this.pops[pop]!;
+    if (kind === 'purge') for (const resource of lost) worth.purged(resource, replay.now);
+    if (replay.options.warms === false) return;
+    if (kind === 'purge') warmAfterPurge(replay, pop, worth, lost);
+    else warmNewPop(replay, pop, worth, peers);
+  }
+
+  advance(now: number, replay: Replay): void {
+    for (const refreshes of this.#refreshes) refreshes.advance(replay);
+    this.#followTrends(replay);
+    if (now < this.#epochEnd) return;
+    const { epochS = EPOCH_S } = replay.options;
+    this.#foresight ??= new Foresight(replay, this.pops, epochS, this.#hasForecasts);
+    this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
+    const changed = new Set<number>();
+    this.#requests.forEach((requests, pop) => {
+      const others = this.#refreshes.filter((_, other) => other !== pop);
+      const sightings = [...requests.values()];
+      const counts = sightings.map((one) => [one.resource, one.requests] as const);
+      for (const [resource, count] of counts) {
+        changed.add(resource);
+        for (const refreshes of others) refreshes.add(resource, now, count);
+      }
+      this.#cluster?.add(pop, counts, now);
+      this.#cluster?.sightings.add(sightings, now);
+      requests.clear();
+    });
+    const weights = weightsOf(this.pops.map((worth) => worth.weights.sums));
+    this.pops.forEach((worth, pop) => {
+      worth.weights.replace(weights);
+      for (const resource of worth.reported([...changed], now)) {
+        const order = worth.demandElsewhere(resource, now);
+        if (!order) continue;
+        replay.copy(pop, resource);
+        worth.copied(order, now);
+      }
+    });
+  }
+
+  /** Counts the request first, so that the new response is not the one with the least worth. */
+  requested(index: number, replay: Replay): void {
+    const { trace, now } = replay;
+    const resource = trace.resource[index] ?? 0;
+    const pop = trace.pop[index] ?? 0;
+    this.#prefetch(pop, trace.referrer?.[index] ?? -1, resource, replay);
+    this.#trails ??= new ReplayedTrails(replay, this.pops);
+    this.#trails.requested(pop, trace.client[index] ?? 0, resource);
+    this.#refreshes[pop]?.add(resource, now, 1);
+    const { requests = 0, clients = [0, 0] } = this.#requests[pop]?.get(resource) ?? {};
+    const [low, high] = clientBit(trace.client[index] ?? 0);
+    this.#requests[pop]?.set(resource, {
+      resource,
+      requests: requests + 1,
+      kind: trace.kinds?.[resource] ?? 0,
+      clients: [clients[0] | low, clients[1] | high],
+    });
+    this.pops[pop]?.count(resource, now);
+    this.#foresight?.requested(resource, pop);
+  }
+
+  served(index: number, replay: Replay): void {
+    const { trace, now } = replay;
+    const resource = trace.resource[index] ?? 0;
+    const pop = trace.pop[index] ?? 0;
+    for (const order of this.pops[pop]?.visit(resource, trace.client[index] ?? 0, now) ?? []) {
+      replay.copy(pop, order.resource);
+      this.pops[pop]?.copied(order, now);
+    }
+    for (const risen of this.pops[pop]?.trends.takeRisen() ?? [])
+      this.#rising.push({ resource: risen, reporter: pop, at: now + REPORT_S });
+  }
+
+  #followTrends(replay: Replay): void {
+    for (let next = this.#rising[0]; next && next.at <= replay.now; next = this.#rising[0]) {
+      this.#rising.shift();
+      const { resource, reporter } = next;
+      this.pops.forEach((worth, pop) => {
+        // Reporters are numbered from 1.
+        const order = pop === reporter ? undefined : worth.rising(resource, reporter + 1, replay.now);
+        if (!order) return;
+        replay.copy(pop, resource);
+        worth.copied(order, replay.now);
+      });
+    }
+  }
+
+  /**
+   * Copies the parts of a page when the first of them is requested. The daemon starts as it sends the page, and is thus
+   * ahead of the browser by a round trip and the time of parsing, less its own work.
+   */
+  #prefetch(pop: number, page: number, requested: number, replay: Replay): void {
+    const { trace, options, now } = replay;
+    this.#parts ??= partsOf(trace);
+    const parts = this.#parts.get(page);
+    if (!parts?.has(requested)) return;
+    for (const part of parts) {
+      const order = this.pops[pop]?.part(part, 'parts', SITE);
+      if (!order) continue;
+      replay.copy(pop, part, now - (options.clientMs + PARSE_MS - (options.workMs ?? 0)) / 1000);
+      this.pops[pop]?.copied(order, now);
+    }
+  }
+}

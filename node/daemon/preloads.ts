@@ -1,0 +1,91 @@
+import { ReleaseTables } from '../../actors/preload/tables.ts';
+import type { Releasing } from '../../actors/supervision/parts.ts';
+import type { References } from '../../actors/supervision/references.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
+import type { OwnAudience } from '../../protocol/sites/audience.ts';
+import { ASK_MS } from '../admin/rpc/methods/method.ts';
+import type { Identity } from '../cluster/identity.ts';
+import type { Config } from '../config/config.ts';
+import type { Edge } from '../http/edge.ts';
+import type { Pace } from '../http/fills/fill.ts';
+import { ReleaseCommands } from '../http/preload/commands.ts';
+import { releaseDownloads } from '../http/preload/downloads.ts';
+import { Drafts } from '../http/preload/drafts.ts';
+import { FINDINGS } from '../http/preload/findings-table.ts';
+import type { ReleaseParts } from '../http/preload/parts.ts';
+import type { Store } from '../storage/storage.ts';
+
+/** Least bandwidth that is taken at once, bytes. It saves the copier a message for each packet. */
+const TAKEN_MIN_BYTES = 256 * 1024;
+/** Pause after the copier has not replied, real ms. */
+const RETRY_MS = 1_000;
+
+interface Needs extends Pick<ReleaseParts, 'sites' | 'streams' | 'peers' | 'puller'> {
+  readonly audience: OwnAudience;
+  readonly store: Store;
+  readonly edge: Edge;
+  /** Must not be called before the actors have started. */
+  actors(): References;
+}
+
+export interface ReleaseWiring extends Releasing {
+  /** Returns what the RPC methods use. Call this once the actors have started. */
+  commands(): { readonly releases: ReleaseCommands; readonly drafts: Drafts };
+  /** Ends the waits for bandwidth. */
+  close(): void;
+}
+
+/** Connects releases to the edge and the disk of this PoP. */
+export function wireReleases(
+  pop: Needs,
+  config: Pick<Config, 'storage' | 'http'>,
+  { self, name, region }: Identity,
+  world: World,
+): ReleaseWiring {
+  const { store, edge } = pop;
+  const closed = new AbortController();
+  const tables = new ReleaseTables(store.database, FINDINGS);
+  const parts: ReleaseParts = {
+    ...pop,
+    ...world,
+    self: { pop: self, name, region },
+    files: edge.listedFiles,
+    pace: pacing(pop, world, closed.signal),
+  };
+  const drafts = new Drafts({
+    ...parts,
+    audience: pop.audience,
+    filesMax: config.storage.objects,
+    // The certificates of the other PoPs do not say whether they have TLS, so this one stands for all.
+    servesHttps: () =>
+      config.http.trusted.length > 0 || edge.listeners.plan.listeners.some(({ secure }) => secure),
+  });
+  return {
+    tables,
+    downloads: releaseDownloads(parts),
+    commands: () => ({ releases: new ReleaseCommands(parts, pop.actors().releases, tables), drafts }),
+    close: () => closed.abort(),
+  };
+}
+
+/** Takes the bandwidth for releases from that of the copier, in the order of the calls. */
+function pacing({ actors }: Needs, { clock }: World, closed: AbortSignal): Pace {
+  let credit = 0;
+  let last = Promise.resolve();
+  const spend = async (needed: number) => {
+    while (credit < needed && !closed.aborted) {
+      const bytes = Math.max(TAKEN_MIN_BYTES, needed - credit);
+      const waitMs = await actors()
+        .copier.ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
+        .catch(() => RETRY_MS);
+      if (waitMs === 0) credit += bytes;
+      else await sleep(clock, waitMs);
+    }
+    credit -= needed;
+  };
+  return (bytes) => {
+    last = last.then(() => spend(bytes));
+    return last;
+  };
+}

@@ -1,0 +1,157 @@
+import type { CheckLedger } from '../../../protocol/admin/checks/ledger.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import type { Action } from '../../../protocol/sites/actions.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { Resolver } from '../admission/resolver.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Reply } from '../cache/reply.ts';
+import { changesOf } from '../proxy/changes.ts';
+import { codingOf, type Fields } from '../semantics/fields.ts';
+import { hasEvents } from '../semantics/media-types.ts';
+import { TRIED_RATE } from './picker.ts';
+import { asWhole, BODY_BYTES_MAX, Recording } from './samples.ts';
+import { enter, type Received, ShadowComparisons } from './shadow-comparisons.ts';
+import { ShadowFills } from './shadow-fills.ts';
+import { asTried, candidateResolver, comparedOf, count, type Tried } from './shadow-requests.ts';
+import { Shadows } from './shadows.ts';
+
+/** Maximum numbers of responses that wait for their comparison, and of compressed bodies that wait in memory. */
+const WAITING_MAX = 1_024;
+const CODED_MAX = 32;
+
+/**
+ * Runs the rules in trial on the real cache, in shadow. Each client gets what it would get without them. Afterwards, its
+ * response is compared with the shadow that the rules would have served, or else fills one. No client waits for that.
+ */
+export class RuleTrials {
+  readonly #context: EdgeContext;
+  readonly #ledger: CheckLedger;
+  readonly #resolver: Resolver;
+  readonly #shadows: Shadows;
+  readonly #fills: ShadowFills;
+  readonly #comparisons: ShadowComparisons;
+  readonly #budget = new TokenBucket(TRIED_RATE, 0);
+  /** The last task of each resource. They run in turn, so that a crowd causes one fill. */
+  readonly #tasks = new Map<Key16, Promise<void>>();
+  #waiting = 0;
+  #coded = 0;
+  #isClosed = false;
+
+  constructor(context: EdgeContext, ledger: CheckLedger) {
+    this.#context = context;
+    this.#ledger = ledger;
+    this.#resolver = candidateResolver(context.deps);
+    this.#shadows = new Shadows(context);
+    this.#fills = new ShadowFills(context, this.#shadows);
+    this.#comparisons = new ShadowComparisons(this.#shadows);
+  }
+
+  /** Returns a reply with the same bytes, which is compared once it has been sent. `startedAt` is monotonic ms. */
+  watched(live: Exchange, reply: Reply, startedAt: number): Reply {
+    const { site, name } = live.resolved;
+    const tried = this.#context.deps.site(name) === site && asTried(live, this.#resolver, this.#ledger);
+    if (!tried) return reply;
+    const { status, fields, source } = reply;
+    const { request, action, records } = tried;
+    for (const { key, key16 } of changesOf(this.#resolver, tried, { status, headers: fields }))
+      this.#inTurn(key16, () => this.#shadows.drop({ key, site }));
+    if (records.length === 0) return reply;
+    count(tried, { requests: 1 });
+    if (action) acted(tried, action, reply);
+    const usesCache = !action && (live.bypass ?? 'rule') === 'rule' && request.method === 'GET';
+    const saysNothing = source.kind === 'none' || isDistress(status) || status === 412 || status === 416;
+    // Under `authorize`, the origin would still refuse this client.
+    if (!usesCache || saysNothing || hasEvents(fields) || (request.needsConsent && status >= 400))
+      return reply;
+    const recording = this.#recordingFor(live, fields);
+    if (recording) return this.#recorded(tried, reply, recording, startedAt);
+    count(tried, { skipped: 1 });
+    return reply;
+  }
+
+  /** Resolves when the responses that were sent so far have been compared. */
+  async settled(): Promise<void> {
+    await Promise.all(this.#tasks.values());
+  }
+
+  /** Ends the work in progress, so that the store can close. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    this.#fills.close();
+    return this.settled();
+  }
+
+  /** Returns `undefined` if the budget has no room for a response. */
+  #recordingFor({ permit: { signal } }: Exchange, fields: Fields): Recording | undefined {
+    const now = this.#context.deps.clock.monotonic();
+    const hasRoom = this.#waiting < WAITING_MAX && this.#fills.bytes.available(now) > 0;
+    if (signal.aborted || !hasRoom || !this.#budget.take(now)) return undefined;
+    if (codingOf(fields) === 'identity') return new Recording(0);
+    if (this.#coded >= CODED_MAX) return undefined;
+    this.#coded += 1;
+    signal.addEventListener('abort', () => {
+      this.#coded -= 1;
+    });
+    return new Recording(BODY_BYTES_MAX);
+  }
+
+  #recorded(tried: Tried, reply: Reply, body: Recording, startedAt: number): Reply {
+    const { status, fields, source, age, personal = [] } = reply;
+    const { resolved } = tried;
+    const at = this.#context.deps.demand.now();
+    const ticket = this.#shadows.ticket(resolved);
+    const aged: Fields = age ? [...fields.filter(([name]) => name !== 'age'), ['age', String(age)]] : fields;
+    const response = { status, headers: [...aged, ...personal], length: reply.body.size, body };
+    return {
+      ...reply,
+      body: body.tap(reply.body),
+      ended: (sent) => {
+        reply.ended?.(sent);
+        const isWhole =
+          asWhole(response).status === status &&
+          (body.hash !== undefined || (sent.isComplete && sent.status === status));
+        const delivery = {
+          source,
+          at,
+          isWhole,
+          bytes: sent.bytes,
+          waitMs: (sent.headAt ?? startedAt) - startedAt,
+        };
+        const judged = this.#fills.judge(tried, response, ticket);
+        this.#inTurn(resolved.key16, async () => this.#serve(tried, { ...(await judged), ...delivery }));
+      },
+    };
+  }
+
+  async #serve(tried: Tried, received: Received): Promise<void> {
+    if (!this.#resolver.isCurrent(tried.resolved)) return;
+    if (!(await this.#comparisons.withShadow(tried, received))) await this.#fills.fill(tried, received);
+  }
+
+  #inTurn(key16: Key16, run: () => Promise<void>): void {
+    this.#waiting += 1;
+    const task: Promise<void> = Promise.resolve(this.#tasks.get(key16))
+      .then(() => (this.#isClosed ? undefined : run()))
+      .catch((error: unknown) => this.#context.deps.metrics.count('errors_total', { code: codeOf(error) }))
+      .then(() => {
+        this.#waiting -= 1;
+        if (this.#tasks.get(key16) === task) this.#tasks.delete(key16);
+      });
+    this.#tasks.set(key16, task);
+  }
+}
+
+/** Judges a request that the rules in trial would keep from the cache. */
+function acted(tried: Tried, action: Action, { status, source }: Reply): void {
+  if (action.kind === 'bypass') {
+    if (source.kind === 'hit' || source.kind === 'stale') count(tried, { lostHits: 1 });
+    // A request that is passed on proves nothing about the other rules of a preset, or about a lifetime.
+    const { preset } = tried.live.resolved.site.trial ?? {};
+    if (action.isForCredentials || preset?.rules.includes(action.rule.written)) return;
+  }
+  const cause = action.kind === 'respond' && action.status !== status ? 'rule' : undefined;
+  enter(tried, comparedOf(tried, ['status']), cause);
+}

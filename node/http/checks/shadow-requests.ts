@@ -1,0 +1,71 @@
+import type { CheckLedger, Compared, RuleRecord } from '../../../protocol/admin/checks/ledger.ts';
+import type { Counts } from '../../../protocol/admin/checks/messages.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { type Action, actionOf } from '../../../protocol/sites/actions.ts';
+import type { CompiledRule } from '../../../protocol/sites/effective-rules.ts';
+import { candidateOf, trialOfRule } from '../../../protocol/sites/shadow-rules.ts';
+import { ruledRequest } from '../admission/admission.ts';
+import type { Exchange } from '../admission/exchange.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
+import { Resolver, type ResolverDeps } from '../admission/resolver.ts';
+
+/** A request as the rules in trial would treat it. */
+export interface Tried extends ResolvedRequest {
+  readonly action: Action | undefined;
+  /** Those of the trials that affect it. */
+  readonly records: readonly RuleRecord[];
+  readonly live: Exchange;
+}
+
+/** Returns a resolver for the sites as they would be if their trials were switched on. */
+export function candidateResolver(deps: ResolverDeps): Resolver {
+  const site = (host: string): Site | undefined => {
+    const live = deps.site(host);
+    return live && candidateOf(live);
+  };
+  return new Resolver({ site, hostOf: (host) => deps.hostOf?.(host) });
+}
+
+/** Admits a request once more, with a `candidateResolver`. */
+export function asTried(live: Exchange, resolver: Resolver, ledger: CheckLedger): Tried | undefined {
+  const { site, key } = live.resolved;
+  if (live.bypass === 'not-allowed') return undefined;
+  const request = live.request.asReceived();
+  if (site.private && !live.request.hasAuthorization) request.consumeAuthorization();
+  try {
+    request.resolved = resolver.resolve(request.host, request.target, request.secure);
+  } catch {
+    // Under these rules, the key would be too long.
+    return undefined;
+  }
+  const { resolved } = request;
+  const { ruling } = resolved;
+  const action = actionOf(ruling, ruledRequest({ request, resolved, client: live.client }));
+  request.shape(ruling.settings, !action);
+  const trialsOf = (rules: readonly CompiledRule[]) =>
+    rules.flatMap(({ written }) => trialOfRule(site, written) ?? []);
+  const names = trialsOf(
+    action ? [action.rule] : [...ruling.sources.map(({ rule }) => rule), ...ruling.limiters],
+  );
+  if (!action && resolved.key !== key && site.trial?.preset) names.push(site.trial.preset.name);
+  // Exceptions are judged together with the rule from which they except.
+  if (!action && (names.length > 0 || live.action)) names.push(...trialsOf(ruling.bypassers));
+  const records = [...new Set(names)].map((rule) => ledger.recordOf({ site: site.id, rule, isTrial: true }));
+  return { request, resolved, action, records, live };
+}
+
+export const comparedOf = (
+  { live }: Tried,
+  parts: readonly string[] = [],
+  traits: readonly string[] = [],
+): Compared => ({
+  target: live.resolved.verbatim.slice(0, 512),
+  network: live.client.prefixHash,
+  parts,
+  traits,
+});
+
+export function count({ records }: Tried, amounts: Partial<Counts>): void {
+  for (const { counts } of records)
+    for (const [name, amount] of Object.entries(amounts)) counts[name as keyof Counts] += amount;
+}

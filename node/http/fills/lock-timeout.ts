@@ -1,0 +1,75 @@
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+
+/**
+ * Limits the wait for a fill whose response may turn out to be for one client only. An origin may hold a request until
+ * something happens, and then answers only the requests that it has received (long polling).
+ */
+export class Patience {
+  readonly #clock: Clock;
+  readonly #timeoutMs: number;
+  readonly #expectedMs: () => number;
+  /** Times are monotonic ms. */
+  readonly #createdAt: number;
+  #startedAt: number | undefined;
+  /** Most fills have no further request, and need no timer. */
+  #over: PromiseWithResolvers<undefined> | undefined;
+  #cancel: (() => void) | undefined;
+
+  /** `expectedMs` returns the time that a shareable response probably takes. It is infinite if one is sure to come. */
+  constructor(clock: Clock, timeoutMs: number, expectedMs: () => number) {
+    this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
+    this.#expectedMs = expectedMs;
+    this.#createdAt = clock.monotonic();
+  }
+
+  /** Time since the origin was asked, real ms. */
+  get elapsedMs(): number {
+    const now = this.#clock.monotonic();
+    return now - (this.#startedAt ?? now);
+  }
+
+  /** Whether a shareable response is expected to take long, and still has time. */
+  get expectsDelay(): boolean {
+    return this.#expectedMs() > this.#timeoutMs && this.#leftMs > 0;
+  }
+
+  get #leftMs(): number {
+    return this.#timeoutMs + 2 * this.#expectedMs() - this.elapsedMs;
+  }
+
+  /** Reports that the origin is being asked. Until then, the deadlines for other PoPs limit the wait. */
+  start(at = this.#clock.monotonic()): void {
+    this.#startedAt ??= at;
+    this.#schedule();
+  }
+
+  /** Reports that another PoP has waited for the origin in vain. Returns false if this fill should wait for it anyway. */
+  spentAtPeer(): boolean {
+    this.#startedAt ??= this.#createdAt;
+    this.#schedule();
+    return Number.isFinite(this.#leftMs);
+  }
+
+  /** Returns the result of `work`, or `undefined` if the time is over before. */
+  within<T>(work: Promise<T>): Promise<T | undefined> {
+    this.#over ??= Promise.withResolvers();
+    this.#schedule();
+    return Promise.race([work, this.#over.promise]);
+  }
+
+  /** Reports that the fill has ended. */
+  end(): void {
+    this.#cancel?.();
+    this.#cancel = ignore;
+  }
+
+  #schedule(): void {
+    const over = this.#over;
+    if (!over || this.#startedAt === undefined || this.#cancel) return;
+    const ms = Math.max(0, this.#leftMs);
+    this.#cancel = Number.isFinite(ms) ? this.#clock.after(ms, () => over.resolve(undefined)) : ignore;
+  }
+}
+
+const ignore = (): void => undefined;

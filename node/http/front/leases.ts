@@ -1,0 +1,178 @@
+import { coded } from '../../../protocol/core/errors.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import { type Clearance, REASON_LENGTH_MAX } from '../../../protocol/purge/invalidation/fronts.ts';
+import type { Deliveries } from './deliveries.ts';
+import type { Lease, Recaller } from './kinds/adapter.ts';
+import { INDEX_BYTES_MAX, LeaseIndex } from './lease-index.ts';
+import { SHORT_LEASE_SECONDS } from './settings.ts';
+
+/** Time by which a front may exceed a lease, ms: it counts whole seconds, and starts when the response arrives. */
+export const LEASE_SLACK_MS = 1_250;
+const RETRY_MS = 500;
+/** Above this number of waiting tokens, the whole front is cleared. */
+const PENDING_MAX = 4_096;
+
+export interface LeasesDeps extends Pick<World, 'clock' | 'metrics'> {
+  readonly recaller: Recaller | undefined;
+  readonly deliveries: Pick<Deliveries, 'settle'>;
+}
+
+/** The ends of the last leases that can and cannot be recalled, monotonic ms. */
+interface Ends {
+  recallable: number;
+  fixed: number;
+}
+
+/**
+ * Grants leases to fronts, and ends them after purges. A recall makes a purge fast. If it fails, or the lease went to
+ * the front of another PoP, the purge takes effect when the lease expires.
+ */
+export class Leases {
+  /** The reason why the last recall failed, until one succeeds. */
+  failure: string | undefined;
+  readonly #seconds: number;
+  readonly #fixedSeconds: number;
+  readonly #deps: LeasesDeps;
+  readonly #index = new LeaseIndex();
+  readonly #indexLimit: Limit;
+  readonly #ends: Ends;
+  readonly #waiters = new Set<() => void>();
+  /** `#ends` at the last recall. Later leases are for responses that no purge has matched. */
+  #purgedEnds: Ends;
+  /** Tokens for the next recall; undefined stands for all. */
+  #pending: Set<string> | undefined;
+  #requested = 0;
+  #confirmed = 0;
+  #isRecalling = false;
+  #isClosed = false;
+
+  /** Starts by clearing the front, because the leases of an earlier process are unknown. */
+  constructor(seconds: number, deps: LeasesDeps) {
+    this.#seconds = seconds;
+    this.#fixedSeconds = deps.recaller ? Math.min(seconds, SHORT_LEASE_SECONDS) : seconds;
+    this.#deps = deps;
+    this.#indexLimit = declareLimit(deps.metrics, 'front.index', {
+      max: INDEX_BYTES_MAX,
+      used: () => this.#index.bytes,
+    });
+    this.#ends = { recallable: this.#endOf(seconds), fixed: this.#endOf(this.#fixedSeconds) };
+    this.#purgedEnds = { ...this.#ends };
+    this.recall([]);
+  }
+
+  /** Grants at most the wanted lease, which will not be recalled. */
+  grantFixed(wanted: Lease): Lease {
+    return this.#grant('fixed', { ...wanted, seconds: Math.min(wanted.seconds, this.#fixedSeconds) });
+  }
+
+  /** Grants at most the wanted lease to this PoP's front. See `Adapter.nameOf` for the name. */
+  grant(wanted: Lease, name: string | undefined): Lease {
+    const lease = { ...wanted, seconds: Math.min(wanted.seconds, this.#seconds) };
+    const isRecallable = this.#deps.recaller && this.failure === undefined && this.track(lease, name);
+    return isRecallable ? this.#grant('recallable', lease) : this.grantFixed(wanted);
+  }
+
+  /** Lets recalls find a response. Returns false if there is no space. */
+  track({ tokens, seconds }: Lease, name: string | undefined): boolean {
+    const entry = { tokens, until: this.#endOf(seconds) };
+    if (name === undefined || this.#index.add(name, entry, this.#deps.clock.monotonic())) return true;
+    this.#indexLimit.reject();
+    return false;
+  }
+
+  /** Starts to remove responses. Their purge must be active, or the front could fetch them again. */
+  recall(tokens: readonly string[]): void {
+    this.#purgedEnds = { ...this.#ends };
+    this.#requested += 1;
+    for (const token of tokens) this.#pending?.add(token);
+    if (this.#pending && this.#pending.size > PENDING_MAX) this.#pending = undefined;
+    const { recaller } = this.#deps;
+    if (recaller && !this.#isRecalling) void this.#recallPending(recaller);
+  }
+
+  /** Starts to remove all responses. */
+  recallAll(): void {
+    this.#pending = undefined;
+    this.recall([]);
+  }
+
+  /** Waits at most `waitMs` for the recalls so far, and returns whether the front has confirmed them. */
+  recalled(waitMs: number): Promise<boolean> {
+    const requested = this.#requested;
+    if (this.#confirmed >= requested) return Promise.resolve(true);
+    return new Promise((resolve) => {
+      const finish = () => {
+        cancel();
+        this.#waiters.delete(waiter);
+        resolve(this.#confirmed >= requested);
+      };
+      const waiter = () => this.#confirmed >= requested && finish();
+      const cancel = this.#deps.clock.after(Math.max(0, waitMs), finish);
+      this.#waiters.add(waiter);
+    });
+  }
+
+  /** Waits at most `waitMs` until no front may reuse a response from this PoP that has been purged. */
+  async clearance(waitMs: number): Promise<Clearance> {
+    const { clock } = this.#deps;
+    const { recallable, fixed } = this.#purgedEnds;
+    const deadline = clock.monotonic() + waitMs;
+    const isRecalled = await this.recalled(Math.min(waitMs, recallable - clock.monotonic()));
+    const end = isRecalled ? fixed : Math.max(fixed, recallable);
+    const leftMs = end - clock.monotonic();
+    if (leftMs <= 0) return { state: isRecalled ? 'recalled' : 'expired', reason: '' };
+    if (end > deadline) {
+      const cause = this.failure === undefined ? '' : `; ${this.failure}`;
+      const reason = `leases expire in ${Math.ceil(leftMs / 1000)} s${cause}`;
+      return { state: 'not-cleared', reason: reason.slice(0, REASON_LENGTH_MAX) };
+    }
+    await this.#sleep(leftMs);
+    return { state: 'expired', reason: '' };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  /** Sends one recall at a time. Purges that arrive meanwhile share the next one. */
+  async #recallPending(recaller: Recaller): Promise<void> {
+    const { deliveries, metrics } = this.#deps;
+    this.#isRecalling = true;
+    while (this.#confirmed < this.#requested && !this.#isClosed) {
+      const [tokens, requested] = [this.#pending, this.#requested];
+      this.#pending = new Set();
+      // Leases that are granted during the recall must stay in the index.
+      const names = this.#index.take([...(tokens ?? [])]);
+      try {
+        await deliveries.settle(tokens);
+        await (tokens ? recaller.remove([...tokens], names) : recaller.removeAll());
+        metrics.count('front_recalls_total', { outcome: 'confirmed' });
+        this.failure = undefined;
+        this.#confirmed = requested;
+        for (const waiter of this.#waiters) waiter();
+      } catch (error) {
+        metrics.count('front_recalls_total', { outcome: 'failed' });
+        this.failure = coded(error, 'FRONT_UNREACHABLE').message;
+        this.#pending = undefined;
+        await this.#sleep(RETRY_MS);
+      }
+    }
+    this.#isRecalling = false;
+  }
+
+  #grant(kind: keyof Ends, lease: Lease): Lease {
+    this.#ends[kind] = Math.max(this.#ends[kind], this.#endOf(lease.seconds));
+    this.#deps.metrics.count('front_leases_total', { kind });
+    return lease;
+  }
+
+  #endOf(seconds: number): number {
+    return this.#deps.clock.monotonic() + seconds * 1000 + LEASE_SLACK_MS;
+  }
+
+  #sleep(ms: number): Promise<void> {
+    return sleep(this.#deps.clock, ms);
+  }
+}

@@ -1,0 +1,281 @@
+import { createHash } from 'node:crypto';
+import { pipeline } from 'node:stream/promises';
+import { createBrotliDecompress, createUnzip } from 'node:zlib';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
+import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { HEAD_BYTES, type Slice, sliceKey } from '../../../protocol/core/slices.ts';
+import { algorithmOf, type ListedFile } from '../../../protocol/replication/preload/preload.ts';
+import { type Failure, failure } from '../../../protocol/replication/preload/progress.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup, Selected } from '../cache/lookup.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
+import type { Fills } from '../fills/fills.ts';
+import { backgroundRequest, commonFields } from '../fills/requests.ts';
+import { SliceReader } from '../fills/slices/slice-reader.ts';
+import { OWN_NETWORK } from '../origins/origin.ts';
+import { underRules } from '../proxy/origin-request.ts';
+import { whyNotStored } from '../semantics/cache-policy.ts';
+import { codingOf, type Fields, firstOf } from '../semantics/fields.ts';
+import { hasUnkeyedCoding, varyNames } from '../semantics/vary.ts';
+import type { UsualScheme } from './usual-scheme.ts';
+import { wholeBody } from './whole-body.ts';
+
+/** The codings that `commonFields` accepts. */
+const DECODERS = new Map([
+  ['gzip', createUnzip],
+  ['br', createBrotliDecompress],
+]);
+
+/** Request fields in which all clients differ from a made-up request, and those in which browsers do. */
+const OF_CLIENTS = /^(?:user-agent|x-forwarded-for)$/;
+const OF_BROWSERS =
+  /^(?:accept-language|referer|sec-(?:fetch-(?:dest|mode|site)|ch-ua(?:-mobile|-platform)?|purpose))$/;
+/** The types for which browsers send an Accept of their own. */
+const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
+
+/** A file of a list, with its site. */
+export interface SiteFile extends ListedFile {
+  readonly site: Site;
+}
+
+/** The SHA-256 of a file, and its hash by the algorithm of the list. */
+export interface Hashes {
+  readonly sha256: string;
+  readonly listed: string;
+}
+
+export interface Fetching {
+  readonly pace: Pace;
+  readonly askPeers: boolean;
+  /** The same for a head and its slices; see `downloader`. */
+  readonly requester: Requester;
+}
+
+/** Returns a requester that owns its response, as a client does: it stays open for the slices until `signal` aborts. */
+export const downloader = (signal: AbortSignal): Requester => ({
+  network: OWN_NETWORK,
+  hasQuotas: false,
+  signal,
+});
+
+/** Finds, fetches and hashes the files that an operator has listed. */
+export class ListedFiles {
+  readonly #context: EdgeContext;
+  readonly #lookup: Lookup;
+  readonly #fills: Fills;
+  readonly #scheme: UsualScheme;
+
+  constructor(context: EdgeContext, deps: { lookup: Lookup; fills: Fills; scheme: UsualScheme }) {
+    this.#context = context;
+    this.#lookup = deps.lookup;
+    this.#fills = deps.fills;
+    this.#scheme = deps.scheme;
+  }
+
+  /** Whether most clients of this PoP use HTTPS. */
+  get isUsuallyHttps(): boolean {
+    return this.#scheme.isHttps;
+  }
+
+  /** Returns why the rules of its site keep a file out of the store, if they do. */
+  forbids(file: SiteFile): Failure | undefined {
+    if (isNeverCached(file.site, file.key))
+      return failure('uncacheable', 'a rule answers or passes on this URL');
+    const { settings } = this.#requestFor(file).resolved.ruling;
+    return needsClient(settings)
+      ? failure('uncacheable', "the origin needs a client's credentials")
+      : undefined;
+  }
+
+  /** Returns why the clients of a file would not get the response with these `headers`, if they would not. */
+  missedBy(file: SiteFile, headers: Fields): Failure | undefined {
+    const { resolved, lines } = this.#requestFor(file);
+    if (hasUnkeyedCoding(headers, lines) && !DECODERS.has(codingOf(headers)))
+      return failure(
+        'uncacheable',
+        `its Content-Encoding is "${codingOf(headers)}", which no client has asked for`,
+      );
+    const { requestHeaders = {} } = resolved.ruling.settings;
+    const isForBrowsers = file.accept === undefined && file.acceptEncoding === undefined;
+    const isNegotiated = NEGOTIATED_TYPES.test(firstOf(headers, 'content-type') ?? '');
+    const differs = (name: string) =>
+      OF_CLIENTS.test(name) || (isForBrowsers && (name === 'accept' ? isNegotiated : OF_BROWSERS.test(name)));
+    const name = [...varyNames(headers)].find(
+      (name) => differs(name) && !Object.hasOwn(requestHeaders, name),
+    );
+    if (name === undefined) return undefined;
+    return failure(
+      'uncacheable',
+      `clients would miss it, because it varies by ${name}; if it is the same for all, set that header in \`requestHeaders\` of a rule`,
+    );
+  }
+
+  /** Returns the stored response, which is only the head if the file is sliced. */
+  async find(file: SiteFile): Promise<Selected | undefined> {
+    const { resolved, lines } = this.#requestFor(file);
+    return this.#lookup.select(resolved, lines, await this.#context.deps.index.load(resolved.key16));
+  }
+
+  /** Returns a slice that is stored and trusted. */
+  async findSlice({ site }: SiteFile, slice: Slice): Promise<Replica | undefined> {
+    const { index } = this.#context.deps;
+    const replicas = await index.load(key16Of(sliceKey(slice), site.secret));
+    return replicas.find((replica) => index.validity(replica) !== 'gone' && index.isTrusted(replica));
+  }
+
+  /** Fetches a file or its head, or revalidates `held`. Returns why the response is useless. Throws if the origin fails. */
+  async fetch(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Failure | undefined> {
+    await this.#context.repeated.learn(file.site, file.key);
+    const { fill, leader } = this.#fills.join(this.#fillFor(file, how, held));
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable') {
+      if (!leader) return failure('unavailable', 'the response to a client could not be stored');
+      outcome.response.body.destroy();
+      return failureOf(outcome.response.status, outcome.why);
+    }
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    return (await fill.done)
+      ? undefined
+      : failure('unavailable', 'the response broke off, or was not stored');
+  }
+
+  /** Fetches a slice. Throws if it cannot be stored. */
+  async fetchSlice(file: SiteFile, slice: Slice, how: Fetching): Promise<Replica> {
+    const request = this.#fillFor(file, how);
+    const stored = await new SliceReader(this.#context, this.#fills, slice.file, request).store(slice.index);
+    if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${slice.index} could not be stored`);
+    return stored;
+  }
+
+  /**
+   * Hashes a stored file as a client would save it: without its content coding, unless the coded bytes have the hash in
+   * the list. Many servers label a `.tar.gz` as a coded `.tar`. Throws if the store fails.
+   */
+  async hash(file: SiteFile, stored: StoredResponse, slices: readonly Replica[]): Promise<Hashes> {
+    const { content, size } = stored.replica;
+    const algorithm = file.hash === undefined ? 'sha256' : algorithmOf(file.hash);
+    const read = () => this.#read(stored, slices);
+    // The store has named a blob of one chunk by its SHA-256.
+    const isNamed = !stored.file && size <= CHUNK_BYTES && algorithm === 'sha256';
+    const coded = isNamed ? { sha256: content, listed: content } : await hashesOf(read(), algorithm);
+    const decoder = DECODERS.get(codingOf(stored.headers));
+    if (!decoder || coded.listed === file.hash) return coded;
+    return pipeline(read(), decoder(), (decoded) => hashesOf(decoded, algorithm)).catch((error: unknown) => {
+      // Any other error is that of the decoder.
+      if (error instanceof PresageError) throw error;
+      return coded;
+    });
+  }
+
+  async *#read({ replica, file }: StoredResponse, slices: readonly Replica[]): AsyncGenerator<Uint8Array> {
+    yield* this.#context.read(replica, 0, file ? HEAD_BYTES : replica.size);
+    for (const slice of slices) yield* this.#context.read(slice);
+  }
+
+  /** Asks the origin for the size of a file, and whether it can be stored. Throws if the origin fails. */
+  async probe(
+    file: SiteFile,
+    signal: AbortSignal,
+  ): Promise<{ status: number; size?: number | undefined; failure?: Failure | undefined }> {
+    const request = this.#requestFor(file);
+    const response = await this.#context.deps.origin.fetch({
+      ...underRules(request.resolved, request.path, request.headers),
+      method: 'HEAD',
+      network: OWN_NETWORK,
+      isDispensable: true,
+      signal,
+    });
+    response.body.resume();
+    const { status, length, receivedAt } = response;
+    // Many servers refuse HEAD alone, or leave out fields.
+    if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
+    if (status !== 200) return { status };
+    const why = whyNotStored(request, this.#context.termsOf(request.resolved, response, receivedAt));
+    return {
+      status,
+      size: length,
+      failure: why ? failureOf(status, why) : this.missedBy(file, response.headers),
+    };
+  }
+
+  /** Returns the current content of an index from the origin, and stores it if it can. Throws unless that is a success. */
+  async open(
+    file: SiteFile,
+  ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
+    const held = (await this.find(file))?.stored;
+    const request = fillFor('index', this.#requestFor(file), { source: 'plan' });
+    const { fill } = this.#fills.join({ ...request, stored: held?.status === 200 ? held : undefined });
+    const outcome = await fill.outcome;
+    if (outcome.kind === 'failed') throw outcome.error;
+    if (outcome.kind === 'uncacheable') {
+      const { status, headers, body } = outcome.response;
+      if (status === 200) return { headers, body, isReusable: false };
+      body.destroy();
+      throw unreadable(status);
+    }
+    if (outcome.kind === 'streaming') outcome.body.hurry();
+    const replica = await fill.done;
+    if (!replica) throw new PresageError('ORIGIN_UNREACHABLE', 'the response broke off, or was not stored');
+    const stored = this.#context.stored(replica, file.site);
+    if (stored.status !== 200) throw unreadable(stored.status);
+    return {
+      headers: stored.headers,
+      body: wholeBody(this.#context, this.#fills, request, stored),
+      isReusable: stored.isReusable,
+    };
+  }
+
+  #fillFor(file: SiteFile, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {
+    const details = { stored, source: 'plan', copying: { pace }, skipsPeers: !askPeers } as const;
+    return fillFor('release', { ...this.#requestFor(file), requester }, details);
+  }
+
+  #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): Asked {
+    const isForBrowsers = accept === undefined && acceptEncoding === undefined;
+    const repeated = isForBrowsers ? this.#context.repeated.fieldsFor(site, key) : [];
+    const fields = new Map([...repeated, ...commonFields(isHttps)]);
+    if (accept !== undefined) fields.set('accept', accept);
+    if (acceptEncoding !== undefined) fields.set('accept-encoding', acceptEncoding);
+    return backgroundRequest(
+      this.#context.via,
+      site,
+      { key, key16: key16Of(key, site.secret) },
+      [...fields],
+      { isNamed: true },
+    );
+  }
+}
+
+const unreadable = (status: number) =>
+  new PresageError('INPUT_UNREADABLE', `the origin responds with status ${status}`, { status });
+
+async function hashesOf(pieces: AsyncIterable<Uint8Array>, algorithm: string): Promise<Hashes> {
+  const own = createHash('sha256');
+  const other = algorithm === 'sha256' ? undefined : createHash(algorithm);
+  for await (const piece of pieces) {
+    own.update(piece);
+    other?.update(piece);
+  }
+  const sha256 = own.digest('hex');
+  return { sha256, listed: other?.digest('hex') ?? sha256 };
+}
+
+/** Explains a response that was not stored, or that is not the file. */
+export function failureOf(status: number, why: Uncacheable): Failure {
+  if (status === 404 || status === 410) return failure('not-found', `status ${status}`);
+  if (isDistress(status)) return failure('unavailable', `status ${status}`);
+  if (status !== 200 && status !== 206) return failure('status', `status ${status}`);
+  if (why === 'overload') return failure('unavailable', 'the disk is too slow');
+  if (why === 'size') return failure('too-large');
+  return failure('uncacheable', why === 'freshness' ? 'it has no lifetime' : why);
+}

@@ -1,0 +1,253 @@
+import { prefetchesFromOrigin } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { codeOf } from '../../../protocol/core/errors.ts';
+import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import type { PartKind } from '../../../protocol/placement/copies.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import type { CountedRequest, Resolved } from '../admission/request.ts';
+import type { Resolver } from '../admission/resolver.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Served } from '../cache/observation.ts';
+import type { Content } from '../cache/reply.ts';
+import type { Cacheability } from '../fills/cacheability.ts';
+import type { Fills } from '../fills/fills.ts';
+import { fieldsSelecting } from '../fills/requests.ts';
+import { type Format, formatOf } from '../formats/formats.ts';
+import { PARTS_MAX } from '../formats/outline.ts';
+import { packHeaders, unpackHeaders } from '../semantics/client-headers.ts';
+import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
+import { Dependencies, isForInstaller } from './dependencies.ts';
+import { ImageSizes } from './image-sizes.ts';
+import { LazyScripts } from './lazy-scripts.ts';
+import { LivePlaylists } from './live.ts';
+import { Playback } from './playback.ts';
+import { Reader, type References } from './reader.ts';
+import type { Refresher } from './refresher.ts';
+import { UsualVariants } from './usual-variants.ts';
+
+/** Time before another hit on a response causes prefetches, demand ms. Its parts may have been evicted meanwhile. */
+const REPEAT_MS = 30_000;
+/** The same for live playlists, whose hits show that clients still watch. */
+const REPEAT_LIVE_MS = 500;
+/** Maximum length of a chain of prefetches, such as style sheet, imported style sheet, font. */
+const DEPTH_MAX = 3;
+const ORDERED_MAX = 4_096;
+/** How often a live playlist that arrives stale is checked. */
+const CHECKS_PER_UPDATE = 4;
+/** Longest time for which the new version of a live playlist waits for its segments, real ms. */
+const HOLD_MAX_MS = 2_000;
+/** Timers can fire slightly early, real ms. */
+const TIMER_SLACK_MS = 10;
+
+/** How a response was reached. */
+interface Trail {
+  /** Number of prefetches between a client's request and the response. */
+  readonly depth: number;
+  /** Whether the URLs that the response names may be personal. */
+  readonly isLocal: boolean;
+  /** See `Part.fields`. */
+  readonly fields: Fields;
+  readonly clientHeaders: string;
+}
+
+/**
+ * Predicts requests from the content that the edge serves: the parts of pages, the layers of images, the dependencies
+ * of packages, and the next segments of streams. The copier decides which of them are fetched.
+ */
+export class Prefetcher {
+  readonly variants = new UsualVariants();
+  readonly #context: EdgeContext;
+  readonly #resolver: Resolver;
+  readonly #refresher: Refresher;
+  readonly #cacheability: Cacheability;
+  readonly #reader: Reader;
+  readonly #dependencies: Dependencies;
+  readonly #scripts: LazyScripts;
+  readonly #live: LivePlaylists;
+  readonly #sizes = new ImageSizes();
+  readonly #playback = new Playback();
+  /** Parts whose own parts are prefetched when they arrive. */
+  readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
+  /** Callbacks for the segments on which a live playlist waits. */
+  readonly #awaited = new Map<Key16, () => void>();
+
+  constructor(context: EdgeContext, resolver: Resolver, refresher: Refresher, fills: Fills) {
+    this.#cacheability = fills.cacheability;
+    this.#context = context;
+    this.#resolver = resolver;
+    this.#refresher = refresher;
+    this.#reader = new Reader(context.deps);
+    this.#dependencies = new Dependencies(context, fills, this.#reader, (from, keys, fields) =>
+      this.#order('dependencies', from, keys, { isLocal: false, fields, clientHeaders: '' }),
+    );
+    this.#scripts = new LazyScripts(context, fills);
+    this.#live = new LivePlaylists(context.deps.clock, (resolved) =>
+      this.#checkLive(resolved).catch(this.#failed),
+    );
+  }
+
+  /** Handles a response that a client received. Most hits return after one comparison. */
+  served({ request, resolved }: CountedRequest, at: number, served: Served): void {
+    const { status } = served;
+    const { stored: used, isReusable = false } = served.source;
+    if (used && at < used.prefetchAt) return;
+    const { site, key, path } = resolved;
+    if (site.prefetch === false || request.method !== 'GET' || request.hasAuthorization) return;
+    // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
+    if (!isReusable && request.isIdentified) return;
+    if (used) used.prefetchAt = at + REPEAT_MS;
+    const content = served.content ?? (used && this.#context.contentOf(used.replica));
+    if (!content || (used?.replica.status ?? status) >= 300) return;
+    const { headers } = content;
+    this.#sizes.requested(key);
+    if (isReusable) this.variants.count({ request, resolved }, headers);
+    if (!this.#context.prefetches(site)) return;
+    const format = formatOf(path, headers);
+    if (!format && isReusable && prefetchesFromOrigin(site)) this.#scripts.served({ request, resolved });
+    // Without a lifetime for packages, there is probably none for their tarballs either.
+    if (!format && isReusable && isForInstaller({ request, resolved }, headers))
+      this.#dependencies.served({ request, resolved }, content);
+    const listed = format ? undefined : this.#playback.play(key);
+    if (listed)
+      this.#order('segments', resolved, listed.next, trailOf({ request, resolved }, listed.isPersonal));
+    if (!format && firstOf(headers, 'link') === undefined) return;
+    const isLocal = !isReusable || resolved.signed;
+    this.#scan(resolved, content, trailOf({ request, resolved }, isLocal, format))
+      .then((references) => {
+        if (references?.updateMs === undefined || isLocal) return;
+        if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
+        if (prefetchesFromOrigin(site)) this.#live.watch(resolved, references.updateMs);
+      })
+      .catch(this.#failed);
+  }
+
+  /** Handles a response that was stored without a client's request. */
+  fetched(resolved: Resolved, replica: Replica): void {
+    this.#awaited.get(resolved.key16)?.();
+    this.#dependencies.fetched(resolved, replica);
+    const trail = this.#ordered.get(resolved.key16);
+    this.#ordered.delete(resolved.key16);
+    // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
+    if (trail && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
+      this.#scan(resolved, this.#context.contentOf(replica), trail).catch(this.#failed);
+  }
+
+  close(): void {
+    this.#live.close();
+    this.#scripts.close();
+  }
+
+  async #scan(resolved: Resolved, content: Content, trail: Trail): Promise<References | undefined> {
+    const references = await this.#reader.read(resolved, content);
+    if (!references) return undefined;
+    const { depth, isLocal } = trail;
+    // Sizes come last, so that they cannot displace the parts that every client loads.
+    const keys = new Set([...references.parts, ...this.#sizes.list(resolved.site.id, references.sizes)]);
+    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), trail);
+    if (depth + 1 < DEPTH_MAX)
+      for (const key16 of parts) this.#ordered.set(key16, { ...trail, depth: depth + 1 });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), trail);
+    return references;
+  }
+
+  /**
+   * Reloads a live playlist after half of its lifetime, which leaves the other half for fetching its new segments.
+   * Returns the real ms until the next check, or undefined if the playlist is no longer live.
+   */
+  async #checkLive(resolved: Resolved): Promise<number | undefined> {
+    const { index, demand } = this.#context.deps;
+    if (!this.#resolver.isCurrent(resolved)) return undefined;
+    const [held] = [...(await index.load(resolved.key16))].sort((a, b) => b.receivedAt - a.receivedAt);
+    if (!held) return undefined;
+    const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
+    const { key, key16, variant } = held;
+    const { clientHeaders = '' } = this.#context.stored(held);
+    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
+    const beforeStore = (content: Content) =>
+      this.#awaitSegments(resolved, content, trail, this.#freshForMs(held)).catch(this.#failed);
+    const replica =
+      this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
+        ? held
+        : await this.#refresher.refreshOnBehalf(resolved.site, { key, key16, variant }, { beforeStore });
+    // Reloading a playlist that no client can reuse would only add to the requests of the players.
+    if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
+    const references = await this.#scan(resolved, this.#context.contentOf(replica), trail);
+    if (references?.updateMs === undefined) return undefined;
+    const freshMs = this.#freshForMs(replica);
+    return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
+  }
+
+  /** Orders the new segments of a playlist, and waits up to `timeoutMs` until they are stored. */
+  async #awaitSegments(
+    resolved: Resolved,
+    playlist: Content,
+    trail: Trail,
+    timeoutMs: number,
+  ): Promise<void> {
+    const references = await this.#reader.read(resolved, playlist);
+    if (!references) return;
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), trail);
+    const arrivals = ordered.map(
+      (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
+    );
+    const timeout = Promise.withResolvers<void>();
+    const cancel = this.#context.deps.clock.after(Math.min(timeoutMs, HOLD_MAX_MS), timeout.resolve);
+    await Promise.race([Promise.all(arrivals), timeout.promise]);
+    cancel();
+    for (const key16 of ordered) this.#awaited.delete(key16);
+  }
+
+  /** Returns how long a response can still be served without revalidation, real ms. */
+  #freshForMs(replica: Replica): number {
+    const { index, demand } = this.#context.deps;
+    if (index.validity(replica) !== 'valid') return 0;
+    return Math.max(0, -this.#context.stored(replica).stalenessMs(demand.now()) / demand.speed);
+  }
+
+  /** Passes the resources that are not in memory, and can probably be reused, to the copier, and returns their key16s. */
+  #order(
+    kind: PartKind,
+    { site }: Resolved,
+    keys: readonly ResourceKey[],
+    { isLocal, fields, clientHeaders }: Omit<Trail, 'depth'>,
+  ): Key16[] {
+    const { deps, audience } = this.#context;
+    if (!audience.allowsSelf(site)) return [];
+    const parts = keys
+      .filter((key) => !isNeverCached(site, key) && this.variants.fieldsFor(key))
+      .map((key) => ({
+        kind,
+        key,
+        key16: key16Of(key, site.secret),
+        site: site.id,
+        fields,
+        clientHeaders,
+        // A query may identify the client.
+        isLocal: isLocal || key.includes('?'),
+      }));
+    const hasSource = (key16: Key16) => prefetchesFromOrigin(site) || deps.cluster?.peers.isHeld?.(key16);
+    const missing = parts.filter(
+      (part) =>
+        deps.index.get(part.key16).length === 0 &&
+        hasSource(part.key16) &&
+        !this.#cacheability.isFutile(part),
+    );
+    if (missing.length > 0) deps.prefetch(missing);
+    return missing.map(({ key16 }) => key16);
+  }
+
+  readonly #failed = (error: unknown): undefined => {
+    this.#context.deps.metrics.count('errors_total', { code: codeOf(error) });
+  };
+}
+
+/** Returns how a client will request the URLs that a response of this `format` names. */
+function trailOf({ request, resolved }: CountedRequest, isLocal: boolean, format?: Format): Trail {
+  // Accept depends on the type of each file.
+  const headers = new Map(withoutFields(unpackHeaders(request.clientHeaders), 'accept'));
+  // A visitor may come from a search engine, but the parts of the page then name the page.
+  if (format === 'html' || format === 'css')
+    headers.set('referer', `${request.secure ? 'https' : 'http'}://${resolved.host}/`);
+  return { depth: 0, isLocal, fields: request.negotiation, clientHeaders: packHeaders([...headers]) };
+}

@@ -1,0 +1,194 @@
+import { LRUCache } from 'lru-cache';
+import type { ResourceKey } from '../../../protocol/core/ids.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import { canonicalTarget } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { Content } from '../cache/reply.ts';
+import { type Format, formatOf, SCANNERS } from '../formats/formats.ts';
+import { scanLinks } from '../formats/links.ts';
+import { absolute, Outline } from '../formats/outline.ts';
+import { decompressed, readText } from '../formats/text.ts';
+import { codingOf, linesOf } from '../semantics/fields.ts';
+
+/** Time after which a scan yields to the event loop, and after which it stops, ms. */
+const SLICE_MS = 2;
+const SCAN_MS = 500;
+/** Time that the scans of one site and format may take, ms. */
+const TIME: Rate = { perSecond: 50, burst: 2_000 };
+/** Maximum concurrent scans per format. */
+const ACTIVE_MAX = 16;
+/** Memory for the results of scans, and the overhead of each key in it, bytes. */
+const MEMORY_BYTES = 8 * 1024 * 1024;
+const KEY_BYTES = 128;
+
+/** An `Outline`, reduced to the keys that may be prefetched. */
+export interface References {
+  readonly parts: readonly ResourceKey[];
+  /** See `Outline.sizes`. */
+  readonly sizes: readonly { readonly key: ResourceKey; readonly slot: string }[];
+  readonly tracks: readonly { readonly segments: readonly ResourceKey[]; readonly isDefault: boolean }[];
+  readonly updateMs: number | undefined;
+  readonly dependencies: readonly { readonly key: ResourceKey; readonly range: string }[];
+}
+
+/**
+ * Scans responses within limits of time and memory. Each format has its own limits, so that a crawler of pages cannot
+ * delay live playlists.
+ */
+export class Reader {
+  readonly #world: Pick<World, 'clock' | 'metrics'>;
+  readonly #budgets = new Map<string, TokenBucket>();
+  readonly #active = { html: 0, css: 0, hls: 0, dash: 0, oci: 0, npm: 0, link: 0 };
+  readonly #results = new LRUCache<string, References & { readonly version: string }>({
+    maxSize: MEMORY_BYTES,
+    sizeCalculation: ({ parts, sizes, tracks, dependencies }) =>
+      sizes
+        .map(({ key, slot }) => key + slot)
+        .concat(
+          parts,
+          dependencies.map(({ key }) => key),
+          ...tracks.map(({ segments }) => segments),
+        )
+        .reduce((sum, key) => sum + key.length + KEY_BYTES, 4 * KEY_BYTES),
+  });
+
+  constructor(world: Pick<World, 'clock' | 'metrics'>) {
+    this.#world = world;
+  }
+
+  /**
+   * Returns what a response refers to; undefined if it is unreadable or a limit is reached. Never rejects. See
+   * `Outline.wanted`.
+   */
+  async read(
+    resolved: Resolved,
+    content: Content,
+    format: Format | 'link' = formatOf(resolved.path, content.headers) ?? 'link',
+    wanted: readonly string[] = [],
+  ): Promise<References | undefined> {
+    const { hash } = content;
+    const version = [hash, format, ...wanted].join('\n');
+    const known = this.#results.get(resolved.key16);
+    if (known?.version === version) return known;
+    const count = (outcome: string) => this.#world.metrics.count('scans_total', { format, outcome });
+    this.#active[format] += 1;
+    try {
+      const references = await this.#scan(resolved, content, format, wanted);
+      if (references && hash) this.#results.set(resolved.key16, { ...references, version });
+      count(references ? 'scanned' : 'limited');
+      return references;
+    } catch {
+      count('unreadable');
+      return undefined;
+    } finally {
+      this.#active[format] -= 1;
+    }
+  }
+
+  async #scan(
+    resolved: Resolved,
+    content: Content,
+    format: Format | 'link',
+    wanted: readonly string[],
+  ): Promise<References | undefined> {
+    const now = this.#world.clock.monotonic();
+    const id = `${format} ${resolved.site.id}`;
+    const budget = this.#budgets.get(id) ?? new TokenBucket(TIME, now);
+    this.#budgets.set(id, budget);
+    // Each scan is charged one slice for reading and decompressing, which cannot be timed.
+    if (this.#active[format] > ACTIVE_MAX || !budget.take(now, SLICE_MS)) return undefined;
+    const outline = new Outline(`http://${resolved.key}`, wanted);
+    scanLinks(linesOf(content.headers, 'link'), outline);
+    if (format !== 'link') {
+      const text = await this.#textOf(content, format, wanted, budget);
+      if (text === undefined) return undefined;
+      const scan = await SCANNERS[format]();
+      await this.#run(scan(text, outline), budget);
+    }
+    return this.#run(referencesOf(outline, resolved), budget);
+  }
+
+  /** Returns undefined if the response is too large. */
+  async #textOf(
+    { headers, read }: Content,
+    format: Format,
+    wanted: readonly string[],
+    budget: TokenBucket,
+  ): Promise<string | undefined> {
+    const { text, isWhole } = await readText(read(), codingOf(headers));
+    // The start of a page is useful, but a truncated playlist would seem to be live.
+    if (isWhole || format === 'html' || format === 'css') return text;
+    if (format !== 'npm') return undefined;
+    const { excerptOf } = await import('../formats/npm-excerpt.ts');
+    return excerptOf(
+      () => decompressed(read(), codingOf(headers)),
+      wanted,
+      (steps) => this.#run(steps, budget),
+    );
+  }
+
+  /** Runs `steps` in slices. Returns undefined if they take more than `SCAN_MS`. */
+  async #run<T>(steps: Generator<void, T>, budget: TokenBucket): Promise<T | undefined> {
+    const { clock } = this.#world;
+    for (let slice = 0; slice < SCAN_MS / SLICE_MS; slice += 1) {
+      const start = clock.monotonic();
+      try {
+        do {
+          const step = steps.next();
+          if (step.done) return step.value;
+        } while (clock.monotonic() - start < SLICE_MS);
+      } finally {
+        budget.spend(clock.monotonic(), clock.monotonic() - start);
+      }
+      await sleep(clock, 0);
+    }
+    return undefined;
+  }
+}
+
+function* referencesOf(outline: Outline, from: Resolved): Generator<void, References> {
+  function* keysOf(references: Iterable<string>, base: string): Generator<void, ResourceKey[]> {
+    const keys: ResourceKey[] = [];
+    for (const reference of references) {
+      const key = keyOf(absolute(reference, base), from);
+      if (key && key !== from.key) keys.push(key);
+      yield;
+    }
+    return keys;
+  }
+  const tracks = [];
+  for (const { segments, base, isDefault } of outline.tracks)
+    tracks.push({ segments: yield* keysOf(segments, base), isDefault });
+  const dependencies = [];
+  for (const { url, range } of outline.dependencies)
+    for (const key of yield* keysOf([url], url)) dependencies.push({ key, range });
+  const sizes = [];
+  for (const [url, slot] of outline.sizes)
+    for (const key of yield* keysOf([url], url)) sizes.push({ key, slot });
+  return {
+    parts: yield* keysOf(outline.parts, outline.base),
+    sizes,
+    tracks,
+    dependencies,
+    updateMs: outline.updateMs,
+  };
+}
+
+/** Returns the key of a URL of the same site. Skips URLs with a token for the origin, which may be valid only once. */
+export function keyOf(
+  url: URL | undefined,
+  { host, site }: Pick<Resolved, 'host' | 'site'>,
+): ResourceKey | undefined {
+  // A site for all hosts (`*`) must not claim those of third parties.
+  if (!url || url.host === '*' || (url.host !== host && !site.hosts.includes(url.host))) return undefined;
+  try {
+    const { key, signed } = canonicalTarget(url.host, url.pathname + url.search, keyingOf(site));
+    return signed ? undefined : key;
+  } catch {
+    // The edge would reject a client's request for this URL, too.
+    return undefined;
+  }
+}

@@ -1,0 +1,139 @@
+import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { isSizeOfHead, type Slice, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
+import { isNeverCached } from '../../../protocol/sites/actions.ts';
+import type { Requester } from '../admission/quotas.ts';
+import type { Resolved } from '../admission/request.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { Lookup } from '../cache/lookup.ts';
+import type { Asked } from '../fills/fill.ts';
+import { fillFor } from '../fills/fill-request.ts';
+import type { Fills } from '../fills/fills.ts';
+import {
+  backgroundRequest,
+  commonFields,
+  fieldsSelecting,
+  type Occasion,
+  onBehalfOfPeer,
+  repeatedRequest,
+} from '../fills/requests.ts';
+import { SliceReader } from '../fills/slices/slice-reader.ts';
+import type { Fields } from '../semantics/fields.ts';
+import { SCHEME_FIELD } from '../semantics/vary.ts';
+import type { Prefetcher } from './prefetcher.ts';
+import type { Refresher } from './refresher.ts';
+import type { UsualScheme } from './usual-scheme.ts';
+
+export interface CopyingDeps {
+  readonly lookup: Lookup;
+  readonly fills: Fills;
+  readonly prefetcher: Prefetcher;
+  readonly refresher: Refresher;
+  readonly scheme: UsualScheme;
+}
+
+/** Fetches into the store what no client of this PoP has requested. */
+export class Copying {
+  readonly #context: EdgeContext;
+  readonly #deps: CopyingDeps;
+
+  constructor(context: EdgeContext, deps: CopyingDeps) {
+    this.#context = context;
+    this.#deps = deps;
+  }
+
+  /**
+   * Fetches a resource from other PoPs or the origin, collapsed with client requests for it. Returns `undefined` unless
+   * the response can be reused. Throws if the origin fails.
+   */
+  async copy(
+    site: Site,
+    name: Pick<Resolved, 'key' | 'key16'>,
+    options: CopyOptions,
+  ): Promise<Replica | undefined> {
+    const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
+    const { lookup, fills, prefetcher, refresher } = this.#deps;
+    const { deps, via, repeated } = this.#context;
+    if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
+    if (isNeverCached(site, name.key)) return undefined;
+    const details = { source, copying: options };
+    const learning = options.clientHeaders === undefined && repeated.learn(site, name.key);
+    // A copy from a peer should not wait for headers that only the origin needs.
+    if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
+    const readerOf = async (file: SlicedFile) => {
+      const asked = await this.#requestFor(site, file, { isNamed: isAnnounced });
+      // A client that is about to request a file needs only its head at once.
+      const ofSlices = purpose === 'warming' || purpose === 'trail' ? purpose : 'copy';
+      return asked && new SliceReader(this.#context, fills, file, fillFor(ofSlices, asked, details));
+    };
+    const slice = sliceOf(name.key);
+    if (slice) return (await readerOf(slice.file))?.store(slice.index);
+    const usual = options.variant ? [] : prefetcher.variants.fieldsFor(name.key);
+    if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
+    const replicas = await deps.index.load(name.key16);
+    const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
+    const ofClients = repeated.fieldsForCopy(site, name.key, isHttps, options.clientHeaders);
+    const fields = this.#selecting(isHttps, ofClients, usual ?? [], options);
+    const asked = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
+    // After a soft purge, revalidation avoids downloading the body again.
+    const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
+    const replica = await fills.complete(
+      fillFor(purpose, asked, { ...details, stored: held, isSliced: isSizeOfHead(bytes) }),
+    );
+    const stored = replica && this.#context.stored(replica, site);
+    // Clients would wait for the origin all the same.
+    if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
+    const { file } = stored;
+    if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
+    prefetcher.fetched(asked.resolved, stored.replica);
+    refresher.watch(stored, deps.demand.now());
+    return replica;
+  }
+
+  /** See `WarmingSources.repeatableMs`. */
+  repeatableMs(site: Site, replica: Replica): number {
+    const { setsCookie, clearance, lifetimeMs } = this.#context.stored(replica, site);
+    const isRepeatable = this.#context.options.makesOwnRequests && fieldsSelecting(replica.variant);
+    return isRepeatable && !setsCookie && !clearance ? lifetimeMs : 0;
+  }
+
+  /** Stores a slice for a peer. Throws if the origin fails. */
+  async sliceOnBehalf(
+    site: Site,
+    slice: Slice,
+    peer: Requester,
+    isCopy: boolean,
+    headers?: string,
+  ): Promise<Replica | undefined> {
+    const { file, index } = slice;
+    const own = await this.#requestFor(site, file, { isAwaited: !isCopy });
+    if (!own) return undefined;
+    const asked = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
+    const request = fillFor('peer', { ...asked, requester: peer });
+    return new SliceReader(this.#context, this.#deps.fills, file, request).store(index);
+  }
+
+  /** Returns the request fields of a copy. */
+  #selecting(
+    isHttps: boolean,
+    ofClients: Fields,
+    usual: Fields,
+    { fields = [], variant, clientHeaders }: CopyOptions,
+  ): Fields {
+    const common = commonFields(isHttps);
+    const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
+    const negotiated = clientHeaders === undefined ? [...ofClients, ...usual] : [...usual, ...ofClients];
+    if (!variant || !exact) return [...new Map([...common, ...negotiated, ...fields])];
+    const scheme = common.filter(([name]) => name === SCHEME_FIELD && !variant.includes(name));
+    return [...new Map([...exact, ...scheme])];
+  }
+
+  /** Returns the request for the slices of a file, or `undefined` if only a client can select the variant. */
+  async #requestFor(site: Site, { key, variant }: SlicedFile, how: Occasion): Promise<Asked | undefined> {
+    const key16 = key16Of(key, site.secret);
+    const head = (await this.#context.deps.index.load(key16)).find((held) => held.variant === variant);
+    return repeatedRequest(this.#context, site, head ?? { key, key16, variant }, how);
+  }
+}

@@ -1,0 +1,63 @@
+import type { ActorRef } from '../../../actors/kernel/actor.ts';
+import { FileList } from '../../../actors/preload/list.ts';
+import type { DraftedList, ReleasesMessage } from '../../../actors/preload/preloads.ts';
+import { type Finding, pageKey, type ReleaseTables } from '../../../actors/preload/tables.ts';
+import type { PopId } from '../../../protocol/core/ids.ts';
+import type { VariantId } from '../../../protocol/replication/catalogue/versions.ts';
+import type { PopReport } from '../../../protocol/replication/preload/messages.ts';
+import { type ListedFile, nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
+import type { ReleaseParts } from './parts.ts';
+
+/** Longest wait for the actor, real ms. It may be writing a list of a million files. */
+const ASK_MS = 5 * 60_000;
+
+/** The operator's access to releases. Commands go to the actor, and lists are read from the disk. */
+export class ReleaseCommands {
+  readonly parts: ReleaseParts;
+  readonly #actor: ActorRef<ReleasesMessage>;
+  readonly #tables: ReleaseTables;
+
+  constructor(parts: ReleaseParts, actor: ActorRef<ReleasesMessage>, tables: ReleaseTables) {
+    this.parts = parts;
+    this.#actor = actor;
+    this.#tables = tables;
+  }
+
+  all(): Promise<Release[]> {
+    return this.#actor.ask((reply) => ({ type: 'list', reply }), ASK_MS);
+  }
+
+  /** Returns the releases that keep one of these replicas. */
+  async keeping(ids: readonly VariantId[]): Promise<Release[]> {
+    const owners = ids.flatMap((id) => this.parts.store.replicas.catalogue.kept.ownersOf(id));
+    return owners.length === 0 ? [] : (await this.all()).filter((one) => owners.includes(nameOf(one)));
+  }
+
+  /** Starts a release, or changes the one with the same id. Resolves when it is on the disk of this PoP. */
+  start(lists: readonly DraftedList[]): Promise<void> {
+    return this.#actor.ask((reply) => ({ type: 'start', lists, reply }), ASK_MS);
+  }
+
+  cancel(id: string): Promise<void> {
+    return this.#actor.ask((reply) => ({ type: 'cancel', id, reply }), ASK_MS);
+  }
+
+  /** Sends the releases with this id to all connected PoPs. Returns their reports, and that of this PoP. */
+  collect(id: string): Promise<ReadonlyMap<PopId, PopReport>> {
+    return this.#actor.ask((reply) => ({ type: 'collect', id, reply }), ASK_MS);
+  }
+
+  file(release: Release, index: number): Promise<ListedFile | undefined> {
+    return new FileList(this.parts, this.#tables, release).file(index);
+  }
+
+  /** Returns the files of a page with what this PoP last found out about them. */
+  async findings(
+    release: Release,
+    page: number,
+  ): Promise<{ file: ListedFile; finding: Finding | undefined }[]> {
+    const files = (await this.#tables.pages.get(pageKey(release, page))) ?? [];
+    const findings = await this.#tables.findings.get(pageKey(release, page));
+    return files.map((file, offset) => ({ file, finding: findings?.[offset] }));
+  }
+}

@@ -1,0 +1,185 @@
+import type { Downloads } from '../../../actors/preload/parts.ts';
+import type { Finding } from '../../../actors/preload/tables.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
+import { atMost, sleep } from '../../../protocol/core/ports/waiting.ts';
+import { isShareable } from '../../../protocol/replication/messages.ts';
+import { type FileReply, RELEASE_FILE_PROTOCOL } from '../../../protocol/replication/preload/messages.ts';
+import { nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
+import { type FailureReason, failure } from '../../../protocol/replication/preload/progress.ts';
+import { isCanonicalKey } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
+import type { SiteFile } from '../prefetch/listed-files.ts';
+import type { ReleaseParts } from './parts.ts';
+import { failed, type Outcome, VerifiedFiles } from './verified-files.ts';
+
+/** Files of one release that are checked concurrently. */
+const CONCURRENT_FILES = 32;
+/** Time after which a PoP replies that it is still fetching, and the deadline of such a call, real ms. */
+const REPLY_MS = 5_000;
+const CALL_MS = 20_000;
+const PENDING_PAUSE_MS = 200;
+/** Time after which a PoP stops waiting for another one, real ms. Its own miss then shares a download in progress. */
+const PATIENCE_MS = 15 * 60_000;
+/** Pauses between the attempts to get a file from a PoP that is connected, real ms. */
+const RETRIES_MS = [250, 1_000, 3_000, 6_000];
+/** Maximum number of files that are being fetched when a call for another one is put off. */
+const FETCHES_MAX = 64;
+const FAILURES_MAX = 65_536;
+/** How long a failure stands before the origin is asked again, real ms. Other failures stand for the whole revision. */
+const STANDS_MS: Partial<Record<FailureReason, number>> = {
+  unavailable: 1_000,
+  'not-found': 60_000,
+  status: 60_000,
+  'no-room': 600_000,
+};
+
+/** Returns a function that creates the downloads of a release. All releases take turns. */
+export function releaseDownloads(parts: ReleaseParts): (release: Release, signal: AbortSignal) => Downloads {
+  // A single release gets half of the slots.
+  const turns = new FairQueue(2 * CONCURRENT_FILES, Number.POSITIVE_INFINITY);
+  return (release, signal) => new ReleaseDownloads(parts, release, signal, turns);
+}
+
+/**
+ * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and copy from it. Unlike a
+ * miss, they do not fall back to the origin when it is slow, and they also take over its failures.
+ */
+class ReleaseDownloads implements Downloads {
+  readonly #parts: ReleaseParts;
+  readonly #release: Release;
+  readonly #signal: AbortSignal;
+  readonly #files: VerifiedFiles;
+  readonly #turns: FairQueue;
+  /** By position in the list. Times are monotonic ms. */
+  readonly #fetches = new Map<number, Promise<Outcome>>();
+  readonly #failures = new BoundedMap<number, { outcome: Outcome; until: number }>(FAILURES_MAX);
+
+  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal, turns: FairQueue) {
+    this.#turns = turns;
+    this.#parts = parts;
+    this.#release = release;
+    this.#signal = signal;
+    this.#files = new VerifiedFiles(parts, release, signal);
+  }
+
+  async hold(...request: Parameters<Downloads['hold']>): ReturnType<Downloads['hold']> {
+    let claim: Claim | undefined;
+    await new Promise<void>((resolve) => {
+      claim = this.#turns.claim(nameOf(this.#release), resolve);
+    });
+    try {
+      this.#signal.throwIfAborted();
+      const { stored, ...outcome } = await this.#hold(...request);
+      return stored
+        ? { ...outcome, scopes: this.#parts.store.purges.handle(stored.replica).scopes }
+        : outcome;
+    } finally {
+      claim?.release();
+    }
+  }
+
+  async #hold(
+    file: SiteFile,
+    index: number,
+    before: Finding | undefined,
+    fetchers: () => readonly PopId[],
+  ): Promise<Outcome> {
+    const refusal = this.#refusalOf(file);
+    if (refusal) return refusal;
+    if (before) this.#files.remember(file, before);
+    // Hashing a file for a peer and for this check at the same time would read it twice.
+    await this.#fetches.get(index);
+    const stored = await this.#files.inStore(file).catch(() => undefined);
+    if (stored && stored.failure?.reason !== 'wrong-hash') return stored;
+    // Such a site demands evidence that a single PoP cannot give.
+    if ((file.site.verify ?? 'none') !== 'none') return this.#fetch(file, index);
+    const key16 = key16Of(file.key, file.site.secret);
+    const tried = new Set<PopId>();
+    for (;;) {
+      const [fetcher] = rendezvous(key16, fetchers()).filter((pop) => !tried.has(pop));
+      if (!fetcher || fetcher === this.#parts.self.pop) return this.#fetch(file, index);
+      const outcome = await this.#through(fetcher, file, index);
+      if (outcome) return outcome;
+      tried.add(fetcher);
+    }
+  }
+
+  async serve(file: SiteFile, index: number): Promise<FileReply> {
+    if (this.#fetches.size >= FETCHES_MAX && !this.#fetches.has(index)) return { kind: 'pending' };
+    const outcome =
+      this.#refusalOf(file) ?? (await atMost(this.#parts.clock, REPLY_MS, this.#fetch(file, index)));
+    if (!outcome || this.#signal.aborted) return { kind: 'pending' };
+    const { stored, held, failure: why } = outcome;
+    if (stored && held && isShareable(stored.headers))
+      return { kind: 'held', variant: stored.replica.variant, size: held.size };
+    const isOwn = !why || why.reason === 'no-room' || why.reason === 'too-large';
+    return isOwn ? { kind: 'declined' } : { kind: 'failed', failure: why };
+  }
+
+  /** The list may come from a faulty PoP, or be older than the charter. */
+  #refusalOf(file: SiteFile): Outcome | undefined {
+    const { sites, files } = this.#parts;
+    if (sites.ofKey(file.key)?.id !== file.site.id || !isCanonicalKey(file.key, keyingOf(file.site)))
+      return failed(failure('uncacheable', 'no client of the site can request this key'));
+    const why = files.forbids(file);
+    return why && failed(why);
+  }
+
+  /** Returns undefined if `fetcher` cannot provide the file. */
+  async #through(fetcher: PopId, file: SiteFile, index: number): Promise<Outcome | undefined> {
+    const { streams, peers, clock, store } = this.#parts;
+    const { id, site, revision } = this.#release;
+    const signal = this.#signal;
+    const patientUntil = clock.monotonic() + PATIENCE_MS;
+    for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < patientUntil; ) {
+      signal.throwIfAborted();
+      const reply = await streams
+        .call(fetcher, RELEASE_FILE_PROTOCOL, { id, site, index, revision }, { deadlineMs: CALL_MS })
+        .catch(() => undefined);
+      if (reply?.kind === 'declined') return undefined;
+      if (reply?.kind === 'failed') return failed(reply.failure);
+      if (reply?.kind === 'held') {
+        const { kept } = store.replicas.catalogue;
+        if (reply.size > kept.room.bytes && !(await this.#parts.files.find(file)))
+          return failed(failure('no-room'));
+        const outcome = await this.#files
+          .fromPeer(file, fetcher, reply.variant, retries === 0)
+          .catch(() => undefined);
+        if (outcome && outcome.failure?.reason !== 'wrong-hash') return outcome;
+      }
+      const pauseMs = reply?.kind === 'pending' ? PENDING_PAUSE_MS : RETRIES_MS[retries++];
+      if (pauseMs === undefined) break;
+      await sleep(clock, pauseMs);
+    }
+    return undefined;
+  }
+
+  /** Gets a file without asking another PoP to fetch it, once for all callers. */
+  #fetch(file: SiteFile, index: number): Promise<Outcome> {
+    const running =
+      this.#fetches.get(index) ?? this.#fetchOnce(file, index).finally(() => this.#fetches.delete(index));
+    this.#fetches.set(index, running);
+    return running;
+  }
+
+  async #fetchOnce(file: SiteFile, index: number): Promise<Outcome> {
+    const { clock } = this.#parts;
+    if (this.#signal.aborted) return failed(failure('unavailable'));
+    const known = this.#failures.get(index);
+    if (known && clock.monotonic() < known.until) {
+      // A client may have brought the file in the meantime.
+      return (await this.#files.inStore(file).catch(() => undefined)) ?? known.outcome;
+    }
+    const outcome = await this.#files.fromAnywhere(file);
+    const standsMs = outcome.failure && (STANDS_MS[outcome.failure.reason] ?? Number.POSITIVE_INFINITY);
+    if (standsMs) this.#failures.set(index, { outcome, until: clock.monotonic() + standsMs });
+    return outcome;
+  }
+
+  forgetFailures(): void {
+    this.#failures.clear();
+  }
+}

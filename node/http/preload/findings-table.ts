@@ -1,0 +1,27 @@
+import * as v from 'valibot';
+import type { Finding } from '../../../actors/preload/tables.ts';
+import { failureRow, packFailure } from '../../../protocol/replication/preload/messages.ts';
+import { recordTable } from '../../storage/record-table.ts';
+
+/** The findings of each page of a release. */
+export const FINDINGS = recordTable(
+  'releaseFindings',
+  v.array(
+    v.pipe(
+      v.strictTuple([
+        v.array(v.strictTuple([v.string(), v.number()])),
+        v.nullable(v.strictObject({ sha256: v.string(), size: v.number(), contents: v.string() })),
+        v.nullable(failureRow),
+      ]),
+      v.transform(
+        ([kept, held, failure]): Finding => ({
+          kept,
+          held: held ?? undefined,
+          failure: failure ?? undefined,
+        }),
+      ),
+    ),
+  ),
+  (findings) =>
+    findings.map(({ kept, held, failure }) => [kept, held ?? null, failure ? packFailure(failure) : null]),
+);

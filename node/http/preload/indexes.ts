@@ -1,0 +1,122 @@
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { isList, ListReader } from '../../../protocol/replication/preload/list.ts';
+import { STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
+import { keyAt } from '../../../protocol/sites/watching.ts';
+import { linesOf } from '../../ingest/logs/lines.ts';
+import { peek } from '../../platform/peek.ts';
+import { acceptOfIndex, readIndex } from '../formats/indexes.ts';
+import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
+import { decompressed } from '../formats/text.ts';
+import type { ListedFiles } from '../prefetch/listed-files.ts';
+import { codingOf, firstOf } from '../semantics/fields.ts';
+import type { Draft, Located, Stated } from './drafts.ts';
+
+/** Maximum number of indexes that one release reads, such as the sitemaps of a sitemap index. */
+const INDEXES_MAX = 1_000;
+/** Bytes at the start of a body that tell a list from an index. */
+const START_BYTES = 4_096;
+
+export interface IndexDeps {
+  readonly files: ListedFiles;
+  /** Throws if no site serves the URL. */
+  locate(url: string): Located;
+}
+
+type Named = Pick<Listed, 'url' | 'isIndex' | 'isOptional'> &
+  Stated & { readonly fallbacks?: readonly Named[] };
+
+/** The numbers of URLs in an index that a release leaves out. */
+export interface Skipped {
+  foreign: number;
+  tooLong: number;
+  /** Indexes that a mirror may lack, and does. */
+  lacking: number;
+}
+
+/**
+ * Adds what an index names to a draft, and what the indexes among these name. Clients also need the indexes themselves, so
+ * those that can be stored are added too.
+ */
+export async function addIndex(
+  draft: Draft,
+  url: string,
+  deps: IndexDeps,
+  signal: AbortSignal,
+): Promise<Skipped> {
+  const first = deps.locate(url);
+  const indexes = new Map<string, Named>([[baseOf(first), { url }]]);
+  const skipped = { foreign: 0, tooLong: 0, lacking: 0 };
+  function add(file: Named): void {
+    signal.throwIfAborted();
+    // A site for all hosts (`*`) must not claim those of third parties.
+    const { host, hostname, pathname, search } = new URL(file.url);
+    const isLong = (text = file.url) => text.length > STORED_KEY_MAX;
+    if (host !== first.host && !first.site.hosts.includes(hostname)) skipped.foreign += 1;
+    else if (isLong() && isLong(keyAt(first.site, host, pathname + search))) skipped.tooLong += 1;
+    else if (!file.isIndex) draft.add(draft.describe(deps.locate(file.url), file));
+    else if (indexes.set(file.url, file).size > INDEXES_MAX)
+      throw new PresageError('INPUT_MALFORMED', `it leads to more than ${INDEXES_MAX} indexes`);
+  }
+  for (const named of indexes.values()) {
+    try {
+      for await (const file of filesOf(draft, named, deps, signal)) add(file);
+    } catch (error) {
+      const { code, message, data } = coded(error, 'INPUT_MALFORMED');
+      // A mirror that lacks all lists is broken.
+      if (named.isOptional && isLacking(data.status) && ++skipped.lacking < indexes.size - 1) continue;
+      const usual = 'Check the URL. docs/guides/preloading.md lists the formats that Presage reads.';
+      const remedy = code.startsWith('INPUT_') ? usual : data.remedy;
+      throw new PresageError(code, `${named.url}: ${message}`, { remedy }, error);
+    }
+  }
+  return skipped;
+}
+
+const baseOf = ({ scheme = 'http', host, target }: Located): string => `${scheme}://${host}${target}`;
+
+/** Opens the first form of an index that the origin has. */
+async function open(draft: Draft, named: Named, { files, locate }: IndexDeps) {
+  let failure: unknown;
+  for (const form of [named, ...(named.fallbacks ?? [])]) {
+    const located = locate(form.url);
+    const index = draft.describe(located, { ...form, accept: form.accept ?? acceptOfIndex(located.target) });
+    try {
+      return { index, url: baseOf(located), ...(await files.open(index)) };
+    } catch (error) {
+      if (!isLacking(coded(error).data.status)) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure;
+}
+
+async function* filesOf(
+  draft: Draft,
+  named: Named,
+  deps: IndexDeps,
+  signal: AbortSignal,
+): AsyncGenerator<Named> {
+  const { index, url, headers, body, isReusable } = await open(draft, named, deps);
+  async function* decoded() {
+    yield* decompressed(body, codingOf(headers));
+  }
+  const { head, whole } = await peek(decoded(), ({ length }) => length >= START_BYTES);
+  if (isList(head.toString('utf8', 0, START_BYTES))) {
+    const reader = new ListReader('line ', url);
+    for await (const lines of linesOf(whole)) yield* lines.flatMap((line) => reader.read(line) ?? []);
+    return;
+  }
+  if (isReusable) draft.add(index);
+  const probe: Probe = async (file) =>
+    (await deps.files.probe(draft.describe(deps.locate(file), {}), signal)).status;
+  const type = headers.filter(([name]) => name === 'content-type');
+  for await (const listed of readIndex(url, type, whole, probe)) yield* listed.map(namedOf);
+}
+
+const namedOf = ({ hash, fields = [], fallbacks = [], ...file }: Listed): Named => ({
+  ...file,
+  hash: hash?.hex,
+  accept: firstOf(fields, 'accept'),
+  acceptEncoding: firstOf(fields, 'accept-encoding'),
+  fallbacks: fallbacks.map(namedOf),
+});

@@ -1,0 +1,23 @@
+import type { Member } from '../../../actors/preload/parts.ts';
+import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import type { Sites } from '../../../protocol/sites/sites.ts';
+import type { Puller } from '../../p2p/replication/puller.ts';
+import type { Store } from '../../storage/storage.ts';
+import type { Pace } from '../fills/fill.ts';
+import type { ListedFiles } from '../prefetch/listed-files.ts';
+
+/** The parts of a PoP that the downloads and the commands of releases use. */
+export interface ReleaseParts extends Pick<World, 'clock' | 'demand' | 'random'> {
+  readonly self: Member;
+  readonly sites: Sites;
+  readonly store: Pick<Store, 'replicas' | 'purges'>;
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly puller: Pick<Puller, 'pull'>;
+  readonly files: ListedFiles;
+  /** Shares the bandwidth with all other copies. Never rejects. */
+  readonly pace: Pace;
+  /** Returns another PoP if it has a valid certificate. */
+}

@@ -1,0 +1,228 @@
+import { hash } from 'node:crypto';
+import type { Finding } from '../../../actors/preload/tables.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
+import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import { type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
+import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
+import { nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
+import { type Failure, failure } from '../../../protocol/replication/preload/progress.ts';
+import { type Renewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
+import type { StoredResponse } from '../cache/stored-response.ts';
+import {
+  downloader,
+  type Fetching,
+  failureOf,
+  type Hashes,
+  type SiteFile,
+} from '../prefetch/listed-files.ts';
+import type { ReleaseParts } from './parts.ts';
+
+/** Slices of one file that are fetched concurrently. */
+const SLICES_MAX = 4;
+const HASHES_MAX = 4_096;
+
+/** The result of an attempt to hold a file. */
+export type Outcome = Finding & {
+  /** Set if the file is held. */
+  readonly stored?: StoredResponse;
+  readonly renewal?: Renewal | undefined;
+};
+
+export const failed = (why: Failure): Outcome => ({ kept: [], held: undefined, failure: why });
+
+/** Provides a slice that is not stored. Returns undefined if it cannot. */
+type GetSlice = (slice: Slice) => Promise<Replica | undefined>;
+
+/** Gets the files of one revision of a release into the store, verifies them, and keeps them there. */
+export class VerifiedFiles {
+  readonly #parts: ReleaseParts;
+  readonly #release: Release;
+  readonly #signal: AbortSignal;
+  /** By `contents`. */
+  readonly #hashes = new BoundedMap<string, Hashes>(HASHES_MAX);
+
+  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal) {
+    this.#parts = parts;
+    this.#release = release;
+    this.#signal = signal;
+  }
+
+  /** Saves reading a file again whose replicas have not changed since an earlier check. */
+  remember({ hash: listed }: SiteFile, { held }: Finding): void {
+    if (held) this.#hashes.set(held.contents, { sha256: held.sha256, listed: listed ?? held.sha256 });
+  }
+
+  /** Verifies what is stored. Returns undefined if the file is missing, incomplete, purged or due for renewal. */
+  async inStore(file: SiteFile): Promise<Outcome | undefined> {
+    const stored = await this.#valid(file);
+    return stored && !this.#isDue(stored, 'from')
+      ? this.#verify(file, stored, async () => undefined)
+      : undefined;
+  }
+
+  /** Copies a variant that `holder` has just verified, and never asks the origin. Returns undefined if that fails. */
+  async fromPeer(
+    file: SiteFile,
+    holder: PopId,
+    variant: string,
+    isFirstTry: boolean,
+  ): Promise<Outcome | undefined> {
+    const { files, store, peers, puller, pace } = this.#parts;
+    // Nearer PoPs may have the file, too, but also the very version that is being replaced.
+    const takesAny = isFirstTry && !(await files.find(file));
+    const pull = async (
+      key: SiteFile['key'],
+      how: { variant: string } | { isBulk: true; file: SiteFile['key'] },
+    ) => {
+      const key16 = key16Of(key, file.site.secret);
+      const holders = new Set([
+        holder,
+        ...(takesAny ? store.replicas.holders(key16, peers.connected()) : []),
+      ]);
+      return (await puller.pull({ ...how, key16, source: 'plan', pace }, [...holders]))?.stored;
+    };
+    await pull(file.key, { variant });
+    const stored = await this.#valid(file);
+    if (!stored || this.#isDue(stored, 'by')) return undefined;
+    return this.#verify(file, stored, (slice) => pull(sliceKey(slice), { isBulk: true, file: file.key }));
+  }
+
+  /** Fetches a file as a miss would: from PoPs that are known to have it, or else from the origin. Never rejects. */
+  async fromAnywhere(file: SiteFile): Promise<Outcome> {
+    const done = new AbortController();
+    try {
+      return await this.#fromAnywhere(file, {
+        pace: this.#parts.pace,
+        askPeers: true,
+        requester: downloader(done.signal),
+      });
+    } catch (error) {
+      const { code, message } = coded(error);
+      if (code === 'CONTENT_UNCACHEABLE') return failed(failure('uncacheable'));
+      return failed(failure(code === 'STORE_FULL' ? 'no-room' : 'unavailable', message));
+    } finally {
+      done.abort();
+    }
+  }
+
+  async #fromAnywhere(file: SiteFile, how: Fetching): Promise<Outcome> {
+    const { files, demand } = this.#parts;
+    const found = await files.find(file);
+    if (found?.validity !== 'valid') {
+      const refusal = await files.fetch(file, found?.stored, how).catch((error) => {
+        // A peer may remember a failure that the operator has mended since.
+        if (coded(error).code !== 'CONTENT_UNCACHEABLE') throw error;
+        return files.fetch(file, found?.stored, { ...how, askPeers: false });
+      });
+      if (refusal) return failed(refusal);
+    }
+    const stored = await this.#valid(file);
+    if (!stored || this.#isDue(stored, 'from')) return this.#fromOrigin(file, stored, how);
+    const outcome = await this.#complete(file, stored, how);
+    const { provenance, requestedAt } = stored.replica;
+    const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#release.revision);
+    if (outcome.failure?.reason !== 'wrong-hash' || isOwnAndNew) return outcome;
+    // The cache may have an earlier version. A 304 would also confirm a body that a peer has forged.
+    if (provenance) await this.#dropSlices(file, stored);
+    return this.#fromOrigin(file, provenance ? undefined : stored, { ...how, askPeers: false });
+  }
+
+  /** `how.askPeers` applies only to the slices. */
+  async #fromOrigin(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Outcome> {
+    const { files } = this.#parts;
+    const refusal = await files.fetch(file, held, { ...how, askPeers: false });
+    if (refusal) return failed(refusal);
+    const found = await files.find(file);
+    if (!found) return failed(failure('uncacheable', 'it suits no other client'));
+    if (found.stored.status !== 200) return failed(failureOf(found.stored.status, 'status'));
+    if (found.validity !== 'valid') return failed(failure('unavailable', 'it was purged or replaced'));
+    return this.#complete(file, found.stored, how);
+  }
+
+  async #complete(file: SiteFile, stored: StoredResponse, how: Fetching): Promise<Outcome> {
+    const askPeers = how.askPeers && file.site.verify !== 'origin';
+    const outcome = await this.#verify(file, stored, (slice) =>
+      this.#parts.files.fetchSlice(file, slice, { ...how, askPeers }),
+    );
+    return outcome ?? failed(failure('unavailable'));
+  }
+
+  async #dropSlices(file: SiteFile, stored: StoredResponse): Promise<void> {
+    const { files, store } = this.#parts;
+    for (const slice of slicesOf(stored)) {
+      const replica = await files.findSlice(file, slice);
+      if (replica) await store.replicas.drop(replica.key16, replica.variant);
+    }
+  }
+
+  /** Returns the stored response if it is the file, and may be served while it is fresh. */
+  async #valid(file: SiteFile): Promise<StoredResponse | undefined> {
+    const found = await this.#parts.files.find(file);
+    return found?.validity === 'valid' && found.stored.status === 200 ? found.stored : undefined;
+  }
+
+  #renewalOf({ replica, bornAt, lifetimeMs }: StoredResponse): Renewal | undefined {
+    return renewalOf(replica.receivedAt, bornAt + lifetimeMs, this.#release.files);
+  }
+
+  #isDue(stored: StoredResponse, limit: keyof Renewal): boolean {
+    const { demand } = this.#parts;
+    const renewal = this.#renewalOf(stored);
+    if (renewal) return demand.now() >= renewal[limit];
+    // A response that expired before the release may be of any age.
+    return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#release.revision);
+  }
+
+  /** Keeps a response with its slices, and hashes it. Returns undefined if a slice is missing. */
+  async #verify(file: SiteFile, stored: StoredResponse, getSlice: GetSlice): Promise<Outcome | undefined> {
+    const { files, store } = this.#parts;
+    const missed = files.missedBy(file, stored.headers);
+    if (missed) return failed(missed);
+    const { kept: keptReplicas } = store.replicas.catalogue;
+    const owner = nameOf(this.#release);
+    const kept = new Map<VariantId, number>();
+    const keep = ({ key16, variant, size }: Replica) => {
+      this.#signal.throwIfAborted();
+      const id = variantId(key16, variantHash(variant));
+      if (!keptReplicas.add(owner, id, size)) throw new PresageError('STORE_FULL');
+      kept.set(id, size);
+    };
+    const giveUp = (why: Failure): Outcome => {
+      for (const id of kept.keys()) keptReplicas.remove(owner, id);
+      return failed(why);
+    };
+    const slices: Replica[] = [];
+    let isComplete = true;
+    try {
+      keep(stored.replica);
+      // Each slice is kept as it arrives, or a full store would evict it for the next one.
+      await forEachOf(slicesOf(stored), SLICES_MAX, async (slice) => {
+        const replica = isComplete && ((await files.findSlice(file, slice)) ?? (await getSlice(slice)));
+        if (!replica) isComplete = false;
+        else {
+          keep(replica);
+          slices[slice.index] = replica;
+        }
+      });
+    } catch (error) {
+      if (coded(error).code === 'STORE_FULL') return giveUp(failure('no-room'));
+      throw error;
+    }
+    if (!isComplete) return undefined;
+    const names = [stored.replica, ...slices].map(({ content }) => content);
+    const contents = hash('sha256', [file.key, ...names].join(' '), 'base64url');
+    const hashes = this.#hashes.get(contents) ?? (await files.hash(file, stored, slices));
+    this.#hashes.set(contents, hashes);
+    const { sha256, listed } = hashes;
+    if (listed !== (file.hash ?? listed)) return giveUp(failure('wrong-hash', listed));
+    const held = { sha256, size: stored.file?.size ?? stored.replica.size, contents };
+    const renewal = this.#renewalOf(stored);
+    return { kept: [...kept].sort(), held, failure: undefined, stored, renewal };
+  }
+}
+
+const slicesOf = ({ file }: StoredResponse): Slice[] =>
+  file ? Array.from({ length: sliceCount(file) }, (_, index) => ({ file, index })) : [];

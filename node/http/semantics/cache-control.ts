@@ -1,0 +1,94 @@
+import { parseDictionary } from 'structured-headers';
+import { memoized } from '../../../protocol/core/memoized.ts';
+import { Directives } from './directives.ts';
+import { type Fields, firstOf, linesOf, membersOf } from './fields.ts';
+
+/** Directives whose value is a number of seconds. */
+const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale-if-error']);
+/** The members of Surrogate-Control that concern caching, unless they name one device after a semicolon. */
+const SURROGATE =
+  /^(?:(private|no-store)(?:-remote)?|((?:max-age|stale-while-revalidate|stale-if-error)=\d+)(?:\+\d+)?)$/i;
+/** Fields that could override Cache-Control in a downstream cache. */
+export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
+
+/**
+ * The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1), except
+ * for `private`: a web server often adds the field to all responses, and only the application knows which are personal.
+ */
+export interface Policy {
+  readonly directives: Directives;
+  /** Whether the directives come from a targeted field. */
+  readonly targeted: boolean;
+}
+
+export function policyOf(headers: Fields): Policy {
+  const lines = generalLines(headers);
+  const general = lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? '');
+  const targeted =
+    targetedMembers(linesOf(headers, 'cdn-cache-control')) ??
+    surrogateMembers(linesOf(headers, 'surrogate-control'));
+  if (!targeted) return { directives: general, targeted: false };
+  if (general.has('private'))
+    targeted.push(`private="${general.fieldsOf('private').join().replace(/["\\]/g, '')}"`);
+  return { directives: new Directives(targeted), targeted: true };
+}
+
+/** Returns the lines of Cache-Control, with the prohibitions that applications write for nginx or for HTTP/1.0. */
+function generalLines(headers: Fields): string[] {
+  const lines = linesOf(headers, 'cache-control');
+  if (firstOf(headers, 'x-accel-expires') === '0') return [...lines, 'no-store, no-cache'];
+  if (lines.length > 0 || firstOf(headers, 'expires') !== undefined) return lines;
+  return /no-cache/i.test(firstOf(headers, 'pragma') ?? '') ? ['no-cache'] : lines;
+}
+
+const directivesIn = memoized((line) => new Directives([line]));
+
+/**
+ * Returns the fields that clients of a private site receive. Adds `private` (RFC 9111 §5.2.2.7) and removes targeted
+ * fields, because a shared cache downstream would serve the response without checking credentials.
+ */
+export function markPrivate(fields: Fields): Fields {
+  const kept = fields.filter(([name]) => name === 'cache-control' || !OTHER_CACHE_CONTROL.test(name));
+  const control = kept.filter(([name]) => name === 'cache-control').map(([, value]) => value);
+  const rest = kept.filter(([name]) => name !== 'cache-control');
+  return [
+    ...rest,
+    ['cache-control', [...control.filter((value) => value.trim() !== ''), 'private'].join(', ')],
+  ];
+}
+
+/**
+ * Parses a targeted field, which is a structured dictionary. Returns `undefined` if it is empty, malformed, or has a
+ * duration that is not an integer (RFC 9213 §2.1).
+ */
+function targetedMembers(lines: readonly string[]): string[] | undefined {
+  if (lines.length === 0) return undefined;
+  let dictionary: ReturnType<typeof parseDictionary>;
+  try {
+    dictionary = parseDictionary(lines.join(', '));
+  } catch {
+    return undefined;
+  }
+  if (dictionary.size === 0) return undefined;
+  const members: string[] = [];
+  for (const [name, [value]] of dictionary) {
+    if (SECONDS.has(name)) {
+      if (typeof value !== 'number' || !Number.isInteger(value)) return undefined;
+      members.push(`${name}=${value}`);
+    } else if (value === true) members.push(name);
+    else if (typeof value === 'string' && (name === 'private' || name === 'no-cache'))
+      members.push(`${name}="${value.replace(/["\\]/g, '')}"`);
+  }
+  return members;
+}
+
+/** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it says nothing about caching. */
+function surrogateMembers(lines: readonly string[]): string[] | undefined {
+  if (lines.length === 0) return undefined;
+  const members = membersOf(lines).flatMap((member) => {
+    const [, flag, duration] = SURROGATE.exec(member) ?? [];
+    return flag ?? duration ?? [];
+  });
+  // Without a lifetime or a prohibition, it must not cancel `Cache-Control: no-store`.
+  return members.some((member) => !/^stale-/i.test(member)) ? members : undefined;
+}

@@ -1,0 +1,188 @@
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
+import { policyOf } from './cache-control.ts';
+import { Directives } from './directives.ts';
+import { type Fields, firstOf } from './fields.ts';
+import {
+  ageValue,
+  explicitLifetime,
+  type Heuristic,
+  heuristicLifetime,
+  type StaleLimits,
+  staleLimits,
+} from './freshness.ts';
+import { hasEvents, isFallback } from './media-types.ts';
+import { withinPresetLimits } from './preset-limits.ts';
+import { isRemoved } from './removals.ts';
+import { hasValidator } from './validators.ts';
+import { FACTS, type ResponseHead } from './variants.ts';
+import { type RequestLines, varyNames } from './vary.ts';
+
+/** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
+const UNDERSTOOD = new Set([
+  200, 203, 204, 300, 301, 302, 303, 307, 308, 400, 403, 404, 405, 410, 414, 421, 451, 500, 501, 502, 503,
+  504,
+]);
+/** Statuses that do not carry a complete representation. */
+const PARTIAL = new Set([206, 304]);
+/** The errors that speak of a resource. Any other may be due to one request, whatever lifetime the origin gives it. */
+const MISSING = new Set([404, 410]);
+/** Longest lifetime of what stands in for a file: a page, a server error, or the removed file itself, ms. It may exist at any moment. */
+const FALLBACK_MS = 60_000;
+
+export type NotStored =
+  | 'status'
+  | 'partial'
+  | 'event-stream'
+  | 'no-store'
+  | 'private'
+  | 'authorization'
+  | 'vary'
+  | 'freshness'
+  | 'must-understand'
+  | 'set-cookie'
+  | 'cookie'
+  | 'unchanged';
+
+/** The operator's settings for the responses of one URL. */
+export interface Rule {
+  /** Key of the resource. */
+  readonly key?: string;
+  readonly lifetime?: Settings['lifetime'];
+  readonly ignore?: Settings['ignore'];
+  /** Whether `ignore` comes from a preset. */
+  readonly isPresetIgnoring?: boolean;
+  readonly staleIfError?: Settings['staleIfError'];
+  readonly maxLifetime?: Settings['maxLifetime'];
+  readonly heuristic: Heuristic | undefined;
+  /** See `Site.shareCookies`. */
+  readonly sharesCookies: boolean;
+}
+
+/** How a shared cache may reuse a response. */
+export interface Terms {
+  readonly lifetimeMs: number;
+  /** Whether the origin has stated the lifetime. */
+  readonly isExplicit: boolean;
+  /** Whether the lifetime comes from a rule. It then counts from the fetch, whatever Age says. */
+  readonly isRuled: boolean;
+  readonly limits: StaleLimits;
+  /** The names in Vary. */
+  readonly names: readonly string[];
+  /** Fields that are only for the client that caused the response. */
+  readonly omit: readonly string[];
+  /** Whether the response may be stored if its request had Authorization (RFC 9111 §3.5). */
+  readonly allowsAuthorization: boolean;
+  /** Why the response cannot be stored, whatever its request was. */
+  readonly refusal: NotStored | undefined;
+}
+
+/** The properties of a request that affect whether its response may be stored. */
+export interface StoringRequest {
+  readonly hasAuthorization: boolean;
+  readonly directives: Directives;
+  readonly lines: RequestLines;
+  /** See `EdgeRequest.needsConsent`. */
+  readonly needsConsent?: boolean;
+  /** Whether the origin has got the cookies and parameters that the rules remove. */
+  readonly isRestored?: boolean | undefined;
+}
+
+/** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
+export function termsOf(response: ResponseHead, given: Rule, now: number): Terms {
+  const rule = given.isPresetIgnoring ? withinPresetLimits(given, response, now) : given;
+  const { status, headers } = response;
+  const policy = policyOf(headers);
+  const { directives } = policy;
+  const names = varyNames(headers);
+  const { ignore = [] } = rule;
+  const ignoresLifetime = ignore.includes('lifetime');
+  const ignoresCookie = ignore.includes('set-cookie');
+  const explicit = ignoresLifetime ? undefined : explicitLifetime(policy, headers, now);
+  const isNoCache = !ignoresLifetime && directives.unqualified('no-cache');
+  const ofRule = rule.lifetime?.[status];
+  const ruledMs = explicit === undefined && !isNoCache ? ofRule : undefined;
+  let lifetimeMs =
+    ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
+  if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
+    lifetimeMs = FALLBACK_MS;
+  const hasLifetime = lifetimeMs > 0 && !isNoCache;
+  const longestMs = longestLifetime(rule, response, ruledMs !== undefined);
+  lifetimeMs = Math.min(lifetimeMs, longestMs);
+  const spareSeconds = (longestMs - lifetimeMs) / 1000;
+  const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
+  // `max-age` is written for browsers, and is no consent to share a page that starts a session.
+  const isPublic = directives.has('public') || directives.has('s-maxage');
+  const isSession = has(headers, 'set-cookie') && !ignoresCookie;
+  const sharesSession = rule.sharesCookies && (isPublic || named.includes('set-cookie'));
+  const isOfRequest = status >= 400 && !MISSING.has(status) && !isServerError(status);
+  const stated = staleLimits(directives, ignoresLifetime);
+  const isUsableStale = stated.whileRevalidate > 0 || (stated.ifError ?? 0) > 0;
+  // A validator alone is no permission, because two people's responses may have the same one.
+  const isKept = hasValidator(headers) ? hasLifetime || ofRule === 0 : hasLifetime && lifetimeMs > 0;
+  let refusal = prohibitionOf(response, ignore.includes('no-store') ? Directives.NONE : directives);
+  if (isOfRequest && ofRule === undefined) refusal ??= 'status';
+  if (names === '*') refusal ??= 'vary';
+  if (isSession && !sharesSession) refusal ??= 'set-cookie';
+  // A slice lives as long as the head of its file.
+  if (!isKept && !isUsableStale && !sliceOf(rule.key ?? '')) refusal ??= 'freshness';
+  const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError);
+  return {
+    lifetimeMs: isNoCache ? 0 : lifetimeMs,
+    isExplicit: explicit !== undefined,
+    isRuled: ruledMs !== undefined,
+    limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
+    names: names === '*' ? [] : names,
+    omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
+    allowsAuthorization: isPublic || directives.has('must-revalidate'),
+    refusal,
+  };
+}
+
+/** Returns the age from which a response needs the origin, whatever it states, ms. */
+function longestLifetime({ maxLifetime }: Rule, { status, headers }: ResponseHead, isRuled: boolean): number {
+  if (isRemoved(headers) || (isFailure(status) && !isRuled))
+    return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
+  if (maxLifetime === undefined) return Number.POSITIVE_INFINITY;
+  // It counts from the fetch. Otherwise nothing from another cache would ever be fresh.
+  return isRuled || maxLifetime === 0 ? maxLifetime : maxLifetime + 1000 * ageValue(headers);
+}
+
+/** Returns the time at which the age of a stored response was 0, in the unit and clock of `receivedAt`: ms. */
+export const bornAtOf = ({ isRuled }: Terms, stored: Fields, receivedAt: number): number =>
+  isRuled ? receivedAt : receivedAt - ageValue(stored) * 1000;
+
+/** Returns why the response to a request may not be stored, or `undefined` if it may. */
+export function whyNotStored(request: StoringRequest, terms: Terms): NotStored | undefined {
+  if (terms.refusal) return terms.refusal;
+  if (request.directives.has('no-store')) return 'no-store';
+  if (request.hasAuthorization && !terms.allowsAuthorization) return 'authorization';
+  if (request.isRestored) return 'unchanged';
+  return hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
+}
+
+/** Whether only the cookies or parameters of its request keep a response from the store. */
+export const isWithheld = (why: string | undefined): boolean => why === 'cookie' || why === 'unchanged';
+
+/** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
+export const hasUnkeyedCookies = (
+  { lines, needsConsent }: StoringRequest,
+  names: readonly string[],
+): boolean =>
+  lines('cookie').length > 0 &&
+  !needsConsent &&
+  !names.includes('cookie') &&
+  !lines(FACTS.unknown).some((line) => line.startsWith('cookie: '));
+
+function prohibitionOf({ status, headers }: ResponseHead, directives: Directives): NotStored | undefined {
+  if (PARTIAL.has(status)) return 'partial';
+  if (status < 200 || status > 599) return 'status';
+  if (hasEvents(headers)) return 'event-stream';
+  if (directives.has('must-understand')) {
+    if (!UNDERSTOOD.has(status)) return 'must-understand';
+  } else if (directives.has('no-store')) return 'no-store';
+  return directives.unqualified('private') ? 'private' : undefined;
+}
+
+const has = (headers: Fields, name: string): boolean => firstOf(headers, name) !== undefined;

@@ -1,0 +1,223 @@
+import { parentPort } from 'node:worker_threads';
+import * as Comlink from 'comlink';
+import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
+import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
+import { ChunkFile } from '../../storage/blobs/chunk-file.ts';
+import { ArrivingChunk } from './arriving-chunk.ts';
+import { ChunkBuffers } from './buffers.ts';
+import { PeerConnection, type TransferAddress } from './connection.ts';
+import { type ServerOptions, TransferServer } from './server.ts';
+import { SharedFiles } from './shared-files.ts';
+
+/** Number of pending requests per connection at which another connection is opened. */
+const LOAD_MAX = 2;
+const ARRIVING_MAX = 1_024;
+
+/** The transfer endpoints of a PoP, from its signed peer record. */
+export interface TransferPeer {
+  readonly pop: PopId;
+  readonly fingerprint: string;
+  readonly addresses: readonly TransferAddress[];
+}
+
+/** An error as plain data, because an `Error` loses its code between threads. */
+export interface Failure {
+  readonly code: ErrorCode;
+  readonly message: string;
+}
+
+interface Link {
+  readonly opening: Promise<PeerConnection>;
+  connection: PeerConnection | undefined;
+  /** Number of fetches in progress. */
+  load: number;
+}
+
+/** Sends and receives blobs in a worker thread, so that encryption, hashes and the disk do not delay clients. */
+export class TransferThread {
+  readonly #records = new ThreadRecords();
+  readonly #buffers = new ChunkBuffers();
+  readonly #files = new SharedFiles<ChunkFile>();
+  /** The latest assembler of each blob that is arriving. */
+  readonly #assemblers = new BoundedMap<BlobHash, number>(ARRIVING_MAX);
+  readonly #arriving = new Map<BlobHash, ArrivingChunk>();
+  readonly #peers = new Map<PopId, TransferPeer>();
+  readonly #links = new Map<PopId, Set<Link>>();
+  #options: ServerOptions | undefined;
+  #server: TransferServer | undefined;
+
+  /** Serves peers at an address; returns the port. */
+  async start(options: ServerOptions, listen: TransferAddress | undefined): Promise<number | Failure> {
+    this.#options = options;
+    this.#server = new TransferServer(options, {
+      buffers: this.#buffers,
+      metrics: this.#records.metrics,
+      arriving: (content) => this.#arriving.get(content),
+      partial: (content) => this.#files.get(`${this.#assemblers.get(content)}`),
+    });
+    try {
+      return listen ? await this.#server.listen(listen.host, listen.port) : 0;
+    } catch (error) {
+      return { code: 'CONFIG_INVALID', message: (error as Error).message };
+    }
+  }
+
+  /** Allows transfers with a PoP, or updates its endpoints. */
+  admit(peer: TransferPeer): void {
+    const known = this.#peers.get(peer.pop);
+    if (known && known.fingerprint !== peer.fingerprint) this.#disconnect(peer.pop);
+    this.#peers.set(peer.pop, peer);
+    this.#server?.admit(peer.pop, peer.fingerprint);
+  }
+
+  /** Ends all connections with a PoP. */
+  dismiss(pop: PopId): void {
+    this.#peers.delete(pop);
+    this.#server?.dismiss(pop);
+    this.#disconnect(pop);
+  }
+
+  /** Implements `Transfers.prepare`. */
+  prepare(pop: PopId, connections: number): void {
+    const links = this.#linksTo(pop);
+    while (links.size < connections) this.#open(pop, links);
+  }
+
+  /** Implements `Transfers.fetch`, using at most `connections` connections to the peer. */
+  async fetch(
+    pop: PopId,
+    connections: number,
+    token: string,
+    chunk: ChunkRequest,
+  ): Promise<number | Failure> {
+    const { content, size } = chunk;
+    const arriving = size > CHUNK_BYTES || this.#arriving.has(content) ? undefined : new ArrivingChunk(size);
+    if (arriving) this.#arriving.set(content, arriving);
+    try {
+      return await this.#fetch(pop, connections, token, chunk, arriving);
+    } catch (error) {
+      const { code, message } = coded(error);
+      return { code, message };
+    } finally {
+      arriving?.end();
+      if (arriving) this.#arriving.delete(content);
+    }
+  }
+
+  /** Waits until a blob that is being fetched can be forwarded. Returns false if that is not possible. */
+  async forwardable(content: BlobHash): Promise<boolean> {
+    return this.#arriving.get(content)?.begun ?? false;
+  }
+
+  receivers(): number {
+    return this.#server?.receivers() ?? 0;
+  }
+
+  report(): ThreadReport {
+    return this.#records.take();
+  }
+
+  close(): void {
+    this.#server?.close();
+    for (const pop of this.#links.keys()) this.#disconnect(pop);
+  }
+
+  async #fetch(
+    pop: PopId,
+    connections: number,
+    token: string,
+    chunk: ChunkRequest,
+    arriving: ArrivingChunk | undefined,
+  ): Promise<number> {
+    const { content, size, index, assembler } = chunk;
+    this.#assemblers.set(content, assembler);
+    const start = index * CHUNK_BYTES;
+    const length = Math.min(CHUNK_BYTES, size - start);
+    return this.#files.use(
+      `${assembler}`,
+      () => ChunkFile.openPartial(this.#options!, chunk),
+      (file) =>
+        this.#withConnection(pop, connections, (connection) =>
+          connection.fetch({
+            content,
+            token,
+            start,
+            length,
+            progress: (bytes) => arriving?.received(bytes),
+            accept: (bytes) =>
+              file
+                .write(chunk, bytes)
+                .then(() => arriving?.received(bytes))
+                .finally(() => arriving?.end()),
+          }),
+        ),
+    );
+  }
+
+  /** Calls `work` with the least loaded connection to a peer. */
+  async #withConnection(
+    pop: PopId,
+    connections: number,
+    work: (connection: PeerConnection) => Promise<number>,
+  ): Promise<number> {
+    const links = this.#linksTo(pop);
+    let [link] = [...links].sort((a, b) => a.load - b.load);
+    if (!link || (link.load >= LOAD_MAX && links.size < connections)) link = this.#open(pop, links);
+    link.load += 1;
+    try {
+      return await work(await link.opening);
+    } finally {
+      link.load -= 1;
+    }
+  }
+
+  /** Returns the connections to a peer that are open or opening. */
+  #linksTo(pop: PopId): Set<Link> {
+    const links = this.#links.get(pop) ?? new Set();
+    this.#links.set(pop, links);
+    for (const link of links) if (link.connection?.isOpen === false) links.delete(link);
+    return links;
+  }
+
+  #open(pop: PopId, links: Set<Link>): Link {
+    const link: Link = { opening: this.#connect(pop), connection: undefined, load: 0 };
+    link.opening.then(
+      (connection) => {
+        link.connection = connection;
+      },
+      () => links.delete(link),
+    );
+    links.add(link);
+    return link;
+  }
+
+  /** Tries the addresses of a peer in order. */
+  async #connect(pop: PopId): Promise<PeerConnection> {
+    const peer = this.#peers.get(pop);
+    let failure = new PresageError('TRANSFER_UNREACHABLE', 'the peer has no transfer port');
+    if (!peer) throw failure;
+    const { fingerprint, addresses } = peer;
+    for (const address of addresses) {
+      try {
+        const { certificate: own } = this.#options!;
+        return await PeerConnection.open(address, { fingerprint, own, buffers: this.#buffers });
+      } catch (error) {
+        failure = coded(error);
+      }
+    }
+    throw failure;
+  }
+
+  #disconnect(pop: PopId): void {
+    for (const { opening } of this.#links.get(pop) ?? [])
+      opening.then((connection) => connection.close()).catch(() => undefined);
+    this.#links.delete(pop);
+  }
+}
+
+if (parentPort) Comlink.expose(new TransferThread(), nodeEndpoint(parentPort));

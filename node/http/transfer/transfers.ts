@@ -1,0 +1,197 @@
+import { randomBytes, X509Certificate } from 'node:crypto';
+import { startThread, type Thread } from '../../../forecasting/workers/thread.ts';
+import type { TransferRecord } from '../../../protocol/cluster/membership/peer-record.ts';
+import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash, PopId } from '../../../protocol/core/ids.ts';
+import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Log } from '../../../protocol/core/ports/log.ts';
+import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
+import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { publishReport } from '../../platform/thread-report.ts';
+import { fingerprintOf, type TransferCertificate } from './certificate.ts';
+import type { TransferAddress } from './connection.ts';
+import type { ServerOptions } from './server.ts';
+import type { TransferPeer, TransferThread } from './thread.ts';
+import { issueToken } from './token.ts';
+
+const HEAP_MB = 256;
+const REPORT_MS = 1_000;
+/** Delay before a thread that died is replaced, ms. */
+const RESTART_MS = 500;
+/** Round trip up to which one connection saturates a path, ms. Each further multiple adds a connection. */
+const FILLED_MS = 50;
+const CONNECTIONS_MAX = 4;
+
+export interface TransferOptions {
+  readonly certificate: TransferCertificate;
+  /** Directory and key of the blob store. */
+  readonly directory: string;
+  readonly encryptionKey: Uint8Array;
+  /** Address of the transfer port. If undefined, this PoP only fetches. */
+  readonly listen: TransferAddress | undefined;
+}
+
+export interface TransferDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly metrics: Metrics;
+  /** Measured round trip to a peer, ms. */
+  readonly roundTripMs: (pop: PopId) => number | undefined;
+  /** Replaces `startTransferThread`, so that tests can terminate the thread. */
+  readonly startThread?: typeof startTransferThread;
+}
+
+export const startTransferThread = (): Thread<TransferThread> =>
+  startThread<TransferThread>(import.meta.url, './thread', { heapMb: HEAP_MB });
+
+/** Transfers blobs between PoPs over HTTPS. The work runs in a worker thread, which is restarted if it dies. */
+export class HttpsTransfers implements Transfers {
+  readonly fingerprint: string;
+  readonly #options: ServerOptions;
+  readonly #deps: TransferDeps;
+  readonly #peers = new Map<PopId, TransferPeer>();
+  readonly #problems = new Map<PopId, ErrorCode>();
+  #listen: TransferAddress | undefined;
+  #thread: Thread<TransferThread> | undefined;
+  #closed = false;
+  #cancelReport: (() => void) | undefined;
+
+  private constructor({ listen, ...options }: TransferOptions, deps: TransferDeps) {
+    this.#options = { ...options, secret: Uint8Array.from(randomBytes(32)) };
+    this.#listen = listen;
+    this.#deps = deps;
+    this.fingerprint = fingerprintOf(new X509Certificate(options.certificate.certificate));
+  }
+
+  /** Throws `CONFIG_INVALID` if the address cannot be listened on. */
+  static async start(options: TransferOptions, deps: TransferDeps): Promise<HttpsTransfers> {
+    const transfers = new HttpsTransfers(options, deps);
+    await transfers.#start();
+    transfers.#scheduleReport();
+    return transfers;
+  }
+
+  /** Address of the transfer port, with the port number that was actually bound. */
+  get address(): TransferAddress | undefined {
+    return this.#listen;
+  }
+
+  /** Allows transfers with a PoP, or updates its endpoints. */
+  admit(pop: PopId, { fingerprint, addresses }: TransferRecord): void {
+    const peer = { pop, fingerprint, addresses: addresses.map(addressOf) };
+    this.#peers.set(pop, peer);
+    this.#problems.delete(pop);
+    void this.#thread?.remote.admit(peer).catch(() => undefined);
+  }
+
+  /** Ends all connections with a PoP. */
+  dismiss(pop: PopId): void {
+    this.#peers.delete(pop);
+    this.#problems.delete(pop);
+    void this.#thread?.remote.dismiss(pop).catch(() => undefined);
+  }
+
+  permit(pop: PopId, content: BlobHash): string {
+    const peer = this.#peers.get(pop);
+    if (!peer) throw new PresageError('PEER_UNKNOWN', 'the record of the peer names no certificate');
+    return issueToken(this.#options.secret, peer.fingerprint, content);
+  }
+
+  prepare(pop: PopId): void {
+    void this.#thread?.remote.prepare(pop, this.#connectionsTo(pop)).catch(() => undefined);
+  }
+
+  async fetch(
+    pop: PopId,
+    token: string,
+    chunk: ChunkRequest,
+    signal?: AbortSignal,
+    forwardable?: () => void,
+  ): Promise<number> {
+    if (!this.#thread) throw new PresageError('WORKER_FAILED');
+    const { remote } = this.#thread;
+    const fetching = remote.fetch(pop, this.#connectionsTo(pop), token, chunk);
+    // If the thread fails, so does the fetch.
+    if (forwardable)
+      remote.forwardable(chunk.content).then(
+        (isReady) => isReady && forwardable(),
+        () => undefined,
+      );
+    const outcome = await until(fetching, signal);
+    const failure = typeof outcome === 'number' ? undefined : outcome;
+    const isProblem = failure?.code === 'TRANSFER_UNREACHABLE' || failure?.code === 'TRANSFER_IDENTITY';
+    if (isProblem) this.#problems.set(pop, failure.code);
+    else this.#problems.delete(pop);
+    if (typeof outcome === 'number') return outcome;
+    throw new PresageError(outcome.code, outcome.message);
+  }
+
+  async receivers(): Promise<number> {
+    return (await this.#thread?.remote.receivers()) ?? 0;
+  }
+
+  problem(pop: PopId): ErrorCode | undefined {
+    return this.#problems.get(pop);
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#cancelReport?.();
+    await this.#thread?.remote.close().catch(() => undefined);
+    await this.#thread?.terminate();
+  }
+
+  #connectionsTo(pop: PopId): number {
+    return Math.min(CONNECTIONS_MAX, 1 + Math.floor((this.#deps.roundTripMs(pop) ?? 0) / FILLED_MS));
+  }
+
+  async #start(): Promise<void> {
+    const thread = (this.#deps.startThread ?? startTransferThread)();
+    const port = await thread.remote.start(this.#options, this.#listen);
+    if (typeof port === 'object') {
+      await thread.terminate();
+      throw new PresageError(port.code, `p2p.transfer: ${port.message}`);
+    }
+    if (this.#listen) this.#listen = { ...this.#listen, port };
+    this.#thread = thread;
+    for (const peer of this.#peers.values()) await thread.remote.admit(peer);
+    thread.died.catch((error: unknown) => {
+      this.#thread = undefined;
+      if (!this.#closed) this.#replace(error);
+    });
+  }
+
+  #replace(error: unknown): void {
+    this.#deps.metrics.count('errors_total', { code: 'WORKER_FAILED' });
+    this.#deps.log.error('transfer thread died; restarting it', { error: coded(error).message });
+    this.#deps.clock.after(RESTART_MS, () => {
+      if (!this.#closed) this.#start().catch((failure: unknown) => this.#replace(failure));
+    });
+  }
+
+  #scheduleReport(): void {
+    this.#cancelReport = this.#deps.clock.after(REPORT_MS, async () => {
+      const report = await this.#thread?.remote.report().catch(() => undefined);
+      if (report) publishReport(report, this.#deps.metrics, this.#deps.log);
+      if (!this.#closed) this.#scheduleReport();
+    });
+  }
+}
+
+/** Host and port of a multiaddr such as `/ip4/192.0.2.1/tcp/7401`. */
+function addressOf(multiaddr: string): TransferAddress {
+  const [, , host = '', , port] = multiaddr.split('/');
+  return { host, port: Number(port) };
+}
+
+/** Waits for `work`, but throws `CANCELLED` as soon as the signal aborts. */
+function until<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (!signal) return work;
+  return new Promise((resolve, reject) => {
+    const cancel = () => reject(new PresageError('CANCELLED'));
+    if (signal.aborted) cancel();
+    signal.addEventListener('abort', cancel, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener('abort', cancel));
+  });
+}

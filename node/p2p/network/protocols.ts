@@ -1,0 +1,128 @@
+import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
+import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
+import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
+import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../../protocol/certificates/messages.ts';
+import { DOCUMENT_PROTOCOL } from '../../../protocol/cluster/charter/messages.ts';
+import { FAREWELL_PROTOCOL, STANDING_PROTOCOL } from '../../../protocol/cluster/charter/standing.ts';
+import { CENSUS_PROTOCOL } from '../../../protocol/cluster/membership/census.ts';
+import type { Profile } from '../../../protocol/cluster/membership/profile.ts';
+import { GENERATION_PROTOCOL, GENERATION_TOPIC } from '../../../protocol/consensus/agreement/channel.ts';
+import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
+import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
+import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
+import { commonVersion } from '../../../protocol/core/ports/versions.ts';
+import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
+import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
+import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
+import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
+import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
+import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
+import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
+import { TRAIL_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
+import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
+import { PURGE_LOG_PROTOCOL } from '../../../protocol/purge/invalidation/purge-log.ts';
+import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
+import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../protocol/purge/notices/messages.ts';
+import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/replication/catalogue/messages.ts';
+import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
+import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
+import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import {
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
+  RELEASES_PROTOCOL,
+} from '../../../protocol/replication/preload/messages.ts';
+import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
+import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
+
+/** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
+export const PROTOCOLS: readonly StreamProtocol[] = [
+  AGREEMENT_PROTOCOL,
+  CATALOGUE_PROTOCOL,
+  CENSUS_PROTOCOL,
+  CERTIFICATES_PROTOCOL,
+  CERTIFICATE_KEY_PROTOCOL,
+  CLAIM_PROTOCOL,
+  CLEARANCE_PROTOCOL,
+  CLIENT_HEADERS_PROTOCOL,
+  COPIES_PROTOCOL,
+  DEMAND_PROTOCOL,
+  DOCUMENT_PROTOCOL,
+  FAREWELL_PROTOCOL,
+  GENERATION_PROTOCOL,
+  LOCATION_PROTOCOL,
+  NAME_PROTOCOL,
+  NOTICES_PROTOCOL,
+  ORIGIN_TIME_PROTOCOL,
+  PARENT_PROTOCOL,
+  PUBLICATION_PROTOCOL,
+  PURGE_LOG_PROTOCOL,
+  RELEASES_PROTOCOL,
+  RELEASE_FILE_PROTOCOL,
+  RELEASE_PAGE_PROTOCOL,
+  REMOVAL_PROTOCOL,
+  REPLICA_PROTOCOL,
+  SHIELD_PROTOCOL,
+  SITES_PROTOCOL,
+  CHECKS_PROTOCOL,
+  STANDING_PROTOCOL,
+  TOKENS_PROTOCOL,
+  TRAIL_PROTOCOL,
+  WATCH_PROTOCOL,
+];
+/** Protocols for whose calls clients wait. */
+export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
+  CLAIM_PROTOCOL,
+  NAME_PROTOCOL,
+  REMOVAL_PROTOCOL,
+  REPLICA_PROTOCOL,
+  SHIELD_PROTOCOL,
+];
+export const TOPICS: readonly GossipTopic[] = [
+  AGREEMENT_TOPIC,
+  ANNOUNCEMENT_TOPIC,
+  CATALOGUE_TOPIC,
+  GENERATION_TOPIC,
+  NOTICES_TOPIC,
+  BURST_TOPIC,
+  REPORT_TOPIC,
+  SIGNAL_TOPIC,
+  SUMMARY_TOPIC,
+];
+/** Topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. */
+export const DIRECT_TOPICS: readonly GossipTopic[] = [
+  AGREEMENT_TOPIC,
+  CATALOGUE_TOPIC,
+  GENERATION_TOPIC,
+  REPORT_TOPIC,
+];
+
+/**
+ * Without one of these, a peer cannot follow the cluster. Callers of the others must work without them: ask
+ * `Streams.speaks` first, or handle `PEER_INCOMPATIBLE`.
+ */
+const NEEDED_PROTOCOLS: readonly StreamProtocol[] = [
+  AGREEMENT_PROTOCOL,
+  CATALOGUE_PROTOCOL,
+  DOCUMENT_PROTOCOL,
+  NAME_PROTOCOL,
+  NOTICES_PROTOCOL,
+  REPLICA_PROTOCOL,
+];
+const NEEDED_TOPICS: readonly GossipTopic[] = [
+  AGREEMENT_TOPIC,
+  CATALOGUE_TOPIC,
+  NOTICES_TOPIC,
+  SUMMARY_TOPIC,
+];
+
+/** Returns the ids of the needed protocols and topics of which a peer speaks no version. */
+export const missingProtocols = ({ protocols }: Profile): string[] =>
+  [
+    ...NEEDED_PROTOCOLS.filter((protocol) => !commonVersion(protocol, protocols)),
+    ...NEEDED_TOPICS.filter((topic) => !commonVersion(topic, protocols)),
+  ].map(({ id }) => id);
+
+export const takesPurges = ({ protocols }: Profile): boolean =>
+  commonVersion(NOTICES_PROTOCOL, protocols) !== undefined;

@@ -1,0 +1,446 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import {
+  type Key16,
+  key16Of,
+  type PopId,
+  type ResourceKey,
+  type SiteId,
+} from '../../../protocol/core/ids.ts';
+import { type Blobs, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
+import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
+import { NO_TRACER } from '../../../protocol/core/ports/tracer.ts';
+import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import {
+  type ArrivingReplica,
+  arrived,
+  type Replica,
+  type ReplicaIndex,
+  type ReplicaSource,
+} from '../../../protocol/core/replica.ts';
+import { sliceOf } from '../../../protocol/core/slices.ts';
+import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { isNear } from '../../../protocol/placement/miss-cost.ts';
+import { InlineBodies } from '../../../protocol/replication/inline-bodies.ts';
+import {
+  adjustTimes,
+  INLINE_BYTES,
+  isTooOld,
+  type OfferedReplica,
+  type ReplicaRequest,
+} from '../../../protocol/replication/messages.ts';
+import type { OwnAudience } from '../../../protocol/sites/audience.ts';
+import { ContentTransfer, type OfferedContent, type TransferProgress } from './content-transfer.ts';
+import type { OfferValidator } from './offer-validator.ts';
+import { ReplicaRequests } from './replica-requests.ts';
+import { TransferTokens } from './tokens.ts';
+import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
+
+export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
+  readonly index: ReplicaIndex;
+  readonly blobs: Blobs;
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly transfers: Transfers;
+  readonly offers: Pick<OfferValidator, 'begin'>;
+  site(id: SiteId): Site | undefined;
+  readonly audience: OwnAudience;
+  readonly maxObjectBytes: number;
+  /** Receives how long fetches from peers take. */
+  readonly fetchTimes: FetchTimes;
+  /** See `WatchdogDeps.patienceMs`. */
+  readonly patienceMs: number;
+}
+
+/** A request to fetch a replica from other PoPs. */
+export interface Pull extends Waiter {
+  readonly key16: Key16;
+  readonly source: ReplicaSource;
+  readonly variant?: string;
+  /** See `ReplicaRequest.maxAgeMs`. */
+  readonly maxAgeMs?: number;
+  /** Set if the holders are the fetchers of the resource, which may still be waiting for the origin of this site. */
+  readonly fetching?: SiteId;
+  /** See `ReplicaRequest.fetchOnBehalf`. */
+  readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
+  /** Called if a fetcher could not share the origin's response, or has not got one in time. */
+  readonly refused?: (code: 'CONTENT_UNCACHEABLE' | 'ORIGIN_TIMEOUT') => void;
+  /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
+  readonly isBulk?: boolean;
+  /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
+  readonly urgentBytes?: number;
+  /** Whether a replica that came with its body is only served, and not stored. */
+  readonly passesThrough?: (replica: Replica) => boolean;
+  /** The file that a slice belongs to. */
+  readonly file?: ResourceKey;
+  /** Resolves when `bytes` more may be requested. Absent if a client caused the pull. */
+  readonly pace?: (bytes: number) => Promise<void>;
+}
+
+/** PoPs that store a blob, starting with the one that made the offer. */
+type Holders = readonly [PopId, ...PopId[]];
+
+/** Maximum number of holders from which an offer is requested. */
+const OFFERS_MAX = 4;
+/** Maximum number of PoPs that are asked in turn for the end of a chain. */
+const RELAYS_MAX = 8;
+/** How much more distant than the holder a relay may be while a client waits, ms of round trip. */
+const DETOUR_MS = 100;
+const CHAINS_MAX = 256;
+/** Maximum size of the bodies that clients have received, and that are not stored yet, bytes. */
+const UNWRITTEN_BYTES_MAX = 16 << 20;
+
+/**
+ * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
+ * holders concurrently. The replica is stored unless it was fetched from the origin before a matching purge.
+ */
+export class Puller {
+  readonly watchdog: PeerWatchdog;
+  readonly #deps: PullerDeps;
+  readonly #requests: ReplicaRequests;
+  readonly #inline = new InlineBodies();
+  readonly #arriving = new Map<Key16, OfferedContent>();
+  readonly #bulkPulls = new Map<Key16, PromiseWithResolvers<void>>();
+  /** The last holder of each copied file. It knows the order of the chain, so it is preferred to nearer ones. */
+  readonly #chainHolders = new BoundedMap<ResourceKey, PopId>(CHAINS_MAX);
+  /** Running transfers with their start, monotonic ms. */
+  readonly #running = new Map<ContentTransfer, number>();
+  #unwrittenBytes = 0;
+
+  constructor(deps: PullerDeps) {
+    this.#deps = deps;
+    this.#requests = new ReplicaRequests(
+      deps.streams,
+      deps.clock,
+      callDeadlineMs(deps.patienceMs),
+      (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
+      deps.tracer,
+    );
+    this.watchdog = new PeerWatchdog(this.#requests, this.#inline, deps);
+  }
+
+  /** Returns a replica that may be served, or `undefined` if no holder had one that may be stored here. */
+  pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
+    const { key16, isBulk } = request;
+    if (!isBulk) return this.#pull(request, holders);
+    const forwardable = this.#bulkPulls.get(key16) ?? Promise.withResolvers<void>();
+    const end = () => {
+      this.#bulkPulls.get(key16)?.resolve();
+      this.#bulkPulls.delete(key16);
+    };
+    this.#bulkPulls.set(key16, forwardable);
+    const pulling = this.#pull(request, holders);
+    pulling.then((found) => found?.stored).then(end, end);
+    return pulling;
+  }
+
+  /** Resolves when a slice that is being pulled can be forwarded, or its pull has ended. Never rejects. */
+  forwardable(key16: Key16): Promise<void> | undefined {
+    return this.#bulkPulls.get(key16)?.promise;
+  }
+
+  async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
+    const usable = holders.filter(
+      (pop) => !this.watchdog.skips(pop, request.fetching ? 'fetches' : 'offers'),
+    );
+    const copied = purposeOf(request) === 'copy' ? request.file : undefined;
+    const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
+    const senders = new Set(near.filter((pop) => !this.watchdog.skips(pop, 'transfers')));
+    const accept = this.#deps.offers.begin(request.key16);
+    for (const holder of near) {
+      const received = await this.#offer(request, holder);
+      const offered = received && accept(holder, received);
+      if (!received) senders.delete(holder);
+      if (!offered || (typeof offered.body === 'string' && !senders.has(holder))) continue;
+      if (copied) this.#chainHolders.set(copied, holder);
+      try {
+        return await this.#take(request, offered, holder, [...senders]);
+      } catch (error) {
+        if (request.signal?.aborted) throw new PresageError('CANCELLED');
+        senders.delete(holder);
+        const code = codeOf(error);
+        this.#deps.metrics.count('pull_failures_total', { code });
+        this.#deps.log.debug('pull failed', { key16: request.key16, holder, code });
+        if (code === 'STORE_FULL' || code === 'CONTENT_FENCED') return undefined;
+      }
+    }
+    return undefined;
+  }
+
+  /** Returns the progress of all running transfers, oldest first. */
+  progress(): TransferProgress[] {
+    const now = this.#deps.clock.monotonic();
+    return [...this.#running].map(([transfer, startedAt]) => transfer.progress(now - startedAt));
+  }
+
+  /** Returns a replica whose blob is still arriving. Its chunks can already be served to peers. */
+  arriving(key16: Key16): OfferedContent | undefined {
+    return this.#arriving.get(key16);
+  }
+
+  #byDistance(holders: readonly PopId[], preferred: PopId | undefined): PopId[] {
+    const { peers } = this.#deps;
+    const connected = new Set(peers.connected());
+    const distance = (pop: PopId) =>
+      pop === preferred ? -1 : (peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER);
+    return holders
+      .filter((pop) => connected.has(pop))
+      .sort((a, b) => distance(a) - distance(b) || (a < b ? -1 : 1));
+  }
+
+  async #offer(request: Pull, holder: PopId, arriving = false): Promise<OfferedReplica | undefined> {
+    const { demand, metrics, clock, fetchTimes, transfers } = this.#deps;
+    const { urgentBytes } = request;
+    const source = fetchTimes.peer(holder);
+    const inlineBytes = urgentBytes && this.#inline.reserve(holder, source, urgentBytes);
+    const needsPort =
+      urgentBytes === undefined ? request.isBulk && !request.pace : (inlineBytes ?? 0) < urgentBytes;
+    // The handshake then overlaps with this call.
+    if (needsPort && !isNear(source)) transfers.prepare(holder);
+    const startedAt = clock.monotonic();
+    const message: ReplicaRequest = {
+      key16: request.key16,
+      variant: request.variant,
+      fetchOnBehalf: request.fetchOnBehalf,
+      maxAgeMs: request.maxAgeMs,
+      purpose: purposeOf(request),
+      arriving,
+      inlineBytes,
+    };
+    try {
+      const offered = await this.watchdog.offer(holder, message, request, request.fetching);
+      if (offered && typeof offered.body !== 'string' && !request.fetching)
+        fetchTimes.peerTransfer(
+          holder,
+          offered.body.length,
+          clock.monotonic() - startedAt - source.firstByteMs,
+        );
+      return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
+    } catch (error) {
+      const { code, data } = coded(error);
+      if (data.code === 'CONTENT_UNCACHEABLE' || data.code === 'ORIGIN_TIMEOUT') request.refused?.(data.code);
+      // The peer's reason tells an operator more than `PEER_REFUSED`.
+      else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
+      return undefined;
+    } finally {
+      if (inlineBytes) this.#inline.release(holder, inlineBytes);
+    }
+  }
+
+  /** Validates the site, key, age and size of an offer before any chunk is requested. */
+  #acceptable(request: Pull, { replica, sentAt }: OfferedReplica): boolean {
+    if (isTooOld(replica, request, sentAt)) return false;
+    if (replica.variant !== (request.variant ?? replica.variant)) return false;
+    const site = this.#deps.site(replica.site);
+    if (!site || !this.#deps.audience.allowsSelf(site)) return false;
+    if (key16Of(replica.key, site.secret) !== request.key16) return false;
+    return replica.size <= this.#deps.maxObjectBytes;
+  }
+
+  async #take(
+    request: Pull,
+    offered: OfferedReplica,
+    holder: PopId,
+    holders: readonly PopId[],
+  ): Promise<ArrivingReplica | undefined> {
+    const { blobs } = this.#deps;
+    const replica: Replica = { ...offered.replica, key16: request.key16, source: request.source };
+    const { body } = offered;
+    if (typeof body !== 'string') {
+      await request.pace?.(replica.size);
+      return this.#takeBody(request, replica, verified(replica, body));
+    }
+    if (!blobs.has(replica.content))
+      return sliceOf(replica.key)
+        ? this.#receiveSlice(request, replica, offered, holder)
+        : this.#receive(request, replica, offered, [holder, ...holders]);
+    // The blob may have been stored unencrypted for a public site.
+    if (this.#isPrivate(replica)) await blobs.encrypt(replica.content);
+    const stored = await this.#adopt(replica);
+    return stored && arrived(stored);
+  }
+
+  /** Stores a body that came with its offer. A client need not wait for the disk, unless that falls behind. */
+  async #takeBody(request: Pull, replica: Replica, body: Uint8Array): Promise<ArrivingReplica | undefined> {
+    const { index, metrics } = this.#deps;
+    metrics.count('pulled_bytes_total', { source: request.source }, body.length);
+    if (request.passesThrough?.(replica) && index.validity(replica) === 'valid')
+      return { replica: { ...replica, body }, stored: Promise.resolve(undefined) };
+    this.#unwrittenBytes += body.length;
+    const storing = this.#adoptWith(replica, body).finally(() => {
+      this.#unwrittenBytes -= body.length;
+    });
+    const isEarly = request.urgentBytes !== undefined && this.#unwrittenBytes <= UNWRITTEN_BYTES_MAX;
+    // This PoP may know of a purge or a newer version that the peer did not know of.
+    if (!isEarly || index.validity(replica) !== 'valid')
+      return storing.then((stored) => stored && arrived(stored));
+    const stored = storing.catch((error: unknown) => {
+      metrics.count('pull_failures_total', { code: codeOf(error) });
+      return undefined;
+    });
+    return { replica: { ...replica, body }, stored };
+  }
+
+  /** Receives a slice from the end of the chain of PoPs that want it, or else from its holder. */
+  async #receiveSlice(
+    request: Pull,
+    replica: Replica,
+    offered: OfferedReplica,
+    holder: PopId,
+  ): Promise<ArrivingReplica | undefined> {
+    const receive = (pop: PopId, body: OfferedReplica['body']) =>
+      this.#receive(request, replica, { ...offered, body, receivers: [] }, [pop]);
+    const relay = request.isBulk ? await this.#lastRelay(request, offered, holder) : undefined;
+    // The transfer counts its failures.
+    const relayed = relay && (await receive(relay.pop, relay.token).catch(() => undefined));
+    if (relayed) return relayed;
+    if (request.signal?.aborted) throw new PresageError('CANCELLED');
+    return receive(holder, offered.body);
+  }
+
+  /**
+   * Waits until the PoP that requested a slice last is receiving it. PoPs that copy the same file thus form a chain, in
+   * which each one sends every slice once. A relay provides only a token; metadata and hash come from the offer.
+   */
+  async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
+    const { peers } = this.#deps;
+    // A busy link lengthens round trips, which must not break the chain of a copy.
+    const roundTripMax = request.pace
+      ? Number.POSITIVE_INFINITY
+      : (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;
+    const asked = new Set([holder]);
+    const isUsable = (pop: PopId) =>
+      !asked.has(pop) &&
+      peers.connected().includes(pop) &&
+      (peers.roundTripMs(pop) ?? 0) <= roundTripMax &&
+      this.watchdog.skipped(pop).length === 0;
+    let relay: { readonly pop: PopId; readonly token: string } | undefined;
+    for (let pop = offered.receivers.findLast(isUsable); pop && asked.size <= RELAYS_MAX; ) {
+      asked.add(pop);
+      const next = await this.watchdog.relayed(pop, request.key16, request).catch(() => undefined);
+      if (typeof next?.body !== 'string' || next.replica.content !== offered.replica.content) break;
+      relay = { pop, token: next.body };
+      pop = next.receivers.findLast(isUsable);
+    }
+    return relay;
+  }
+
+  /** Returns when the content is stored, or earlier if a client waits for it and its first chunk has arrived. */
+  async #receive(
+    request: Pull,
+    replica: Replica,
+    offered: OfferedReplica,
+    holders: Holders,
+  ): Promise<ArrivingReplica | undefined> {
+    const { index, metrics, log, tracer = NO_TRACER } = this.#deps;
+    const { key16, source, signal, awaited } = request;
+    const controller = new AbortController();
+    const cancel = () => controller.abort();
+    signal?.addEventListener('abort', cancel);
+    const content = { replica, chunks: offered.chunks };
+    const transfer = this.#transfer(request, content, offered, holders, controller.signal);
+    this.#arriving.set(key16, content);
+    this.#running.set(transfer, this.#deps.clock.monotonic());
+    const whole = tracer
+      .call({ name: 'peer transfer', attributes: { 'presage.bytes': replica.size } }, () => transfer.run())
+      .then(() => {
+        metrics.count('pulled_bytes_total', { source }, replica.size);
+        return this.#adopt(replica);
+      })
+      .finally(() => {
+        this.#running.delete(transfer);
+        if (this.#arriving.get(key16) === content) this.#arriving.delete(key16);
+      });
+    await this.watchdog
+      .firstChunk(holders[0], Promise.race([whole, transfer.begun]), request)
+      .catch(async (error: unknown) => {
+        cancel();
+        // The next transfer resumes the same file.
+        await whole.catch(() => undefined);
+        throw error;
+      });
+    const isRead = awaited && Promise.all([awaited, transfer.begun]).then(() => 'arriving' as const);
+    const first = await (isRead ? Promise.race([whole, isRead]) : whole);
+    // This PoP may know of a purge or a newer version that the peer did not know of.
+    const adopted = first === 'arriving' && index.validity(replica) !== 'valid' ? await whole : first;
+    if (adopted !== 'arriving') return adopted && arrived(adopted);
+    signal?.removeEventListener('abort', cancel);
+    const stored = whole.catch((error: unknown) => {
+      const code = codeOf(error);
+      metrics.count('pull_failures_total', { code });
+      log.warn('blob transfer failed while a client was reading', { key16, code, reason: String(error) });
+      return undefined;
+    });
+    return { replica, stored };
+  }
+
+  #transfer(
+    { source, pace, awaited }: Pull,
+    content: OfferedContent,
+    { body, receivers }: OfferedReplica,
+    holders: Holders,
+    signal: AbortSignal,
+  ): ContentTransfer {
+    const { peers, clock, log } = this.#deps;
+    const { replica } = content;
+    const { key16, variant } = replica;
+    const tokens = new TransferTokens(
+      replica,
+      (holder) => this.#offer({ key16, source, variant, awaited }, holder, true),
+      () => clock.monotonic(),
+    );
+    tokens.put(holders[0], String(body));
+    const connected = new Set(peers.connected());
+    return new ContentTransfer(this.#deps, content, {
+      tokens,
+      signal,
+      pace,
+      awaited,
+      encrypted: this.#isPrivate(replica),
+      forwardable: this.#bulkPulls.get(key16)?.resolve,
+      holders: [...new Set(holders)],
+      receivers: receivers.filter(
+        (pop) => connected.has(pop) && !holders.includes(pop) && !this.watchdog.skips(pop, 'transfers'),
+      ),
+      damaged: (holder, chunk) => {
+        log.warn('a peer sent a damaged chunk', { key16, holder, chunk });
+        // Report the damage, or the holder would keep offering the blob.
+        void this.#requests.send(holder, { key16, variant, damaged: chunk }).catch(() => undefined);
+      },
+    });
+  }
+
+  #isPrivate({ site }: Replica): boolean {
+    return this.#deps.site(site)?.private ?? true;
+  }
+
+  /** Small bodies are stored with their record, and others as blobs. */
+  async #adoptWith(replica: Replica, body: Uint8Array): Promise<Replica | undefined> {
+    const { blobs, index } = this.#deps;
+    if (body.length <= INLINE_BYTES) return index.adopt({ ...replica, body });
+    await blobs.put(body, { encrypted: this.#isPrivate(replica) });
+    return this.#adopt(replica);
+  }
+
+  async #adopt(replica: Replica): Promise<Replica | undefined> {
+    const { blobs, index } = this.#deps;
+    // If the blob was already stored, the size that the peer states has not been verified yet.
+    if (blobs.size(replica.content) !== replica.size) throw new PresageError('CONTENT_MISMATCH');
+    return index.adopt(replica);
+  }
+}
+
+function purposeOf({ fetching, fetchOnBehalf, isBulk, pace }: Pull): ReplicaRequest['purpose'] {
+  if (fetching && !fetchOnBehalf) return 'relay';
+  return isBulk && pace ? 'copy' : undefined;
+}
+
+/** Returns the body that a peer sent. Throws `CONTENT_MISMATCH` if it is not the content of the replica. */
+function verified(replica: Replica, body: Uint8Array): Uint8Array {
+  if (chunkHashOf(body) !== replica.content || body.length !== replica.size)
+    throw new PresageError('CONTENT_MISMATCH');
+  return body;
+}

@@ -1,0 +1,269 @@
+import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import {
+  type Key16,
+  key16Of,
+  type PopId,
+  type ResourceKey,
+  type SiteId,
+} from '../../../protocol/core/ids.ts';
+import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
+import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
+import type { Streams } from '../../../protocol/core/ports/streams.ts';
+import { NO_TRACER, type SpanOptions, type Tracer } from '../../../protocol/core/ports/tracer.ts';
+import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
+import { newestReplica, type Replica, type ReplicaIndex } from '../../../protocol/core/replica.ts';
+import { fileKeyOf, type Slice, sliceOf } from '../../../protocol/core/slices.ts';
+import {
+  INLINE_BYTES,
+  isShareable,
+  isTooOld,
+  NAME_PROTOCOL,
+  type OfferedReplica,
+  REPLICA_PROTOCOL,
+  REPLICA_REPLY_BYTES,
+  type ReplicaReply,
+  type ReplicaRequest,
+  replyWith,
+} from '../../../protocol/replication/messages.ts';
+import type { Audience } from '../../../protocol/sites/audience.ts';
+import { isCanonicalKey } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import type { Sites } from '../../../protocol/sites/sites.ts';
+import type { OfferedContent } from './content-transfer.ts';
+import { Receivers } from './receivers.ts';
+import type { ReplicaSigner } from './signer.ts';
+
+/** Number of replicas that are read concurrently at the start of a reply, before their sizes are known. */
+const FIRST_READS = 8;
+
+export interface ReplicaServerDeps {
+  readonly index: ReplicaIndex;
+  readonly blobs: Blobs;
+  readonly streams: Streams;
+  readonly transfers: Transfers;
+  readonly clock: Clock;
+  readonly demand: DemandClock;
+  readonly tracer?: Tracer | undefined;
+  readonly self: PopId;
+  readonly signer: ReplicaSigner;
+  readonly sites: Sites;
+  readonly audience: Audience;
+  /** The canonical key of a key16, if this PoP knows it. */
+  keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
+  /** Whether this PoP has claimed a file. */
+  isFetcher(file: Key16): boolean;
+  /** Fetches a slice from the origin for a peer. */
+  fetchSlice(
+    site: Site,
+    slice: Slice,
+    caller: Caller,
+    isCopy: boolean,
+    headers?: string,
+  ): Promise<Replica | undefined>;
+  /** Revalidates a response for a peer, or fetches it. */
+  refresh(
+    site: Site,
+    name: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
+  ): Promise<Replica | undefined>;
+  /** Resolves when this PoP's own fetches of a resource have ended. Throws `ORIGIN_TIMEOUT` if one is overdue. */
+  fetched(key16: Key16, caller: Caller): Promise<void>;
+  /** Whether the last response for a resource could not be stored. */
+  isUncacheable(key16: Key16): boolean;
+  /** Whether a peer would wrongly take a replica for fresh or shareable, such as a page from an older release. */
+  isDoubted(replica: Replica): boolean;
+  /** Returns a replica whose blob is still arriving on this PoP. */
+  arriving(key16: Key16): OfferedContent | undefined;
+  /** See `Puller.forwardable`. If absent, requests for a relay do not wait. */
+  forwardable?(key16: Key16): Promise<unknown> | undefined;
+}
+
+/** A peer that waits for a reply, until `signal` aborts. */
+interface Caller {
+  readonly from: PopId;
+  readonly signal: AbortSignal;
+}
+
+type UnsignedOffer = Omit<OfferedReplica, 'signature'> & { readonly replica: Replica };
+
+interface Context extends ReplicaServerDeps {
+  readonly receivers: Receivers;
+}
+
+/**
+ * Handles requests of peers for replicas and names. Only valid replicas are offered, and only to PoPs that their site
+ * allows.
+ */
+export function serveReplicas(given: ReplicaServerDeps): void {
+  const deps = { ...given, receivers: new Receivers(given.clock) };
+  deps.streams.handle(REPLICA_PROTOCOL, (from, requests, signal) =>
+    offerReplicas(deps, { from, signal }, requests),
+  );
+  deps.streams.handle(NAME_PROTOCOL, (from, keys) => offerNames(deps, from, keys));
+}
+
+/** Offers replicas until the reply is full. A refused request does not affect the rest of the batch. */
+async function offerReplicas(
+  deps: Context,
+  caller: Caller,
+  requests: readonly ReplicaRequest[],
+): Promise<readonly ReplicaReply[]> {
+  const { tracer = NO_TRACER } = deps;
+  const span: SpanOptions<unknown> = {
+    name: 'serve peer',
+    attributes: { 'presage.peer': caller.from },
+    describe: (offered) => ({ 'presage.found': offered !== undefined }),
+  };
+  // Several large bodies would not fit into one reply.
+  const inlineBytes = Math.max(INLINE_BYTES, (requests.length === 1 && requests[0]?.inlineBytes) || 0);
+  const replies: ReplicaReply[] = [];
+  let bytes = 0;
+  for (let count = FIRST_READS; replies.length < requests.length && bytes < REPLICA_REPLY_BYTES; ) {
+    const next = requests
+      .slice(replies.length, replies.length + count)
+      .map((request) =>
+        tracer
+          .serve(request.traceparent, span, () => offerReplica(deps, caller, request, inlineBytes))
+          .catch(codeOf),
+      );
+    // Signing starts when all replicas are read, so that they form one batch.
+    const offers = await Promise.all(next);
+    for (const reply of await Promise.all(offers.map((offer) => signedReply(deps, offer)))) {
+      replies.push(reply);
+      bytes += Array.isArray(reply) ? reply[0].length + reply[1].length : reply.length;
+    }
+    // Read enough to fill the reply at the average size so far. It then usually waits for the disk only twice.
+    count = Math.ceil(((REPLICA_REPLY_BYTES - bytes) * replies.length) / bytes);
+  }
+  return replies;
+}
+
+async function signedReply(
+  { signer }: Context,
+  offer: UnsignedOffer | ErrorCode | undefined,
+): Promise<ReplicaReply> {
+  if (typeof offer === 'string') return offer;
+  return replyWith(offer && { ...offer, signature: await signer.signatureOf(offer.replica) });
+}
+
+async function offerReplica(
+  deps: Context,
+  caller: Caller,
+  request: ReplicaRequest,
+  inlineBytes: number,
+): Promise<UnsignedOffer | undefined> {
+  const { from } = caller;
+  if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
+  if (request.purpose === 'relay')
+    await (deps.forwardable?.(request.key16) ?? (request.arriving || deps.fetched(request.key16, caller)));
+  const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
+  const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
+  if (arriving && deps.index.validity(arriving.replica) === 'valid' && !deps.isDoubted(arriving.replica))
+    return offerContent(deps, from, arriving);
+  const replica =
+    held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, caller, request);
+  const isAwaited = request.purpose === 'relay' || request.fetchOnBehalf !== undefined;
+  if (!replica && isAwaited && deps.isUncacheable(request.key16))
+    throw new PresageError('CONTENT_UNCACHEABLE');
+  if (!replica) return undefined;
+  allowedSite(deps, from, replica.site);
+  if (!isShareable(replica.headers) || deps.isDoubted(replica)) return undefined;
+  // An empty body has no chunk. The peer would take an offer with one for a faulty message.
+  const inline = replica.size > 0 ? [replica.content] : [];
+  const chunks = replica.body ? inline : await deps.blobs.chunkHashes(replica.content);
+  if (replica.size > inlineBytes) {
+    if (request.purpose === 'copy') await deps.receivers.turn(replica, from);
+    return offerContent(deps, from, { replica, chunks });
+  }
+  const body = await readBody(deps.blobs, replica);
+  return { sentAt: deps.demand.now(), replica, chunks, body, receivers: [] };
+}
+
+/** Permits a peer to fetch a blob in chunks. */
+function offerContent(deps: Context, from: PopId, { replica, chunks }: OfferedContent): UnsignedOffer {
+  allowedSite(deps, from, replica.site);
+  const { content } = replica;
+  const receivers = deps.receivers.add(replica, from);
+  return {
+    sentAt: deps.demand.now(),
+    replica,
+    chunks,
+    body: deps.transfers.permit(from, content),
+    receivers,
+  };
+}
+
+async function fetchForPeer(
+  deps: ReplicaServerDeps,
+  caller: Caller,
+  request: ReplicaRequest,
+): Promise<Replica | undefined> {
+  const { from } = caller;
+  if (!request.fetchOnBehalf) return undefined;
+  const { key, site: id, headers } = request.fetchOnBehalf;
+  const site = allowedSite(deps, from, id);
+  if (key16Of(key, site.secret) !== request.key16)
+    throw new PresageError('WIRE_ORIGIN', 'key does not match its key16');
+  const file = fileKeyOf(key);
+  if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, keyingOf(site)))
+    throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
+  allowedSite(deps, deps.self, id);
+  const fileKey16 = key16Of(file, site.secret);
+  // A PoP without claims takes the home PoP for the fetcher, and skips those that it cannot reach.
+  const isFetcher = deps.isFetcher(fileKey16) || rendezvous(fileKey16, [deps.self, from])[0] === deps.self;
+  if (site.shield === 'off' || !isFetcher)
+    throw new PresageError('CONTENT_FORBIDDEN', 'this PoP does not fetch the key');
+  const slice = sliceOf(key);
+  if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy', headers);
+  // Any other request may be that of a client, which only its own PoP can send.
+  const { key16, variant, maxAgeMs } = request;
+  return variant === undefined || maxAgeMs === undefined
+    ? undefined
+    : deps.refresh(site, { key, key16, variant, clientHeaders: headers });
+}
+
+/**
+ * Reads a chunk that a peer reported as damaged. The blob store verifies it, and drops the blob if the peer is right.
+ */
+async function checkChunk(
+  deps: ReplicaServerDeps,
+  from: PopId,
+  { key16, variant }: ReplicaRequest,
+  chunk: number,
+): Promise<void> {
+  const { index, blobs } = deps;
+  const replica = newestReplica(index, await index.load(key16), variant);
+  const start = chunk * CHUNK_BYTES;
+  if (!replica || start >= replica.size) return;
+  allowedSite(deps, from, replica.site);
+  await collect(blobs.read(replica.content, start, start + CHUNK_BYTES)).catch(() => undefined);
+}
+
+async function offerNames(
+  deps: ReplicaServerDeps,
+  from: PopId,
+  keys: readonly Key16[],
+): Promise<readonly (readonly [Key16, ResourceKey])[]> {
+  return keys.flatMap((key16) => {
+    const entry = deps.keyOf(key16);
+    return entry && deps.audience.allows(entry.site, from) ? [[key16, entry.key] as const] : [];
+  });
+}
+
+function allowedSite(deps: ReplicaServerDeps, peer: PopId, id: SiteId): Site {
+  const site = deps.sites.ofId(id);
+  if (!site || !deps.audience.allows(site, peer))
+    throw new PresageError('CONTENT_FORBIDDEN', `site ${id} is not allowed on ${peer}`);
+  return site;
+}
+
+async function readBody(blobs: Blobs, replica: Replica): Promise<Uint8Array> {
+  return replica.body ?? blobs.peek(replica.content) ?? collect(blobs.read(replica.content));
+}
+
+async function collect(pieces: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const parts: Uint8Array[] = [];
+  for await (const piece of pieces) parts.push(piece);
+  return parts.length === 1 && parts[0] ? parts[0] : Buffer.concat(parts);
+}

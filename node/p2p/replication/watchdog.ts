@@ -1,0 +1,218 @@
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { Peers } from '../../../protocol/core/ports/peers.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
+import { transferMs } from '../../../protocol/placement/miss-cost.ts';
+import { Breakers, PEER_SERVICES, type PeerService } from '../../../protocol/replication/breakers.ts';
+import type { InlineBodies } from '../../../protocol/replication/inline-bodies.ts';
+import type { OfferedReplica, ReplicaRequest } from '../../../protocol/replication/messages.ts';
+import type { ReplicaRequests } from './replica-requests.ts';
+
+/** Maximum allowance for a peer's usual reply time, ms. The peer controls the measurements. */
+const USUAL_MAX_MS = 1_000;
+/** Allowance for an origin request or a first chunk, in addition to twice its usual time, ms. */
+const WORK_MS = 2_500;
+/** Extra wait after a deadline, ms. If this PoP's event loop was blocked, the reply may have arrived unread. */
+const READ_MS = 10;
+const PEERS_MAX = 4_096;
+/** Shortest deadline of a call that a peer answers from its own state, ms. */
+const CALL_MS = 3_000;
+
+/** Returns the deadline of such a call, ms. It must not end the call before the patience does. */
+export const callDeadlineMs = (patienceMs: number): number => Math.max(CALL_MS, patienceMs + USUAL_MAX_MS);
+
+export interface WatchdogDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
+  readonly peers: Pick<Peers, 'roundTripMs'>;
+  readonly fetchTimes: FetchTimes;
+  /** How much longer than usual a peer may take, ms. */
+  readonly patienceMs: number;
+}
+
+/** The party that waits for a peer. */
+export interface Waiter {
+  /** Cancels the pull, unless a client is already reading the blob. */
+  readonly signal?: AbortSignal | undefined;
+  /** Resolves when a client starts to wait. That client reads the blob while it is arriving. */
+  readonly awaited?: Promise<void> | undefined;
+  /** Called if a PoP does not reply at all. */
+  readonly silent?: (peer: PopId) => void;
+}
+
+type Offer = Promise<OfferedReplica | undefined>;
+
+/**
+ * Limits how long clients wait for other PoPs, and tracks the PoPs that keep failing. The short deadlines begin when a
+ * client waits. A copy in the background has only those of its calls.
+ */
+export class PeerWatchdog {
+  readonly #requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>;
+  readonly #inline: InlineBodies;
+  readonly #deps: WatchdogDeps;
+  readonly #breakers = new Breakers();
+  /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
+  readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
+
+  constructor(
+    requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>,
+    inline: InlineBodies,
+    deps: WatchdogDeps,
+  ) {
+    this.#inline = inline;
+    this.#requests = requests;
+    this.#deps = deps;
+  }
+
+  /** See `callDeadlineMs`. */
+  get deadlineMs(): number {
+    return this.#requests.deadlineMs;
+  }
+
+  skips(peer: PopId, service: PeerService): boolean {
+    return this.#breakers.skips(peer, service, this.#deps.clock.monotonic());
+  }
+
+  /** Returns the services for which a peer is skipped now. */
+  skipped(peer: PopId): PeerService[] {
+    return PEER_SERVICES.filter((service) => this.skips(peer, service));
+  }
+
+  /**
+   * Requests an offer, unless the peer is skipped. `site` is set if the peer may be waiting for the origin of that site.
+   * Throws `PEER_TIMEOUT` or any error of `ReplicaRequests.send`.
+   */
+  async offer(peer: PopId, request: ReplicaRequest, waiter: Waiter, site?: SiteId): Offer {
+    if (this.skips(peer, site === undefined ? 'offers' : 'fetches')) return undefined;
+    if (site === undefined)
+      return this.reply(peer, 'offers', this.#requests.send(peer, request, waiter.signal), waiter);
+    return this.#record(peer, 'fetches', this.#fetched(peer, site, request, waiter));
+  }
+
+  /** Waits for a call that a peer answers from its own state. Throws its error, or `PEER_TIMEOUT`. */
+  reply<T>(peer: PopId, service: PeerService, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
+    const replied = async (): Promise<T> => {
+      if (await this.#settles(call, this.#replyMs(peer), awaited)) return call;
+      silent?.(peer);
+      throw new PresageError('PEER_TIMEOUT');
+    };
+    return this.#record(peer, service, replied());
+  }
+
+  /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */
+  async firstChunk(peer: PopId, begun: Promise<unknown>, { awaited }: Waiter): Promise<void> {
+    await this.#record(peer, 'transfers', this.#within(begun, this.#chunkMs(peer), awaited));
+  }
+
+  /** Requests an offer from a peer that is still receiving a slice. Throws as `offer` does. */
+  relayed(peer: PopId, key16: Key16, { signal, awaited }: Waiter): Offer {
+    const offer = this.#requests.send(
+      peer,
+      { key16, variant: undefined, purpose: 'relay', arriving: true },
+      signal,
+    );
+    return this.#record(peer, 'relays', this.#within(offer, this.#chunkMs(peer), awaited));
+  }
+
+  /** Returns the deadline for a chunk from a peer, ms. */
+  #chunkMs(peer: PopId): number {
+    const usualMs = CHUNK_BYTES * (this.#deps.fetchTimes.of(peer).byteMs ?? 0);
+    return this.#replyMs(peer) + WORK_MS + 2 * usualMs;
+  }
+
+  /**
+   * A fetcher that is late may be waiting for the origin, which another request would only burden. It gets more time if
+   * it answers a request that needs no origin.
+   */
+  async #fetched(peer: PopId, site: SiteId, request: ReplicaRequest, waiter: Waiter): Offer {
+    const { signal, awaited } = waiter;
+    const controller = new AbortController();
+    // Node keeps a signal from `AbortSignal.any` in a global set while it has a listener, with all that this can reach.
+    const cancel = () => controller.abort(signal?.reason);
+    if (signal?.aborted) cancel();
+    else signal?.addEventListener('abort', cancel);
+    const offer = this.#fetch(peer, request, controller.signal).finally(() =>
+      signal?.removeEventListener('abort', cancel),
+    );
+    if (await this.#settles(offer, this.#replyMs(peer), awaited)) return offer;
+    const probe = this.#requests.send(peer, { key16: request.key16, variant: request.variant });
+    if (!(await this.#settles(Promise.race([offer, probe]), this.#replyMs(peer), awaited))) {
+      controller.abort(new PresageError('PEER_TIMEOUT'));
+      throw controller.signal.reason;
+    }
+    const usualMs = Math.max(
+      this.#deps.fetchTimes.of(site).firstByteMs ?? 0,
+      this.#largeFetchMs.get(peer) ?? 0,
+    );
+    return this.#within(offer, WORK_MS + 2 * usualMs, awaited);
+  }
+
+  async #fetch(peer: PopId, request: ReplicaRequest, signal: AbortSignal): Offer {
+    const { clock } = this.#deps;
+    const startedAt = clock.monotonic();
+    const offered = await this.#requests.send(peer, request, signal);
+    // A large body explains a delay, even if the client has gone to the origin by now.
+    if (offered && offered.replica.size > CHUNK_BYTES / 2) {
+      this.#largeFetchMs.set(peer, clock.monotonic() - startedAt);
+      this.#breakers.succeeded(peer, 'fetches');
+    }
+    return offered;
+  }
+
+  /** Returns the deadline for a reply from a peer's store, ms. It may have to wait for large bodies before it. */
+  #replyMs(peer: PopId): number {
+    const { fetchTimes, peers, patienceMs } = this.#deps;
+    // The first call also opens a stream.
+    const usualMs = fetchTimes.of(peer).firstByteMs ?? 2 * (peers.roundTripMs(peer) ?? 0);
+    // At worst, the connection is as cold as one to an origin.
+    const bodiesMs = transferMs({ ...fetchTimes.peer(peer), kind: 'origin' }, this.#inline.pending(peer));
+    return patienceMs + Math.min(2 * usualMs, USUAL_MAX_MS) + Math.min(2 * bodiesMs, WORK_MS);
+  }
+
+  async #within<T>(work: Promise<T>, ms: number, awaited: Waiter['awaited']): Promise<T> {
+    if (await this.#settles(work, ms, awaited)) return work;
+    throw new PresageError('PEER_TIMEOUT');
+  }
+
+  /** Whether `work` settles before a client has waited for `ms`. */
+  #settles(work: Promise<unknown>, ms: number, awaited: Waiter['awaited']): Promise<boolean> {
+    const { clock } = this.#deps;
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    let isSettled = false;
+    let cancel: (() => void) | undefined;
+    const settled = () => {
+      isSettled = true;
+      cancel?.();
+      resolve(true);
+    };
+    work.then(settled, settled);
+    void awaited?.then(() => {
+      if (!isSettled) cancel = clock.after(ms, () => clock.after(READ_MS, () => resolve(false)));
+    });
+    return promise;
+  }
+
+  async #record<T>(peer: PopId, service: PeerService, work: Promise<T>): Promise<T> {
+    const { clock, log, metrics } = this.#deps;
+    this.#breakers.started(peer, service, clock.monotonic());
+    try {
+      const result = await work;
+      this.#breakers.succeeded(peer, service);
+      return result;
+    } catch (thrown) {
+      const error = coded(thrown);
+      if (isFaultOfPeer(error) && this.#breakers.failed(peer, service, clock.monotonic())) {
+        metrics.count('peer_skips_total', { service });
+        log.warn('a peer keeps failing and is skipped', { peer, service, code: error.code });
+      }
+      throw error;
+    }
+  }
+}
+
+/** A failing origin, a full queue, a closed connection or a client that has left is not a fault of the peer. */
+function isFaultOfPeer({ code, data }: PresageError): boolean {
+  if (code === 'PEER_REFUSED') return /^(INTERNAL|STORE_)/.test(String(data.code));
+  return code === 'PEER_TIMEOUT' || code === 'CONTENT_MISSING' || code.startsWith('WIRE_');
+}

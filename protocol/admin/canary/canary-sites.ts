@@ -1,0 +1,63 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Site } from '../../cluster/charter/charter.ts';
+import type { Rule } from '../../cluster/charter/rule.ts';
+import { routesOf } from '../../sites/origins.ts';
+import { Sites } from '../../sites/sites.ts';
+import { NO_SITE } from '../monitoring/response-counts.ts';
+
+/** Returns the hosts of `before` that no site of `after` serves. */
+export function removedHosts(before: readonly Site[], after: readonly Site[]): string[] {
+  const next = new Sites({ sites: after });
+  return before.flatMap(({ hosts }) => hosts.filter((host) => !next.ofHost(host)));
+}
+
+/** Returns the ids of the sites that are new, removed or changed, and `NO_SITE` if a host is removed. */
+export function changedSites(before: readonly Site[], after: readonly Site[]): string[] {
+  const [old, next] = [new Sites({ sites: before }), new Sites({ sites: after })];
+  const ids = new Set([...before, ...after].map(({ id }) => id));
+  const changed = [...ids].filter((id) => !isDeepStrictEqual(old.ofId(id), next.ofId(id)));
+  return removedHosts(before, after).length > 0 ? [...changed, NO_SITE] : changed;
+}
+
+/** Whether a site reaches its origins in another way than before, or is new. */
+export function hasNewRoutes(old: Site | undefined, site: Site): boolean {
+  const routes = (of: Site) => routesOf(of).map(({ rule: _, ...route }) => route);
+  return !old || !isDeepStrictEqual(routes(old), routes(site));
+}
+
+/**
+ * Returns the sites with which a PoP serves clients in a trial. They differ from `after`, so that a trial leaves nothing
+ * behind, even if the PoP is killed:
+ *
+ * - Clients and their caches get `no-store` from a changed site.
+ * - Rules that shape a response already change its recipe. A site with other origins gets a recipe of its own, too. No
+ *   other PoP and no other charter then uses what it stores, and the trial sees the new origin at once.
+ * - What concerns other PoPs, purges or the disk stays as it is. A removed site only loses its hosts.
+ *
+ * @param id unique to this trial; letters and digits
+ */
+export function trialSites(before: readonly Site[], after: readonly Site[], id: string): Site[] {
+  const [standing, next] = [new Sites({ sites: before }), new Sites({ sites: after })];
+  const tried = after.map((site): Site => {
+    const old = standing.ofId(site.id);
+    if (old && isDeepStrictEqual(old, site)) return old;
+    const isApart = hasNewRoutes(old, site) || old?.shareCookies !== site.shareCookies;
+    const rule: Rule = {
+      name: 'trial',
+      responseHeaders: { 'cache-control': 'no-store' },
+      ...(isApart && { requestHeaders: { [`trial-${id}`]: false } }),
+    };
+    const { watch: _watch, verify: _verify, ...rest } = site;
+    const { secret, allow } = old ?? site;
+    return {
+      ...rest,
+      ...(old?.watch && { watch: old.watch }),
+      ...(old?.verify && { verify: old.verify }),
+      ...(isApart && { shield: 'off' }),
+      secret,
+      allow,
+      rules: [rule, ...(site.rules ?? [])],
+    };
+  });
+  return [...tried, ...before.filter((site) => !next.ofId(site.id)).map((site) => ({ ...site, hosts: [] }))];
+}

@@ -1,0 +1,172 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Site } from '../../cluster/charter/charter.ts';
+import { PresageError } from '../../core/errors.ts';
+import { actionOf, locationOf, queryOf } from '../../sites/actions.ts';
+import { deciderOf, rulingOf } from '../../sites/effective-rules.ts';
+import { canonicalHost, hostName, requestedTarget } from '../../sites/key.ts';
+import { keyingOf } from '../../sites/keying.ts';
+import { originsOf } from '../../sites/origins.ts';
+import type { Sites } from '../../sites/sites.ts';
+import { NO_SITE } from '../monitoring/response-counts.ts';
+import { type Effect, SHIFTS_MAX, type Shift } from './reports.ts';
+import type { SampledRequest } from './sample.ts';
+
+/** Redirects after which a chain counts as a loop. Browsers follow 20. */
+const HOPS_MAX = 10;
+const FROM_ORIGIN = "the origin's response";
+
+/** What a charter does with a request. */
+interface Treatment {
+  readonly site: Site | undefined;
+  /** Set if the PoP responds itself. */
+  readonly status?: number;
+  readonly location?: string | undefined;
+  /** The rule that responds or bypasses, or else the one that chooses the origin. */
+  readonly rule?: string | undefined;
+  readonly isBypassed?: boolean;
+  readonly origins?: readonly string[];
+  /** Equal for two charters if they can use the same stored response. */
+  readonly stored?: readonly unknown[];
+}
+
+type Asked = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
+
+/** Throws `HTTP_*` for a malformed request. */
+function treatmentOf(sites: Sites, request: Asked): Treatment {
+  const host = canonicalHost(request.host, request.secure ? 443 : 80);
+  const name = hostName(host);
+  const site = sites.ofHost(name);
+  if (!site) return { site, status: 421 };
+  if (site.httpsRedirect && !request.secure)
+    return { site, status: 301, location: `https://${name}${request.target}` };
+  const { key, path, verbatim } = requestedTarget(host, request.target, keyingOf(site));
+  const ruling = rulingOf(site, name, path);
+  const query = queryOf(verbatim);
+  const action = actionOf(ruling, { ...request, query });
+  if (action?.kind === 'respond') {
+    const { status, rule } = action;
+    return { site, status, rule: rule.name, location: locationOf(rule, path, query) };
+  }
+  const origins = originsOf(site, ruling.settings);
+  if (action) return { site, origins, isBypassed: true, rule: action.rule.name };
+  return {
+    site,
+    origins,
+    rule: deciderOf(ruling, 'origin')?.name,
+    stored: [site.secret, key, ruling.recipe],
+  };
+}
+
+/** Whether the redirects of a charter, starting with `first`, never end. */
+function loops(sites: Sites, request: Asked, first: Treatment): boolean {
+  let [asked, { location }] = [request, first];
+  for (let hops = 0; hops < HOPS_MAX; hops += 1) {
+    const base = `${asked.secure ? 'https' : 'http'}://${asked.host}${asked.target}`;
+    const url = location === undefined ? null : URL.parse(location, base);
+    // A site for all hosts does not mean that every host leads here.
+    if (!url || !(url.hostname === URL.parse(base)?.hostname || sites.ofHost(url.hostname, true)))
+      return false;
+    asked = {
+      ...asked,
+      host: url.host,
+      target: url.pathname + url.search,
+      secure: url.protocol === 'https:',
+    };
+    ({ location } = treatmentOf(sites, asked));
+  }
+  return true;
+}
+
+type Change = Omit<Shift, 'site' | 'requests'>;
+
+function changeOf(
+  before: Sites,
+  after: Sites,
+  request: SampledRequest,
+): [site: string, change?: Change | undefined] {
+  const [old, next] = [treatmentOf(before, request), treatmentOf(after, request)];
+  const site = (old.site ?? next.site)?.id ?? NO_SITE;
+  const status = old.status ?? request.status;
+  const from = status > 0 ? String(status) : FROM_ORIGIN;
+  const rule = next.rule ?? null;
+  if (loops(after, request, next) && !loops(before, request, old))
+    return [site, { kind: 'loop', from, to: 'a redirect loop', rule }];
+  if (next.site?.private && old.site?.private === false && !/[?&]presage-signature=/.test(request.target))
+    return [site, { kind: status < 400 ? 'error' : 'response', from, to: '401', rule: null }];
+  if (next.status !== undefined) {
+    if (next.status === old.status && next.location === old.location) return [site];
+    const isError = next.status >= 400 && status < 400;
+    const kind = isError ? 'error' : next.location === undefined ? 'response' : 'redirect';
+    return [
+      site,
+      { kind, from, to: `${next.status}${next.status === old.status ? ' elsewhere' : ''}`, rule },
+    ];
+  }
+  if (old.status !== undefined) return [site, { kind: 'response', from, to: FROM_ORIGIN, rule: null }];
+  return [site, sourceChangeOf(old, next, request)];
+}
+
+/** Compares two treatments that both leave the response to the origin. */
+function sourceChangeOf(
+  old: Treatment,
+  next: Treatment,
+  { isCacheable }: SampledRequest,
+): Change | undefined {
+  const rule = next.rule ?? null;
+  if (next.isBypassed && !old.isBypassed && isCacheable)
+    return { kind: 'bypass', from: 'the cache', to: 'a bypass', rule };
+  const [from = '', to = ''] = [old.origins?.[0], next.origins?.[0]];
+  if (from !== to) return { kind: 'origin', from, to, rule: next.isBypassed ? null : rule };
+  if (old.isBypassed && !next.isBypassed)
+    return { kind: 'cache', from: 'a bypass', to: 'the cache', rule: null };
+  if (next.isBypassed || !isCacheable || isDeepStrictEqual(old.stored, next.stored)) return undefined;
+  return { kind: 'refetch', from: 'a stored response', to: 'a new one', rule: null };
+}
+
+/** Returns what would change for some requests if the sites `after` replaced those `before`. */
+export function effectOf(before: Sites, after: Sites, requests: Iterable<SampledRequest>): Effect {
+  const effects: Effect[] = [];
+  for (const request of requests) {
+    try {
+      const [site, change] = changeOf(before, after, request);
+      const { weight, isCacheable } = request;
+      effects.push({
+        requests: weight,
+        sites: [{ site, requests: weight, cacheable: isCacheable ? weight : 0 }],
+        shifts: change ? [{ site, ...change, requests: weight }] : [],
+      });
+    } catch (error) {
+      // No charter serves a malformed request.
+      if (!(error instanceof PresageError)) throw error;
+    }
+  }
+  return sumOfEffects(effects);
+}
+
+export function sumOfEffects(effects: readonly Effect[]): Effect {
+  const sites = new Map<string, Effect['sites'][number]>();
+  const shifts = new Map<string, Shift>();
+  for (const { site, requests, cacheable } of effects.flatMap((effect) => effect.sites)) {
+    const sum = sites.get(site) ?? { requests: 0, cacheable: 0 };
+    sites.set(site, { site, requests: sum.requests + requests, cacheable: sum.cacheable + cacheable });
+  }
+  for (const shift of effects.flatMap((effect) => effect.shifts)) {
+    const key = [shift.site, shift.kind, shift.from, shift.to, shift.rule].join('\n');
+    shifts.set(key, { ...shift, requests: (shifts.get(key)?.requests ?? 0) + shift.requests });
+  }
+  const share = ({ site, requests }: Shift) => requests / (sites.get(site)?.requests ?? 1);
+  const largest = [...shifts.values()].sort((a, b) => share(b) - share(a)).slice(0, SHIFTS_MAX);
+  return {
+    requests: effects.reduce((sum, { requests }) => sum + requests, 0),
+    sites: [...sites.values()],
+    shifts: largest,
+  };
+}
+
+/** Returns the share of a site's requests with one of these kinds of change. For `bypass`, of its cacheable ones. */
+export function shareOf({ sites, shifts }: Effect, id: string, ...kinds: Shift['kind'][]): number {
+  const site = sites.find((one) => one.site === id);
+  const all = (kinds.includes('bypass') ? site?.cacheable : site?.requests) ?? 0;
+  const changed = shifts.filter((shift) => shift.site === id && kinds.includes(shift.kind));
+  return all > 0 ? changed.reduce((sum, { requests }) => sum + requests, 0) / all : 0;
+}

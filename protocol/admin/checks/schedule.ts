@@ -1,0 +1,88 @@
+import { BoundedMap } from '../../core/bounded-map.ts';
+
+/** Hits that pay for one request to the origin. */
+export const HITS_PER_CHECK = 100;
+/** Maximum number of checks that can be saved up. */
+const SAVED_MAX = 20;
+const KINDS_MAX = 512;
+/** Checks of a kind that follow each other at once. After them, the gap doubles up to its maximum, in hits. */
+const EAGER_CHECKS = 3;
+const GAP_MAX = 12_800;
+/** Fewest hits between two checks of minor requests. A site has many kinds of them. */
+const MINOR_GAP = 500;
+/** Further checks that a kind gets at once after a difference, and the hits for which others leave them the means. */
+const DOUBT = { checks: 16, hits: 3_000 };
+
+interface Kind {
+  /** Checks since the last difference. Negative while that is in doubt. */
+  streak: number;
+  /** The number of hits from which the next check is due. */
+  dueAt: number;
+  /** The networks that have seen the difference, and so cannot add to the evidence. */
+  readonly witnesses?: ReadonlySet<string>;
+}
+
+/**
+ * Decides which hits of a site become spot checks. Its clock is the number of hits, so checks are a fixed share of them at
+ * most. A kind is a trait of requests under one rule and pattern. Suspect kinds go first, then new ones.
+ */
+export class Schedule {
+  #hits = 0;
+  #spent = 0;
+  #doubtUntil = 0;
+  #minorAt = 0;
+  readonly #kinds = new BoundedMap<string, Kind>(KINDS_MAX);
+
+  earn(hits: number): void {
+    this.#hits += hits;
+  }
+
+  /** The number of requests that the hits have paid for. Negative after controls. */
+  get saved(): number {
+    return Math.min(SAVED_MAX, (this.#hits - this.#spent) / HITS_PER_CHECK);
+  }
+
+  /** Pays for one request to the origin. */
+  spend(): void {
+    this.#spent = this.#hits - Math.round((this.saved - 1) * HITS_PER_CHECK);
+  }
+
+  /** `isMinor` marks a request that is seldom wrong, such as one for an image. */
+  isDue(kinds: readonly string[], network: string, isMinor: boolean): boolean {
+    const reserve = this.#hits < this.#doubtUntil ? 1 : 0;
+    return kinds.some((name) => {
+      const { streak = 0, dueAt = 0, witnesses } = this.#kinds.get(name) ?? {};
+      if (streak < 0 && !witnesses?.has(network)) return this.saved >= 1;
+      if (isMinor && this.#hits < this.#minorAt) return false;
+      // Common kinds would otherwise take each check before a rare one comes by.
+      const rank = (streak < 0 ? EAGER_CHECKS : Math.min(streak, EAGER_CHECKS)) / 2 + (isMinor ? 1 : 0);
+      return this.#hits >= dueAt && this.saved >= 1 + reserve + rank;
+    });
+  }
+
+  checked(kinds: readonly string[], isMinor: boolean): void {
+    if (isMinor) this.#minorAt = this.#hits + MINOR_GAP;
+    this.spend();
+    for (const name of kinds) {
+      const kind = this.#kinds.get(name) ?? { streak: 0, dueAt: 0 };
+      kind.streak += 1;
+      const gap = kind.streak < EAGER_CHECKS ? 0 : HITS_PER_CHECK * 2 ** ((kind.streak - EAGER_CHECKS) / 2);
+      kind.dueAt = this.#hits + Math.min(GAP_MAX, gap);
+      this.#kinds.set(name, kind);
+    }
+  }
+
+  /** Asks for checks of these kinds from other networks. */
+  suspect(kinds: readonly string[], witnesses: ReadonlySet<string>): void {
+    this.#doubtUntil = this.#hits + DOUBT.hits;
+    for (const name of kinds) this.#kinds.set(name, { streak: -DOUBT.checks, dueAt: 0, witnesses });
+  }
+
+  /** Ends the suspicion of these kinds. */
+  settle(kinds: readonly string[]): void {
+    for (const name of kinds) {
+      const kind = this.#kinds.get(name);
+      if (kind) kind.streak = Math.max(kind.streak, EAGER_CHECKS);
+    }
+  }
+}

@@ -1,0 +1,43 @@
+import type { Clock } from '../../core/ports/clock.ts';
+
+/** Largest difference between two clocks that is no problem, ms. It leaves room for the delay of a message. */
+export const CLOCK_ERROR_MS = 30_000;
+export const CLOCK_REMEDY = 'synchronize the clock with NTP, for example with `timedatectl set-ntp true`';
+/** A time is preferred to worse ones for `PREFERRED_MS`, and then still used until `USED_MS`. */
+const PREFERRED_MS = 10 * 60_000;
+const USED_MS = 60 * 60_000;
+
+/**
+ * Compares this clock with the times that a peer or the origins send. The closest recent one counts, because a message
+ * can be late, and one of several origins can be wrong.
+ */
+export class OtherClock {
+  readonly #clock: Clock;
+  /** Unix ms, and the monotonic time of its arrival. With that, a jump of this clock shows without a new message. */
+  #best: { readonly time: number; readonly at: number } | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Records a time that has just arrived, Unix ms. */
+  add(time: number): void {
+    const keptMs = this.aheadMs(PREFERRED_MS);
+    if (keptMs === undefined || Math.abs(this.#clock.now() - time) <= Math.abs(keptMs))
+      this.#best = { time, at: this.#clock.monotonic() };
+  }
+
+  /** Returns the time by which this clock is ahead, ms; negative if it is behind. */
+  aheadMs(ageMaxMs = USED_MS): number | undefined {
+    if (!this.#best) return undefined;
+    const ageMs = this.#clock.monotonic() - this.#best.at;
+    return ageMs > ageMaxMs ? undefined : this.#clock.now() - this.#best.time - ageMs;
+  }
+}
+
+/**
+ * Returns the time by which this clock is ahead of most other clocks, ms, given how far it is ahead of each. Of an even
+ * number, the closer half decides, so that one wrong peer does not make its only neighbor look wrong.
+ */
+export const clockErrorOf = (aheadMs: readonly number[]): number | undefined =>
+  aheadMs.toSorted((a, b) => Math.abs(a) - Math.abs(b))[Math.floor((aheadMs.length - 1) / 2)];

@@ -1,0 +1,182 @@
+import * as v from 'valibot';
+import { isKey16, type Key16 } from '../../core/ids.ts';
+import { readProblem1, writeProblem1 } from '../../core/legacy/problems.ts';
+import { gossipTopic } from '../../core/ports/gossip.ts';
+import { streamProtocol } from '../../core/ports/streams.ts';
+import { problemCodeOf } from '../../core/problems.ts';
+import { type Codec, decode, encode } from '../../core/wire/codec.ts';
+import { popId, rows, text, uint } from '../../core/wire/schemas.ts';
+import { COPY_KINDS, type CopyKind } from '../../placement/copies.ts';
+
+/** Maximum number of rows in each list of a message, and of characters in a sentence. */
+export const ROWS_MAX = 10;
+export const SENTENCE_MAX = 300;
+/** Maximum length of the subject of a problem, characters. */
+export const SUBJECT_MAX = 100;
+/** Maximum of all amounts and times. It keeps sums finite and dates valid. */
+export const AMOUNT_MAX = 8e15;
+
+export const amount = v.pipe(v.number(), v.minValue(0), v.maxValue(AMOUNT_MAX));
+const whole = uint(AMOUNT_MAX);
+const sentence = text(SENTENCE_MAX);
+const key16 = v.custom<Key16>((value) => typeof value === 'string' && isKey16(value));
+
+/** Figures of traffic. The RPC method `history` describes them. */
+export const FIGURES = [
+  'requests',
+  'hits',
+  'waitMs',
+  'originBytes',
+  'peerBytes',
+  'savedHits',
+  'savedMs',
+  'plainOriginBytes',
+  'dnsQueries',
+] as const;
+export type Figures = Record<(typeof FIGURES)[number], number>;
+
+export const figuresOf = (value: (name: keyof Figures, index: number) => number): Figures =>
+  Object.fromEntries(FIGURES.map((name, index) => [name, value(name, index)])) as Figures;
+
+/** A PoP shows a problem whose code its release lacks as `OTHER`, so a new code needs no new version. */
+const problemCode = v.pipe(text(32), v.transform(problemCodeOf));
+const problem1 = v.object({ what: sentence, effect: sentence, remedy: sentence, since: whole });
+
+/** The state of a PoP, for operators. Nothing else depends on it. Times are real time, Unix ms. */
+export const popReport = v.object({
+  /** When it was sent, by the clock of its PoP. Version 1 lacks it. */
+  at: v.optional(whole),
+  version: text(64),
+  startedAt: whole,
+  /** Per second, since the previous report. */
+  rates: v.object(v.entriesFromList(FIGURES, amount)),
+  load: v.pipe(amount, v.maxValue(1)),
+  diskBytes: whole,
+  diskBudget: whole,
+  freeBytes: v.nullable(whole),
+  nearestMs: v.nullable(amount),
+  copiedBytes: amount,
+  usedBytes: amount,
+  /** PoPs that have not acknowledged the last purge of this PoP. */
+  awaited: rows(popId, ROWS_MAX),
+  problems: rows(v.object({ code: problemCode, subject: text(SUBJECT_MAX), ...problem1.entries }), ROWS_MAX),
+  upcoming: rows(v.object({ at: whole, what: sentence, detail: sentence }), ROWS_MAX),
+  /** Recent bursts at this PoP, with the requests in their first second. */
+  bursts: rows(v.object({ key16, at: whole, count: whole }), ROWS_MAX),
+  transfers: rows(
+    v.object({
+      key16,
+      size: whole,
+      missingBytes: whole,
+      bytesPerSecond: amount,
+      sources: rows(popId, ROWS_MAX),
+    }),
+    ROWS_MAX,
+  ),
+});
+export type PopReport = v.InferOutput<typeof popReport>;
+
+/** Reads a report of version 1, whose problems have no codes. */
+export const popReport1 = v.pipe(
+  v.object({ ...v.omit(popReport, ['at']).entries, problems: rows(problem1, ROWS_MAX) }),
+  v.transform(
+    (report): PopReport => ({
+      ...report,
+      problems: report.problems.map((one) => ({ ...readProblem1(one.what), ...one })),
+    }),
+  ),
+);
+
+export const asReport1 = ({ at, ...report }: PopReport): v.InferInput<typeof popReport1> => ({
+  ...report,
+  problems: report.problems.map(({ effect, remedy, since, ...problem }) => ({
+    what: writeProblem1(problem),
+    effect,
+    remedy,
+    since,
+  })),
+});
+
+/** The kinds of copies in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
+const FIRST_KINDS = v.picklist(['companions', 'demand', 'announcement', 'burst', 'parts', 'segments']);
+const kindIn = (known: readonly CopyKind[], name: string): CopyKind =>
+  known.find((kind) => kind === name) ?? 'demand';
+const anyKind = v.pipe(
+  text(32),
+  v.transform((name) => kindIn(COPY_KINDS, name)),
+);
+
+const copiedWith = <S extends v.GenericSchema>(kind: S) =>
+  v.nullable(v.object({ at: whole, kind, chance: amount }));
+
+/** One resource at one PoP. */
+const copyReport = v.object({
+  state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
+  /** Progress, or the reason why there is no copy. */
+  detail: text(64),
+  responses: uint(0xffff_ffff),
+  size: whole,
+  /** A recent copy, with the predicted chance of a request that led to it. */
+  copied: copiedWith(anyKind),
+  /** The first request for the copy. */
+  used: v.nullable(v.object({ at: whole, waitMs: amount, missMs: amount })),
+  worth: v.nullable(
+    v.object({ requestsPerHour: amount, savedMs: amount, value: amount, lastEvicted: v.nullable(amount) }),
+  ),
+});
+export type CopyReport = v.InferOutput<typeof copyReport>;
+
+/**
+ * Unlike other messages, these are maps. Operators need them most during an upgrade, and an older PoP ignores fields
+ * that it does not know.
+ */
+export const mapCodec = <T>(
+  name: string,
+  schema: v.GenericSchema<unknown, T>,
+  maxBytes: number,
+  elements = 2_000,
+): Codec<T> => ({
+  maxBytes,
+  encode,
+  decode: (bytes) => decode(bytes, { name, schema, maxBytes, elements }),
+});
+
+const REPORT_TOPIC_1 = gossipTopic<PopReport>({
+  name: 'report',
+  id: 'report/1',
+  flood: false,
+  message: { ...mapCodec('report', popReport1, 64 * 1024), encode: (report) => encode(asReport1(report)) },
+});
+
+export const REPORT_TOPIC = gossipTopic({
+  ...REPORT_TOPIC_1,
+  id: 'report/2',
+  message: mapCodec('report', popReport, 72 * 1024),
+  older: [REPORT_TOPIC_1],
+});
+
+const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });
+
+const withFirstKind = ({ copied, ...report }: CopyReport): CopyReport => ({
+  ...report,
+  copied: copied && { ...copied, kind: kindIn(FIRST_KINDS.options, copied.kind) },
+});
+
+const COPIES_PROTOCOL_1 = streamProtocol<Key16[], CopyReport[]>({
+  name: 'copies',
+  id: '/presage/copies/1',
+  concurrency: 2,
+  request: mapCodec('copies request', rows(key16, ROWS_MAX), 512),
+  reply: {
+    ...mapCodec('copies reply', rows(firstCopyReport, ROWS_MAX), 8 * 1024),
+    encode: (reports) => encode(reports.map(withFirstKind)),
+  },
+});
+
+/** Requests the state of resources at a PoP. The reply has the order of the request. */
+export const COPIES_PROTOCOL = streamProtocol({
+  ...COPIES_PROTOCOL_1,
+  id: '/presage/copies/2',
+  reply: mapCodec('copies reply', rows(copyReport, ROWS_MAX), 8 * 1024),
+  older: [COPIES_PROTOCOL_1],
+});

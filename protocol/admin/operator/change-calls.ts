@@ -1,0 +1,88 @@
+import * as v from 'valibot';
+import { CHARTER_BYTES } from '../../cluster/charter/document.ts';
+import { type Codec, decode, encode, opaque } from '../../core/wire/codec.ts';
+import { bytes, popId, rows, text, uint } from '../../core/wire/schemas.ts';
+import { PREVIEW, TRIAL_MAX_MS, TRIAL_REPORT } from '../canary/reports.ts';
+import { NOTHING, operatorCall, PAYLOAD_BYTES, SURVEYED_POPS } from './calls.ts';
+
+/** The calls of `presage apply`. A draft is a charter without a signature, which no PoP can pass on. */
+
+/** Encodes a value with the names of its fields. These calls are rare, and a later release can add fields. */
+const named = <S extends v.GenericSchema>(name: string, schema: S): Codec<v.InferOutput<S>> => ({
+  maxBytes: PAYLOAD_BYTES,
+  encode,
+  decode: (encoded) => decode(encoded, { name, schema, maxBytes: PAYLOAD_BYTES }),
+});
+
+/** Identifies one run of the command. */
+export const RUN_ID = v.pipe(text(32), v.regex(/^[0-9a-f]{16}$/, '16 hex digits'));
+
+const charter: v.GenericSchema<unknown, Uint8Array> = bytes(CHARTER_BYTES, 1);
+const standing = v.object({
+  version: uint(),
+  hash: text(64),
+  /** The highest version that the PoP knows, even if it is not in effect. */
+  seen: uint(),
+  needsRestart: v.boolean(),
+  drained: rows(popId, SURVEYED_POPS),
+});
+/** Which charter a PoP obeys. */
+export type CharterStanding = v.InferOutput<typeof standing>;
+const STANDING = named('standing', standing);
+
+export const STANDING_CALL = operatorCall({
+  name: 'standing',
+  role: 'charter',
+  request: NOTHING,
+  reply: STANDING,
+});
+
+/** Returns the signed charter in effect, and after it some earlier ones, which have the secrets of removed sites. */
+export const CHARTERS_CALL = operatorCall({
+  name: 'charters',
+  role: 'charter',
+  request: NOTHING,
+  reply: named('charters', rows(charter, 16)),
+});
+
+export const PREVIEW_CALL = operatorCall({
+  name: 'preview',
+  role: 'charter',
+  request: opaque(CHARTER_BYTES),
+  reply: named('preview', PREVIEW),
+});
+
+/** Reserves a PoP for one run, or extends that, and reports on its trial. Fails with `CHANGE_BUSY`. */
+export const HOLD_CALL = operatorCall({
+  name: 'hold',
+  role: 'charter',
+  request: named('hold', RUN_ID),
+  reply: named('trial', v.nullable(TRIAL_REPORT)),
+});
+
+/** Ends a hold, and its trial. */
+export const RELEASE_CALL = operatorCall({
+  name: 'release',
+  role: 'charter',
+  request: named('release', RUN_ID),
+  reply: NOTHING,
+});
+
+/** Starts the trial of a draft. The PoP must obey the charter with the hash `base`. */
+export const TRY_CALL = operatorCall({
+  name: 'try',
+  role: 'charter',
+  request: named(
+    'draft',
+    v.object({ run: RUN_ID, base: text(64), draft: charter, durationMs: uint(TRIAL_MAX_MS) }),
+  ),
+  reply: NOTHING,
+});
+
+/** Delivers a signed charter. The reply acknowledges it if it has its hash. With `run`, the PoP must be held by it. */
+export const COMMIT_CALL = operatorCall({
+  name: 'commit',
+  role: 'charter',
+  request: named('charter', v.object({ run: v.nullable(RUN_ID), charter })),
+  reply: STANDING,
+});

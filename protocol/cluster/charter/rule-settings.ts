@@ -1,0 +1,214 @@
+import * as v from 'valibot';
+import { parseDuration } from '../../core/durations.ts';
+import { HOP_BY_HOP } from '../../core/wire/http-metadata.ts';
+import { followedHost, originAuth, originHost, origins, originTls } from './origin-settings.ts';
+import { rate } from './rate.ts';
+
+/** A setting of rules. Its name is the key in the TOML file. */
+export interface Setting<T = unknown> {
+  /** Turns the written value into the one that the edge reads. A message says what it expects. */
+  readonly schema: v.GenericSchema<unknown, T>;
+  /** Whether the value is a table whose entries can come from different rules. */
+  readonly isTable?: boolean;
+  /** Whether a rule with a request condition may have it. Such a setting must not shape a stored response. */
+  readonly isPerRequest?: boolean;
+  /** Another setting. If a rule other than the site itself decides that one, only this rule can set this one. */
+  readonly belongsTo?: string;
+  /** Returns the part of the value that shapes the origin's response, as plain data, or undefined if none does. */
+  recipe?(value: T): unknown;
+}
+
+/** Maximum number of entries in a list or table of a rule, and length of a text. */
+const ENTRIES_MAX = 256;
+const TEXT_MAX = 2048;
+const DAY_MS = 86_400_000;
+/** Statuses that a lifetime without a table covers. */
+const USUAL_STATUSES = [200, 203, 204, 301, 308];
+export const REDIRECTS: readonly number[] = [301, 302, 303, 307, 308];
+
+/** Headers that frame a message or identify its bytes, or that PoPs exchange with their fronts. */
+const RESERVED = /^(?:content-(?:length|range|encoding)|presage-.*)$/;
+/** Headers with which Presage itself asks for parts and codings, revalidates, or detects loops. */
+const RESERVED_IN_REQUESTS = /^(?:host|via|expect|range|accept-encoding|if-.*)$/;
+
+/** A value that `read` converts, or refuses with an error that says what it expects. */
+export const readBy = <T>(read: (raw: unknown) => T) =>
+  v.pipe(
+    v.unknown(),
+    v.rawTransform(({ dataset, addIssue, NEVER }) => {
+      try {
+        return read(dataset.value);
+      } catch (error) {
+        addIssue({ message: (error as Error).message });
+        return NEVER;
+      }
+    }),
+  );
+
+export const duration = readBy(parseDuration);
+
+/** Text that matches `pattern`. `expected` describes it, such as "a header name". */
+export const textLike = (pattern: RegExp, expected: string) =>
+  v.pipe(
+    v.string(),
+    v.maxLength(TEXT_MAX, `expected at most ${TEXT_MAX} characters`),
+    v.regex(pattern, `expected ${expected}`),
+  );
+
+export const listOf = <S extends v.GenericSchema>(entry: S, max = ENTRIES_MAX) =>
+  v.pipe(v.array(entry), v.maxLength(max, `expected at most ${max} entries`));
+
+const tableOf = <K extends v.GenericSchema<string, string>, S extends v.GenericSchema>(key: K, value: S) =>
+  v.pipe(
+    v.custom<object>((raw) => !Array.isArray(raw), 'expected a table'),
+    v.record(key, value),
+    v.check((table) => Object.keys(table).length <= ENTRIES_MAX, `expected at most ${ENTRIES_MAX} entries`),
+  );
+
+const headerName = v.pipe(textLike(/^[\w!#$%&'+.^`|~-]+$/, 'a header name'), v.toLowerCase());
+
+/** Values by header name. `false` removes a header. */
+const headerChanges = (reserved: RegExp) =>
+  tableOf(
+    v.pipe(
+      headerName,
+      v.check(
+        (name) => !HOP_BY_HOP.has(name) && !RESERVED.test(name) && !reserved.test(name),
+        'Presage manages this header itself, so a rule cannot change it',
+      ),
+    ),
+    v.union(
+      [v.literal(false), textLike(/^[\t\x20-\x7e]*$/, 'one line of ASCII text')],
+      'expected one line of ASCII text in quotes, or false to remove the header',
+    ),
+  );
+
+/** Presage writes these itself for each response, so a rule can only remove them. */
+const responseHeaders = v.pipe(
+  headerChanges(/^date$/),
+  v.check(
+    (changes) => ['age', 'via', 'cache-status'].every((name) => typeof changes[name] !== 'string'),
+    'expected false for Age, Via and Cache-Status, which a rule can only remove',
+  ),
+);
+
+const STATUS = /^(?!206|304)[2-5]\d\d$/;
+
+/** Lifetimes by status, ms. */
+const lifetime = v.lazy((raw) =>
+  typeof raw === 'object'
+    ? tableOf(textLike(STATUS, 'a status from 200 to 599, except 206 and 304'), duration)
+    : v.pipe(
+        duration,
+        v.transform((ms) => Object.fromEntries(USUAL_STATUSES.map((status) => [status, ms]))),
+      ),
+);
+
+const names = listOf(textLike(/^!?[^\s!=;&][^\s=;&]*$/, 'a name, such as "lang" or "filter_*"'));
+
+const key = v.strictObject({
+  query: v.exactOptional(names),
+  cookies: v.exactOptional(names),
+  headers: v.exactOptional(
+    listOf(
+      v.pipe(
+        headerName,
+        v.check((name) => name !== 'cookie', 'name the cookies in `key.cookies` instead'),
+        v.check((name) => name !== 'authorization', 'credentials cannot be part of a key'),
+      ),
+    ),
+  ),
+});
+
+/** An entry of a list of harmless headers: a name, a prefix with `*`, or an exception with `!`. */
+export const HARMLESS_ENTRY = /^!?([a-z\d-]+\*?|\*)$/i;
+const harmlessHeaders = listOf(
+  v.pipe(
+    textLike(HARMLESS_ENTRY, 'a header name, a prefix such as "x-app-*", or an exception such as "!cookie"'),
+    v.toLowerCase(),
+  ),
+);
+
+const respond = v.custom<number | false>(
+  (raw) => raw === false || (typeof raw === 'number' && STATUS.test(String(raw))),
+  'expected a status from 200 to 599 except 206 and 304, or false',
+);
+
+/** The host ends before the first `$`, so that a client cannot choose where it is sent. */
+const location = textLike(
+  /^(?=[!-~]+$)(?:https?:\/\/[^/?#$\\]+(?:$|[/?#])|\/(?![/\\]))/,
+  'a URL or path in ASCII, such as "https://example.net/$1", with $1 to $9 only after the slash that ends the host',
+);
+
+const rewrite = textLike(
+  /^(?=\/|\$[1-9])(?:[\w.~!$&'()*+,;=:@/-]|%[\dA-Fa-f]{2})+$/,
+  'a percent-encoded path without a query, such as "/v2/$1"',
+);
+
+/** `passed` states the address only in requests that pass by the cache. */
+export const clientAddress = v.union([v.boolean(), v.literal('passed')], 'expected true, false or "passed"');
+
+const setting = <T>(
+  schema: v.GenericSchema<unknown, T>,
+  traits: Omit<Setting<T>, 'schema'> = {},
+): Setting<T> => ({
+  schema,
+  ...traits,
+});
+
+/** Returns undefined for an empty list, which shapes nothing. */
+const sorted = (list: readonly string[] = []) => (list.length > 0 ? list.toSorted() : undefined);
+
+/** All settings of rules. Append new ones. Each is also a feature of the charter. */
+export const SETTINGS = {
+  lifetime: setting<Readonly<Record<number, number>>>(lifetime, { isTable: true }),
+  ignore: setting(listOf(v.picklist(['lifetime', 'no-store', 'set-cookie', 'reload'])), {
+    recipe: (ignored) => sorted(ignored.filter((what) => what === 'no-store' || what === 'set-cookie')),
+  }),
+  bypass: setting(v.boolean(), { isPerRequest: true }),
+  key: setting(key, {
+    isTable: true,
+    recipe: ({ cookies, headers }) =>
+      cookies || sorted(headers) ? [cookies?.toSorted(), sorted(headers)] : undefined,
+  }),
+  requestHeaders: setting(headerChanges(RESERVED_IN_REQUESTS), {
+    isTable: true,
+    recipe: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
+  }),
+  responseHeaders: setting(responseHeaders, { isTable: true }),
+  respond: setting(respond, { isPerRequest: true }),
+  location: setting(location, { isPerRequest: true, belongsTo: 'respond' }),
+  rewrite: setting(rewrite),
+  compress: setting(v.boolean()),
+  clientAddress: setting(clientAddress),
+  origin: setting<readonly string[]>(origins, { recipe: sorted }),
+  originHost: setting(originHost, { belongsTo: 'origin', recipe: (host) => host }),
+  originTls: setting(originTls, { belongsTo: 'origin', isTable: true }),
+  originTimeout: setting(
+    v.pipe(duration, v.minValue(1, 'expected more than 0'), v.maxValue(DAY_MS, 'expected at most "1d"')),
+    { belongsTo: 'origin' },
+  ),
+  originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, recipe: ({ kind }) => kind }),
+  follow: setting(listOf(followedHost), { recipe: sorted }),
+  authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
+  harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
+  staleIfError: setting(duration),
+  rate: setting(rate, { isPerRequest: true }),
+  maxLifetime: setting(duration),
+  keepRemoved: setting(duration),
+  stripCookies: setting(v.boolean()),
+};
+
+export type SettingName = keyof typeof SETTINGS;
+
+export const SETTING_NAMES = Object.keys(SETTINGS) as SettingName[];
+
+/** The values that the edge reads. A setting that no rule has is absent. */
+export type Settings = {
+  readonly [K in SettingName]?: (typeof SETTINGS)[K] extends Setting<infer T> ? T : never;
+};
+
+/** The settings as optional entries of a table's schema. */
+export const SETTING_ENTRIES = Object.fromEntries(
+  SETTING_NAMES.map((name) => [name, v.exactOptional(SETTINGS[name].schema as v.GenericSchema)]),
+) as { [K in SettingName]: v.ExactOptionalSchema<(typeof SETTINGS)[K]['schema'], undefined> };

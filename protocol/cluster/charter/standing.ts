@@ -1,0 +1,77 @@
+import * as v from 'valibot';
+import { streamProtocol } from '../../core/ports/streams.ts';
+import { messageCodec, opaque } from '../../core/wire/codec.ts';
+import { bytes, sha256, uint } from '../../core/wire/schemas.ts';
+import { genesisBytes, genesisSchema } from '../membership/genesis.ts';
+import { type Generation, MEMBERS_BYTES } from '../membership/members.ts';
+import { CHARTER_BYTES } from './document.ts';
+import type { CharterTerms } from './terms.ts';
+
+/** Which of the operator's documents a PoP obeys. */
+export interface Standing {
+  /** The charter in effect. */
+  readonly charter: Pick<CharterTerms, 'version' | 'hash'>;
+  /** The highest version of the charter that the PoP need not be sent, because it has it or cannot read it. */
+  readonly charterSeen: number;
+  /** The list of members in effect. */
+  readonly generation: Generation;
+}
+
+/** Signed documents for a peer that lacks them. The receiver must verify them. */
+export interface Enclosures {
+  readonly charter?: Uint8Array | undefined;
+  readonly members?: Uint8Array | undefined;
+}
+
+export interface StandingMessage {
+  readonly standing: Standing;
+  readonly enclosed: Enclosures;
+}
+
+export const isEmpty = (enclosed: Enclosures): boolean => Object.values(enclosed).every((one) => !one);
+
+/** `[version, hash, seen, [generation, at, id], charter | nil, members | nil]` */
+const codec = messageCodec(
+  'standing',
+  v.strictTuple([
+    uint(),
+    sha256,
+    uint(),
+    v.strictTuple([uint(), uint(), genesisSchema]),
+    v.nullable(bytes(CHARTER_BYTES, 1)),
+    v.nullable(bytes(MEMBERS_BYTES, 1)),
+  ]),
+  ({ standing: { charter, charterSeen, generation }, enclosed }: StandingMessage) => [
+    charter.version,
+    Buffer.from(charter.hash, 'hex'),
+    charterSeen,
+    [generation.number, generation.at, genesisBytes(generation.id)],
+    enclosed.charter ?? null,
+    enclosed.members ?? null,
+  ],
+  ([version, hash, charterSeen, [number, at, id], charter, members]): StandingMessage => ({
+    standing: { charter: { version, hash }, charterSeen, generation: { number, at, id } },
+    enclosed: { charter: charter ?? undefined, members: members ?? undefined },
+  }),
+);
+
+/**
+ * Two PoPs compare their documents, and give each other the newer ones. The reply has the standing after the documents
+ * of the request were applied, so it acknowledges them.
+ */
+export const STANDING_PROTOCOL = streamProtocol({
+  name: 'standing',
+  id: '/presage/standing/1',
+  concurrency: 4,
+  request: codec,
+  reply: codec,
+});
+
+/** Gives the list of members to a PoP that it retires. That is the only call between the two. */
+export const FAREWELL_PROTOCOL = streamProtocol({
+  name: 'farewell',
+  id: '/presage/farewell/1',
+  concurrency: 1,
+  request: opaque(MEMBERS_BYTES),
+  reply: opaque(0),
+});

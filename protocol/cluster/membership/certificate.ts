@@ -1,0 +1,137 @@
+import type { KeyObject } from 'node:crypto';
+import * as v from 'valibot';
+import { PresageError } from '../../core/errors.ts';
+import type { PopId, RegionId } from '../../core/ids.ts';
+import { popId, regionId, rows, text, uint } from '../../core/wire/schemas.ts';
+import { openDocument, signDocument } from './envelope.ts';
+import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
+
+/** Admits one PoP to one cluster. Signed by the operator, verified by every peer. */
+export interface Certificate {
+  readonly genesis: Genesis;
+  readonly pop: PopId;
+  /** Name of the PoP, for operators and the charter. Unique in the cluster: `a-z 0-9 - .`, at most 63 characters. */
+  readonly name: string;
+  readonly region: RegionId;
+  /** Service addresses, to which DNS sends clients. */
+  readonly addressesV4: readonly string[];
+  readonly addressesV6: readonly string[];
+  /** Ports of the services at these addresses; 0 if a service does not run. */
+  readonly ports: { readonly http: number; readonly https: number; readonly dns: number };
+  /** Upper limits on the capacity that the PoP can report, MiB and KiB/s; 0 means no limit. */
+  readonly storageCeilingMiB: number;
+  readonly fillCeilingKiBps: number;
+  /** Validity, Unix ms, `notBefore` inclusive and `expiry` exclusive. */
+  readonly notBefore: number;
+  readonly expiry: number;
+}
+
+/** Maximum difference between the clocks of the operator's machine and of the PoPs, ms. */
+export const CLOCK_TOLERANCE_MS = 5 * 60_000;
+/** Maximum size of a certificate. */
+export const CERTIFICATE_BYTES = 2048;
+const ADDRESSES = 8;
+const DAY_MS = 86_400_000;
+
+const port = uint(65_535);
+const NAME = /^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$/;
+export const popName = v.pipe(text(63, 1), v.regex(NAME, 'name of a PoP'));
+const KIND = {
+  domain: 'presage/certificate/1',
+  maxBytes: CERTIFICATE_BYTES,
+  code: 'ADMIT_CERTIFICATE',
+  depth: 2,
+  elements: 48,
+  schema: v.strictTuple([
+    v.literal(1),
+    genesisSchema,
+    popId,
+    popName,
+    regionId,
+    rows(v.pipe(v.string(), v.ipv4()), ADDRESSES),
+    rows(v.pipe(v.string(), v.ipv6()), ADDRESSES),
+    v.strictTuple([port, port, port]),
+    uint(),
+    uint(),
+    uint(),
+    uint(),
+  ]),
+} as const;
+
+/** Signs a certificate with the operator's private key. Throws `ADMIT_CERTIFICATE` for invalid fields. */
+export function issueCertificate(certificate: Certificate, operator: KeyObject): Uint8Array {
+  const { ports } = certificate;
+  const fields = [
+    1,
+    genesisBytes(certificate.genesis),
+    certificate.pop,
+    certificate.name,
+    certificate.region,
+    certificate.addressesV4,
+    certificate.addressesV6,
+    [ports.http, ports.https, ports.dns],
+    certificate.storageCeilingMiB,
+    certificate.fillCeilingKiBps,
+    certificate.notBefore,
+    certificate.expiry,
+  ];
+  return signDocument(KIND, fields, operator);
+}
+
+/**
+ * Verifies a certificate of this cluster at `now`, Unix ms. `operatorKey` has 32 raw bytes. Throws `ADMIT_CERTIFICATE`
+ * or `ADMIT_EXPIRED`. The caller must also check that the peer has the certificate's key and that it is not revoked.
+ */
+export function verifyCertificate(
+  bytes: Uint8Array,
+  operatorKey: Uint8Array,
+  genesis: Genesis,
+  now: number,
+): Certificate {
+  const certificate = inspectCertificate(bytes, operatorKey, genesis);
+  if (now + CLOCK_TOLERANCE_MS < certificate.notBefore) {
+    throw new PresageError('ADMIT_CERTIFICATE', 'the certificate is not valid yet');
+  }
+  if (now >= certificate.expiry) throw new PresageError('ADMIT_EXPIRED');
+  return certificate;
+}
+
+/** Verifies the signature of a certificate but not its dates, for example to display or revoke it. */
+export function inspectCertificate(
+  bytes: Uint8Array,
+  operatorKey: Uint8Array,
+  genesis: Genesis,
+): Certificate {
+  const [, own, pop, name, region, addressesV4, addressesV6, ports, storage, fill, notBefore, expiry] =
+    openDocument(KIND, bytes, operatorKey);
+  if (own !== genesis) {
+    throw new PresageError('ADMIT_CERTIFICATE', 'the certificate belongs to another cluster');
+  }
+  return {
+    genesis,
+    pop,
+    name,
+    region,
+    addressesV4,
+    addressesV6,
+    notBefore,
+    expiry,
+    ports: { http: ports[0], https: ports[1], dns: ports[2] },
+    storageCeilingMiB: storage,
+    fillCeilingKiBps: fill,
+  };
+}
+
+type Validity = Pick<Certificate, 'notBefore' | 'expiry'>;
+
+/** Whether a certificate was issued after another one of the same PoP. */
+export const renews = (later: Validity, earlier: Validity): boolean =>
+  later.notBefore === earlier.notBefore ? later.expiry > earlier.expiry : later.notBefore > earlier.notBefore;
+
+/** Returns the time before its expiry at which a certificate is due for renewal: 90 days, or a third of its life, ms. */
+export const renewalLeadMs = ({ notBefore, expiry }: Validity): number =>
+  Math.min(90 * DAY_MS, (expiry - notBefore) / 3);
+
+/** Returns the time before its expiry from which a certificate is a problem: 2 to 30 days, ms. */
+export const warningLeadMs = (validity: Validity): number =>
+  Math.max(2 * DAY_MS, renewalLeadMs(validity) / 3);

@@ -1,0 +1,103 @@
+import type { KeyObject } from 'node:crypto';
+import * as v from 'valibot';
+import { PresageError } from '../../core/errors.ts';
+import { encode } from '../../core/wire/codec.ts';
+import { bytes, rows, text, uint } from '../../core/wire/schemas.ts';
+import { CERTIFICATE_BYTES, type Certificate, inspectCertificate, verifyCertificate } from './certificate.ts';
+import { openEnvelope, readBody, signEnvelope } from './envelope.ts';
+import type { Genesis } from './genesis.ts';
+import { publicKeyOf, verifyBody } from './pop-key.ts';
+
+/**
+ * The signed peer record of a PoP (as in libp2p): its certificate and the addresses on which it listens. PoPs forward
+ * these records. The one with the highest sequence number is valid.
+ */
+export interface PeerRecord {
+  readonly certificate: Certificate;
+  readonly certificateBytes: Uint8Array;
+  /** Time of the signature, Unix ms. */
+  readonly sequence: number;
+  /** libp2p multiaddrs without the `/p2p/…` part. */
+  readonly addresses: readonly string[];
+  readonly transfer: TransferRecord;
+  /** Version of Presage that the PoP runs. */
+  readonly version: string;
+}
+
+/** How peers fetch blobs from the PoP over HTTPS. */
+export interface TransferRecord {
+  /** SHA-256 of its TLS certificate, as client and as server, 64 lower-case hex digits. */
+  readonly fingerprint: string;
+  /** Multiaddrs of its transfer port. */
+  readonly addresses: readonly string[];
+}
+
+const MAX_ADDRESSES = 8;
+const ADDRESS_CHARACTERS = 128;
+export const PEER_RECORD_BYTES = CERTIFICATE_BYTES + 2 * MAX_ADDRESSES * (ADDRESS_CHARACTERS + 2) + 256;
+/** Host and TCP port, without relays or paths. */
+const ADDRESS = /^\/(ip4|ip6|dns|dns4|dns6)\/[0-9A-Za-z.:-]{1,100}\/tcp\/[0-9]{1,5}$/;
+
+const address = v.pipe(text(ADDRESS_CHARACTERS), v.regex(ADDRESS, 'address of a PoP'));
+const KIND = {
+  domain: 'presage/card/3',
+  maxBytes: PEER_RECORD_BYTES,
+  code: 'ADMIT_CERTIFICATE',
+  depth: 2,
+  elements: 32,
+  schema: v.strictTuple([
+    v.literal(3),
+    bytes(CERTIFICATE_BYTES),
+    uint(),
+    rows(address, MAX_ADDRESSES),
+    bytes(32, 32),
+    rows(address, MAX_ADDRESSES),
+    v.pipe(text(48), v.regex(/^\d+\.\d+\.\d+[\w.+-]*$/, 'version')),
+  ]),
+} as const;
+
+/** Whether a peer record can contain an address. */
+export const isPeerAddress = (text: string): boolean =>
+  text.length <= ADDRESS_CHARACTERS && ADDRESS.test(text);
+
+export function signPeerRecord(
+  certificate: Uint8Array,
+  sequence: number,
+  { addresses, transfer, version }: Pick<PeerRecord, 'addresses' | 'transfer' | 'version'>,
+  key: KeyObject,
+): Uint8Array {
+  const fields = [
+    3,
+    certificate,
+    sequence,
+    addresses.slice(0, MAX_ADDRESSES),
+    Buffer.from(transfer.fingerprint, 'hex'),
+    transfer.addresses.slice(0, MAX_ADDRESSES),
+    version,
+  ];
+  return signEnvelope(KIND, encode(fields), key);
+}
+
+/** Throws `ADMIT_CERTIFICATE` or `ADMIT_EXPIRED`. Without `now`, the dates of the certificate are ignored. */
+export function verifyPeerRecord(
+  signed: Uint8Array,
+  operatorKey: Uint8Array,
+  genesis: Genesis,
+  now?: number,
+): PeerRecord {
+  const { body, signature } = openEnvelope(KIND, signed);
+  const [, certificateBytes, sequence, addresses, fingerprint, served, version] = readBody(KIND, body);
+  const certificate =
+    now === undefined
+      ? inspectCertificate(certificateBytes, operatorKey, genesis)
+      : verifyCertificate(certificateBytes, operatorKey, genesis, now);
+  if (!verifyBody(KIND.domain, body, signature, publicKeyOf(certificate.pop))) {
+    throw new PresageError('ADMIT_CERTIFICATE', 'peer record: not signed by its PoP');
+  }
+  const transfer = { fingerprint: Buffer.from(fingerprint).toString('hex'), addresses: served };
+  return { certificate, certificateBytes, sequence, addresses, transfer, version };
+}
+
+/** Returns the signed certificate in a peer record, without verifying either. Throws `ADMIT_CERTIFICATE`. */
+export const certificateIn = (signed: Uint8Array): Uint8Array =>
+  readBody(KIND, openEnvelope(KIND, signed).body)[1];

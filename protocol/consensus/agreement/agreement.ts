@@ -1,0 +1,255 @@
+import { PresageError } from '../../core/errors.ts';
+import type { PopId } from '../../core/ids.ts';
+import type { Verdict } from '../../core/ports/gossip.ts';
+import { RateLimiter } from './limits.ts';
+import {
+  type AgreementGossip,
+  type AgreementMessage,
+  type DecisionMessage,
+  decodeAgreement,
+  encodeAgreement,
+  isGossip,
+} from './messages.ts';
+import { HeightSequence } from './sequence.ts';
+import type { AgreementEffect, AgreementInput, AgreementOptions } from './steps.ts';
+
+const NEVER = Number.POSITIVE_INFINITY;
+/** Members to which a PoP outside the roster sends its join request at a time. */
+const JOIN_REQUESTS = 4;
+
+/**
+ * Leaderless agreement on what all PoPs propose: a batched asynchronous common subset at each height. `HeightSequence`
+ * and `ActiveHeight` have its rules R1 to R12; this class connects them to peers, disk and timers. Votes are
+ * cumulative, so a PoP that lost messages or restarted only needs the newest copy. `Journal` sends nothing before the
+ * state that it depends on is on disk.
+ */
+export class Agreement {
+  readonly #options: AgreementOptions;
+  readonly #decode: (bytes: Uint8Array) => AgreementMessage;
+  readonly #heights: HeightSequence;
+  readonly #limiter = new RateLimiter();
+  #effects: AgreementEffect[] = [];
+  #timer = NEVER;
+  /** This PoP hurries to leave, and is still a member. */
+  #isHandingOver = false;
+
+  constructor(options: AgreementOptions) {
+    this.#options = options;
+    this.#decode = options.decode ?? decodeAgreement;
+    this.#heights = new HeightSequence(options, (effect) => this.#effects.push(effect));
+  }
+
+  /** The last height decided, 0 before the first. */
+  get height(): number {
+    return this.#heights.chain.height;
+  }
+
+  get roster(): readonly PopId[] {
+    return this.#heights.chain.roster;
+  }
+
+  get degraded(): boolean {
+    return this.#heights.degraded;
+  }
+
+  get diverged(): boolean {
+    return this.#heights.diverged;
+  }
+
+  /** Whether this PoP votes at the active height. */
+  get voting(): boolean {
+    return this.#heights.voting;
+  }
+
+  /** The highest round of a binary agreement at the active height, from 0. */
+  get round(): number {
+    return this.#heights.round;
+  }
+
+  /** `now` is real, monotonic time in ms. */
+  step(input: AgreementInput, now: number): AgreementEffect[] {
+    const heights = this.#heights;
+    switch (input.type) {
+      case 'start':
+        heights.start(now);
+        for (const peer of this.#peers()) this.#requestDecisions(peer);
+        break;
+      case 'gossip':
+        this.#receiveGossip(input.from, input.bytes, now);
+        break;
+      case 'direct':
+        this.#receiveDirect(input.from, input.bytes, now);
+        break;
+      case 'persisted':
+        heights.journal.persisted(input.token);
+        break;
+      case 'not-persisted':
+        heights.journal.notPersisted(input.token, now);
+        heights.fault(input.code, undefined);
+        break;
+      case 'peer':
+        // A sole member decides alone. If its disk is outdated, only a PoP outside its roster can show that.
+        if (heights.isMember(input.peer) || this.roster.length === 1) this.#requestDecisions(input.peer);
+        break;
+      case 'operation':
+        if (!heights.operations.add(input.operation, input.purpose)) heights.fault('MAILBOX_FULL', undefined);
+        break;
+      case 'propose':
+        heights.inputReady(now);
+        break;
+      case 'hurry':
+        heights.hurry(now);
+        break;
+      case 'leaving':
+        this.#leave(input.operation, input.isUrgent === true, now);
+        break;
+      case 'joining':
+        heights.joinRequests.operation = input.operation;
+        break;
+      case 'tick':
+        this.#timer = NEVER;
+        break;
+    }
+    return this.#finish(now);
+  }
+
+  /** Handles a gossip message and returns the verdict on it. */
+  receive(from: PopId, bytes: Uint8Array, now: number): { verdict: Verdict; effects: AgreementEffect[] } {
+    const verdict = this.#receiveGossip(from, bytes, now);
+    return { verdict, effects: this.#finish(now) };
+  }
+
+  #finish(now: number): AgreementEffect[] {
+    this.#heights.journal.tick(now);
+    const peer = this.#heights.catchUp.nextPeer(now);
+    if (peer) this.#requestDecisions(peer);
+    this.#requestJoin(now);
+    this.#heights.checkDegraded(now);
+    this.#heights.run(now);
+    this.#handOver();
+    this.#setTimer();
+    const effects = this.#effects;
+    this.#effects = [];
+    return effects;
+  }
+
+  #peers(): PopId[] {
+    return this.roster.filter((pop) => pop !== this.#options.self);
+  }
+
+  #requestDecisions(peer: PopId): void {
+    this.#heights.send(peer, { kind: 'sync', height: this.#heights.chain.nextMissing });
+  }
+
+  #requestJoin(now: number): void {
+    const { joinRequests } = this.#heights;
+    if (now < joinRequests.at || this.diverged) return;
+    const { operation } = joinRequests;
+    const isMember = this.#heights.isMember(this.#options.self);
+    for (const member of joinRequests.due(now, this.#peers(), JOIN_REQUESTS)) {
+      if (operation && !isMember) this.#heights.send(member, { kind: 'join', operation });
+      this.#requestDecisions(member);
+    }
+  }
+
+  /** Sends the leave request without waiting for the disk, which may be slow or broken. */
+  #leave(operation: Uint8Array, isUrgent: boolean, now: number): void {
+    // The last member cannot leave, because only members can admit new PoPs.
+    if (this.roster.length < 2) return;
+    this.#heights.joinRequests.operation = undefined;
+    this.#heights.operations.add(operation, 'leave');
+    const bytes = encodeAgreement({ kind: 'join', operation });
+    for (const to of this.#peers()) this.#effects.push({ type: 'send', to, bytes });
+    this.#isHandingOver = isUrgent;
+    if (isUrgent) this.#heights.hurry(now);
+  }
+
+  /** Sends the decision by which this PoP has left. Its last gossip may be lost, and it will not repeat it. */
+  #handOver(): void {
+    if (!this.#isHandingOver || this.#heights.isMember(this.#options.self)) return;
+    this.#isHandingOver = false;
+    for (const peer of this.#peers()) this.#sendDecision(peer, this.height);
+  }
+
+  #receiveGossip(from: PopId, bytes: Uint8Array, now: number): Verdict {
+    if (from === this.#options.self) return { verdict: 'ignore', code: 'WIRE_ORIGIN' };
+    let message: AgreementGossip;
+    try {
+      const decoded = this.#decode(bytes);
+      if (!isGossip(decoded)) throw new PresageError('WIRE_SCHEMA', 'agreement: direct message over gossip');
+      message = decoded;
+    } catch (error) {
+      return this.#heights.reject(error, from);
+    }
+    if (message.height >= this.#heights.height) return this.#heights.receive(from, message, now);
+    if (this.#heights.catchUp.needsDecision(from, message.height, now))
+      this.#sendDecision(from, message.height);
+    return { verdict: 'accept' };
+  }
+
+  #receiveDirect(from: PopId, bytes: Uint8Array, now: number): void {
+    const heights = this.#heights;
+    try {
+      const message = this.#decode(bytes);
+      if (isGossip(message)) {
+        throw new PresageError('WIRE_SCHEMA', 'agreement: gossip message sent directly');
+      }
+      if (!this.#limiter.take(from, message.kind, now)) throw new PresageError('PEER_BUSY');
+      switch (message.kind) {
+        case 'sync':
+          this.#sendDecision(from, message.height);
+          return;
+        case 'body-request': {
+          const body = heights.bodies.get(message.id);
+          if (body) heights.send(from, { kind: 'body', id: message.id, bytes: body });
+          return;
+        }
+        case 'body':
+          heights.receiveBody(message.id, message.bytes);
+          return;
+        case 'decision':
+          this.#receiveDecision(from, message, now);
+          return;
+        case 'join': {
+          const isMember = heights.isMember(from);
+          heights.operations.receive(from, message.operation, isMember, heights.height, now);
+        }
+      }
+    } catch (error) {
+      heights.reject(error, from);
+    }
+  }
+
+  /** Sends the decisions since `height`, or the proof that the active height is almost decided. */
+  #sendDecision(to: PopId, height: number): void {
+    const heights = this.#heights;
+    const held = [height, heights.heldSeq(to, height)] as const;
+    const past = heights.chain.answer(height);
+    const almost = past ? undefined : heights.almostDecided(height);
+    const decision = past ?? {
+      headers: [],
+      snapshot: almost?.state ?? new Uint8Array(0),
+      tip: almost?.tip,
+    };
+    heights.send(to, { kind: 'decision', ...decision, held });
+  }
+
+  #receiveDecision(from: PopId, message: DecisionMessage, now: number): void {
+    const { chain } = this.#heights;
+    this.#heights.checkHeldVotes(from, message.held, now);
+    if (this.diverged) return;
+    const before = chain.nextMissing;
+    const verified = chain.verify(message);
+    if (verified) this.#heights.receiveDecision(verified, now);
+    // A long history arrives in parts: request the next one from the same peer.
+    else if (chain.nextMissing > before) this.#requestDecisions(from);
+  }
+
+  #setTimer(): void {
+    const { catchUp, joinRequests, nextAt } = this.#heights;
+    const at = Math.min(catchUp.askAt, this.diverged ? NEVER : joinRequests.at, nextAt);
+    if (at === this.#timer || at === NEVER) return;
+    this.#timer = at;
+    this.#effects.push({ type: 'timer', at });
+  }
+}

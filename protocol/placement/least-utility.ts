@@ -1,0 +1,92 @@
+import type { Random } from '../core/ports/random.ts';
+
+/** Number of items compared per eviction. A larger sample gains almost nothing. */
+const SAMPLE = 64;
+/** Newcomers that are compared with the result of one sample, if they are worth less. */
+const REFUSALS_PER_SAMPLE = 8;
+
+/**
+ * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would
+ * cost more than it gains.
+ */
+export function leastWorth<Item>(
+  items: readonly Item[],
+  random: Random,
+  worthOf: (item: Item) => number,
+  sample = SAMPLE,
+): Item | undefined {
+  let least: Item | undefined;
+  let worth = Number.POSITIVE_INFINITY;
+  for (let n = Math.min(sample, items.length); n > 0; n -= 1) {
+    const item = items[Math.floor(random.float() * items.length)];
+    const its = item === undefined ? worth : worthOf(item);
+    if (its < worth || least === undefined) [least, worth] = [item, its];
+  }
+  return least;
+}
+
+/** A map from which the value with the least worth can be drawn. */
+export class EvictableMap<Key, Value> {
+  readonly #slots = new Map<Key, Slot<Value>>();
+  /** In no particular order, for random samples. */
+  readonly #list: Slot<Value>[] = [];
+  /** The least worth in the last sample that has refused a newcomer, and how many more it may refuse. */
+  #bar = { worth: 0, refusals: 0 };
+
+  get size(): number {
+    return this.#list.length;
+  }
+
+  get(key: Key): Value | undefined {
+    return this.#slots.get(key)?.value;
+  }
+
+  values(): Value[] {
+    return this.#list.map(({ value }) => value);
+  }
+
+  set(key: Key, value: Value): void {
+    this.delete(key);
+    const slot = { value, index: this.#list.length };
+    this.#slots.set(key, slot);
+    this.#list.push(slot);
+  }
+
+  /** Returns the deleted value. */
+  delete(key: Key): Value | undefined {
+    const slot = this.#slots.get(key);
+    if (!slot) return undefined;
+    this.#slots.delete(key);
+    const last = this.#list.pop();
+    if (last && last !== slot) {
+      last.index = slot.index;
+      this.#list[slot.index] = last;
+    }
+    return slot.value;
+  }
+
+  leastWorth(random: Random, worthOf: (value: Value) => number, sample?: number): Value | undefined {
+    return leastWorth(this.#list, random, ({ value }) => worthOf(value), sample)?.value;
+  }
+
+  /** Returns the value that must make room for a newcomer of this worth, unless it is worth more. */
+  displacedBy(
+    worth: number,
+    random: Random,
+    worthOf: (value: Value) => number,
+    sample: number,
+  ): Value | undefined {
+    if (worth < this.#bar.worth && this.#bar.refusals-- > 0) return undefined;
+    const least = this.leastWorth(random, worthOf, sample);
+    if (least === undefined || worth === Number.POSITIVE_INFINITY) return least;
+    const its = worthOf(least);
+    if (its <= worth) return least;
+    this.#bar = { worth: its, refusals: REFUSALS_PER_SAMPLE };
+    return undefined;
+  }
+}
+
+interface Slot<Value> {
+  readonly value: Value;
+  index: number;
+}

@@ -1,0 +1,699 @@
+import { BoundedMap } from '../core/bounded-map.ts';
+import type { Key16, PopId, ResourceKey, SiteId } from '../core/ids.ts';
+import { hash32 } from '../core/math/rendezvous.ts';
+import { type EntrySummary, SPARE, tagOf } from '../core/ports/entries.ts';
+import type { Replica } from '../core/replica.ts';
+import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../core/slices.ts';
+import { isFamily } from '../demand/publication.ts';
+import type { Summary } from '../demand/summary.ts';
+import type { Observation } from '../demand/window.ts';
+import { isShadowKey } from '../sites/shadow-rules.ts';
+import { ClusterDemand } from './cluster-demand.ts';
+import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
+import { accountOf, Families, type NewFile, type Scope } from './families.ts';
+import { FetchTimes } from './fetch-times.ts';
+import { LastRequests } from './last-requests.ts';
+import type { Location } from './location.ts';
+import type { FileUse } from './location-messages.ts';
+import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
+import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
+import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
+import { ResourceNumbers } from './resource-numbers.ts';
+import { SecondCopies } from './second-copies.ts';
+import { SizeGuesses } from './size-guesses.ts';
+import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './utility.ts';
+import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './utility-snapshot.ts';
+
+/** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
+const MILLI = 1000;
+
+/** A copy that this PoP should make. */
+export interface CopyRequest {
+  readonly key16: Key16;
+  readonly kind: CopyKind;
+  readonly size: number;
+  /** Expected uses per MiB, in thousandths. The greatest value is copied first. */
+  readonly value: number;
+  /** Set if content named the resource. */
+  readonly part?: Part;
+  /** Set if an index listed the resource. */
+  readonly file?: NewFile;
+}
+
+/** A resource that a page or a stream refers to. */
+export interface Part {
+  readonly kind: PartKind;
+  readonly key: ResourceKey;
+  readonly key16: Key16;
+  readonly site: SiteId;
+  /** Whether the copy must bypass the home PoP, because its URL may be personal. */
+  readonly isLocal: boolean;
+  /** The request headers by which the client that will request the part selects a variant. */
+  readonly fields: Replica['headers'];
+  /** The other headers of that client which the request repeats. */
+  readonly clientHeaders?: Replica['clientHeaders'];
+}
+
+/** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
+export interface WorthExplanation {
+  readonly requestsPerHour: number;
+  readonly savedMs: number;
+  readonly bytes: number;
+  /** Latency that a stored byte saves, ms per second. */
+  readonly worth: number;
+  readonly lastEvicted: number | undefined;
+  /** Expected time of a miss from the origin and from the nearest PoP that stores the resource, and which one wins. */
+  readonly miss: {
+    readonly originMs: number;
+    readonly peerMs: number | undefined;
+    readonly source: Source['kind'];
+  };
+  /** Undefined if the replica was stored for a client's request. */
+  readonly copy: CopyExplanation | undefined;
+}
+
+/** Demand for a resource that is expected at this PoP. */
+export interface Forecast {
+  readonly key16: Key16;
+  readonly site: SiteId;
+  readonly size: number;
+  /** Requests per second. */
+  readonly rate: number;
+}
+
+/** Demand that `reporter` announced or that it expects from a burst. */
+export interface ReportedDemand {
+  readonly key16: Key16;
+  /** 0 if unknown. */
+  readonly size: number;
+  readonly reporter: PopId;
+  /** Requests that are expected at this PoP. */
+  readonly requests: number;
+}
+
+/** A file that lies ahead of a client on a trail of `reporter`, with the measured chance of its request. */
+export interface TrailFile extends Omit<ReportedDemand, 'requests'> {
+  readonly site: SiteId;
+  readonly chance: number;
+}
+
+/** Requests for one resource in a batch. */
+interface Requests {
+  readonly site: SiteId;
+  size: number;
+  count: number;
+  readonly clients: Set<number>;
+  /** Of the first request; see `Observation.askedOrigin`. */
+  readonly askedOrigin: boolean;
+}
+
+/** The view of the store that `ReplicaWorth` needs. */
+export interface StoredReplicas {
+  readonly budgetBytes: number;
+  has(key16: Key16): boolean;
+  /** Whether the head of a file is stored, but not all slices of its first `bytes`. */
+  lacksSlices?(key16: Key16, bytes: number): boolean;
+  random(): EntrySummary | undefined;
+}
+
+/**
+ * Worth of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so this
+ * value ranks untracked ones below nearly all of them.
+ */
+const UNTRACKED_WORTH = 1e-6;
+/** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
+const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
+
+/** Time for which a slice that was read ahead counts as needed, ms, and the maximum number of such slices. */
+const UNREAD_MS = 10_000;
+const UNREAD_MAX = 4_096;
+
+/** Tells which other PoPs store a resource. */
+interface PeerHoldings {
+  holders(key16: Key16): readonly { readonly pop: PopId }[];
+}
+
+/** What the charter says about copies of each site. */
+export interface SitePolicy {
+  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
+  isTarget(site: SiteId): boolean;
+  /** See `Site.prefetch`, which also covers companions. */
+  prefetches(site: SiteId): boolean;
+  /** See `Site.originPrice`. */
+  originPriceOf(site: SiteId): number;
+  /** The PoPs with which this one divides the files. */
+  readonly location?: Location;
+}
+
+/** The expected time and size of a miss. The edge and the puller measure them, and choose their sources by them. */
+export interface Estimates {
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
+}
+
+export const newEstimates = (): Estimates => ({
+  fetchTimes: new FetchTimes(),
+  sizeGuesses: new SizeGuesses(),
+});
+
+const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
+
+/** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
+export class ReplicaWorth {
+  readonly fetchTimes: FetchTimes;
+  readonly sizeGuesses: SizeGuesses;
+  readonly warming: ReplicaWarming;
+  /** Whether an earlier run has left its counts. */
+  isRestored = false;
+  readonly families = new Families();
+  /** Called for each replica that has been stored or revalidated. */
+  onStored: (replica: Replica) => void = () => undefined;
+  readonly #policy: SitePolicy;
+  readonly #self: PopId;
+  readonly #stored: StoredReplicas;
+  readonly #peers: PeerHoldings;
+  readonly #numbers: ResourceNumbers<Key16>;
+  readonly #sizes: Float64Array;
+  /** Resources by the tags of their entries. */
+  readonly #byTag = new Map<number, number>();
+  /** Time at which each replica was stored; 0 if unknown. */
+  readonly #storedAt: Float64Array;
+  readonly #sites: (SiteId | undefined)[] = [];
+  readonly #cluster: ClusterDemand;
+  /** Requests at all PoPs. */
+  readonly #lastRequests: LastRequests;
+  readonly #worth: Worth;
+  readonly #sums = new Map<PopId, RateSums>();
+  /** Worth of the last evicted replica; undefined before the first eviction. */
+  #lastEvicted: number | undefined;
+  /** Copies that were ordered and have not arrived. */
+  readonly #ordered = new Set<Key16>();
+  /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
+  readonly #uncounted = new Set<Key16>();
+  readonly #secondCopies = new SecondCopies();
+  /** Slices that a client of a location has not read yet, with the time when they were stored. */
+  readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
+
+  constructor(
+    self: PopId,
+    stored: StoredReplicas,
+    peers: PeerHoldings,
+    resources: number,
+    policy = UNRESTRICTED,
+    estimates = newEstimates(),
+  ) {
+    this.fetchTimes = estimates.fetchTimes;
+    this.sizeGuesses = estimates.sizeGuesses;
+    this.#policy = policy;
+    this.#self = self;
+    this.#stored = stored;
+    this.#peers = peers;
+    this.#sizes = new Float64Array(resources);
+    this.#storedAt = new Float64Array(resources);
+    this.#cluster = new ClusterDemand(resources);
+    this.#lastRequests = new LastRequests(resources);
+    this.#numbers = new ResourceNumbers(resources, (resource, key16) => {
+      if (this.#byTag.get(tagOf(key16)) === resource) this.#byTag.delete(tagOf(key16));
+      this.#cluster.forget(resource);
+      this.#lastRequests.clear(resource);
+      this.#worth.forget(resource);
+      this.#sizes[resource] = 0;
+      this.#storedAt[resource] = 0;
+      this.#sites[resource] = undefined;
+    });
+    this.#worth = new Worth({
+      pop: hash32(self),
+      capacity: resources,
+      cluster: this.#cluster,
+      surroundings: {
+        isStored: (resource) => this.#isStored(resource),
+        isPartial: (resource) => {
+          const key16 = this.#numbers.keyOf(resource);
+          return key16 !== undefined && this.isPartial(key16);
+        },
+        sizeOf: (resource) => this.#sizes[resource] ?? 0,
+        nearestPeer: (resource) => this.#nearestPeer(resource),
+        isKeptElsewhere: (resource) => this.#hasOtherKeeper(resource),
+        nearestOutside: (resource) =>
+          this.#nearestPeer(resource, policy.location?.siblingsFor(this.#sites[resource])),
+        originOf: (resource) => this.#originOf(this.#sites[resource]),
+        siteOf: (resource) => hash32(this.#sites[resource] ?? ''),
+        storage: stored.budgetBytes,
+        randomStored: () => this.#randomStored(),
+      },
+    });
+    const use = (key16: Key16, size: number) => this.#use(key16, size);
+    this.warming = new ReplicaWarming({ ...this.#state, sites: this.#sites, use });
+  }
+
+  /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
+  get rateSums(): readonly number[] {
+    const { actual, predicted } = this.#worth.weights.sums;
+    return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
+  }
+
+  /** Outcome of the copies, by kind. */
+  get copies(): readonly (CopyOutcome & CopyCounts & { readonly kind: CopyKind })[] {
+    const { copies } = this.#worth;
+    return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+  }
+
+  /** See `RateWeights.ofForecast`. */
+  get forecastWeight(): number {
+    return this.#worth.weights.ofForecast;
+  }
+
+  /** In off-peak hours, copies need a lower chance of use. */
+  setOffPeak(isOffPeak: boolean): void {
+    this.#worth.isOffPeak = isOffPeak;
+  }
+
+  /** Counts requests of clients at this PoP. Returns the companions to copy. */
+  request(requests: readonly Observation[]): CopyRequest[] {
+    const now = (requests.at(-1)?.at ?? 0) / 1000;
+    this.#uncounted.clear();
+    // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
+    const resources = new Map<Key16, Requests>();
+    for (const { key16, site, size, clientPrefix, shareable, askedOrigin = false, count = 1 } of requests) {
+      const known = resources.get(key16) ?? { site, size: 0, count: 0, clients: new Set(), askedOrigin };
+      resources.set(key16, known);
+      known.size = Math.max(known.size, size);
+      known.count += count;
+      // A private response must not become a companion, because other clients cannot use it.
+      if (shareable) known.clients.add(clientPrefix);
+    }
+    return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
+      const resource = this.#use(key16, size, site);
+      // A copy counts as used only if it saved a client the wait for the origin.
+      if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
+      this.#worth.count(resource, now, count);
+      this.#unread.delete(key16);
+      this.families.requested(key16, now);
+      this.#lastRequests.add(resource, now, count);
+      const companions = (client: number) =>
+        this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
+      return [...clients].flatMap((client) => this.#order(companions(client), now));
+    });
+  }
+
+  /** Counts the requests at other PoPs of this location for files that this one keeps. */
+  requestedAtSibling(uses: readonly FileUse[], now: number): void {
+    for (const { key16, site, size, requests } of uses) {
+      const resource = this.#use(key16, size, site);
+      if (requests > 0) this.#worth.count(resource, now / 1000, requests);
+    }
+  }
+
+  /** Whether to store a file that its keeper in this location has sent: if it is hot, or until space gets short. */
+  admitsSecondCopy(key16: Key16, now: number): boolean {
+    if (this.#lastEvicted === undefined) return true;
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return false;
+    return this.#asSecondCopy(resource, this.#worth.worth(resource, now / 1000), now) !== SPARE;
+  }
+
+  /** Adds the summary of a PoP. Returns resources to copy because clients of that PoP request them. */
+  fold(summary: Summary, pops: number): CopyRequest[] {
+    const { pop, resources, companions, rateSums } = summary;
+    const now = summary.to / 1000;
+    const bit = hash32(pop);
+    const numbers = resources.map(({ key16, size, site }) => this.#use(key16, size, site));
+    const counts = resources.map(({ regions }) => regions.reduce((sum, { count }) => sum + count, 0));
+    this.#cluster.pops = pops;
+    this.#cluster.add(
+      bit,
+      numbers.map((resource, i) => [resource, counts[i] ?? 0] as const),
+      now,
+      summary.tail.requests,
+    );
+    this.#cluster.sightings.add(
+      resources.map(({ kind, clients }, i) => ({
+        resource: numbers[i] ?? 0,
+        requests: counts[i] ?? 0,
+        kind,
+        clients,
+      })),
+      now,
+    );
+    if (rateSums.length === 2 * RATES) {
+      const sums = Float64Array.from(rateSums, (sum) => sum / MILLI);
+      this.#sums.set(pop, { actual: sums.subarray(0, RATES), predicted: sums.subarray(RATES) });
+    }
+    if (pop === this.#self) {
+      // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
+      // counted this PoP's visits.
+      this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
+      // A PoP without clients still stores responses for the clients of its peers.
+      this.#uncounted.clear();
+      return [];
+    }
+    numbers.forEach((resource, i) => {
+      this.#cluster.companions.addVisits(resource, counts[i]);
+      this.#lastRequests.add(resource, now, counts[i] ?? 0);
+    });
+    for (const [leader, follower, visits] of companions)
+      this.#cluster.companions.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
+    return this.#copyForDemand(this.#worth.reported(this.#targeted(numbers), now), now);
+  }
+
+  /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
+  expect(forecasts: readonly Forecast[], now: number): CopyRequest[] {
+    const rates = forecasts
+      .filter(({ key16 }) => !isFamily(key16))
+      .map(({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const);
+    this.#worth.setForecasts(rates);
+    this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
+    const resources = rates.map(([resource]) => resource);
+    return [...this.published('all', now), ...this.#copyForDemand(resources, now / 1000)];
+  }
+
+  /** Estimates the demand for the new files in `families`. Returns those to copy now. */
+  published(scope: Scope, nowMs: number): CopyRequest[] {
+    const now = nowMs / 1000;
+    for (const key16 of scope === 'all' ? this.families.expire(now) : []) {
+      const resource = this.#numbers.find(key16);
+      if (resource !== undefined) this.#worth.outdated(resource);
+    }
+    const rateOf = (key16: Key16) => {
+      const resource = this.#numbers.find(key16);
+      return resource === undefined ? 0 : this.#worth.expected(resource, now);
+    };
+    return this.families.estimate(scope, now, rateOf).flatMap((borrowed) => {
+      const { file, isNegligible } = borrowed;
+      // Thousands of unwanted files would displace the counts of those that clients request.
+      const resource = isNegligible
+        ? this.#numbers.find(file.key16)
+        : this.#use(file.key16, file.size, file.site);
+      if (resource === undefined || !this.#policy.isTarget(file.site)) return [];
+      const order = this.#worth.published(resource, accountOf(file.family), borrowed);
+      if (!order) return [];
+      this.families.ordered(file.key16, now);
+      return this.#order([order], now).map((request) => ({ ...request, file }));
+    });
+  }
+
+  /** Replaces all announcements; `start`: when demand begins. Returns the resources to copy now. */
+  announce(announced: readonly (ReportedDemand & { readonly start: number })[], now: number): CopyRequest[] {
+    const demand = announced.map(({ key16, size, reporter, requests, start }) => ({
+      resource: this.#use(key16, size),
+      reporter: hash32(reporter),
+      requests,
+      start: start / 1000,
+    }));
+    return this.#order(this.#worth.announce(demand, now / 1000), now / 1000);
+  }
+
+  /** Counts a burst that another PoP reports. Returns the copy to make. */
+  burst({ key16, size, reporter, requests }: ReportedDemand, now: number): CopyRequest[] {
+    const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
+    return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Notes that a resource has begun to rise at another PoP. Returns the copy to make. */
+  rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): CopyRequest[] {
+    const order = this.#worth.rising(this.#use(key16, size), hash32(reporter), now / 1000);
+    return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Returns what has begun to rise at this PoP since the last call. */
+  takeRisen(): Key16[] {
+    return this.#worth.trends.takeRisen().flatMap((resource) => this.#numbers.keyOf(resource) ?? []);
+  }
+
+  /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
+  isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
+  }
+
+  /** Returns the copy to make because a client received content that refers to `part`. */
+  part(part: Part, now: number): CopyRequest[] {
+    const { key16, kind, site } = part;
+    const order = this.#worth.part(this.#use(key16, 0, site), kind, hash32(site));
+    return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
+  }
+
+  /** Returns the copy to make because a client follows a trail. */
+  onTrail({ key16, site, size, reporter, chance }: TrailFile, now: number): CopyRequest[] {
+    const order = this.#worth.onTrail(this.#use(key16, size, site), hash32(reporter), chance);
+    return order ? this.#order([order], now / 1000) : [];
+  }
+
+  /** Returns the copy to make when the turn of a warming order has come, unless one is already on its way. */
+  warm({ key16, kind, chance, size }: WarmOrder, now: number): CopyRequest | undefined {
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return undefined;
+    const [request] = this.#order([{ resource, kind, reporter: 0, chance }], now / 1000);
+    return request && { ...request, size };
+  }
+
+  /** Whether a copy of the resource was ordered and has not arrived yet. */
+  isOrdered(key16: Key16): boolean {
+    return this.#ordered.has(key16);
+  }
+
+  /** Whether the resource was copied, and no request for it has been counted yet. */
+  isUnusedCopy(key16: Key16): boolean {
+    const resource = this.#numbers.find(key16);
+    return resource !== undefined && this.#worth.copies.get(resource) !== undefined;
+  }
+
+  /** Expected time to the first byte if the resource were not stored here, ms. */
+  missMs(key16: Key16, site: SiteId): number {
+    const resource = this.#numbers.find(key16);
+    const peer = resource === undefined ? undefined : this.#nearestPeer(resource);
+    const size = resource === undefined ? 0 : (this.#sizes[resource] ?? 0);
+    return sourceOfMiss(peer, this.#originOf(site), size).firstByteMs;
+  }
+
+  /** Whether the resource is a sliced file that a copy could complete. */
+  isPartial(key16: Key16): boolean {
+    return this.#stored.lacksSlices?.(key16, COPY_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+  }
+
+  /**
+   * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
+   * because slices have their own. Demand from a log has the size of the response.
+   */
+  extentOf({ kind, part, file, size }: CopyRequest): number {
+    return kind === 'announcement' || part || file
+      ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes)
+      : size;
+  }
+
+  /** Records that an ordered copy was stored. `copiedBytes` includes the slices that were copied with a head. */
+  copied(key16: Key16, size: number, now: number, copiedBytes = size): void {
+    this.#ordered.delete(key16);
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return;
+    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
+    this.#worth.arrived(resource, now / 1000, copiedBytes);
+  }
+
+  /** Records that an ordered copy failed. */
+  notCopied(key16: Key16): void {
+    this.#ordered.delete(key16);
+    const resource = this.#numbers.find(key16);
+    if (resource !== undefined) this.#worth.copies.cancelled(resource);
+  }
+
+  /** Returns the state to keep across restarts. See `takeSnapshot`. */
+  save(now: number): Generator<undefined, WorthSnapshot> {
+    return takeSnapshot(this.#state, now / 1000);
+  }
+
+  /** Continues from a snapshot. Throws `STORE_CORRUPT` and changes nothing if it is damaged. */
+  restore(saved: unknown): void {
+    const { unused } = restoreSnapshot(this.#state, saved);
+    this.isRestored = true;
+    for (const [key16, resource] of this.#numbers) this.#byTag.set(tagOf(key16), resource);
+    for (const { resource } of unused) if (!this.#isStored(resource)) this.#worth.copies.evicted(resource);
+  }
+
+  /** Cancels all copies that have not arrived yet. */
+  cancelOrders(): void {
+    for (const key16 of this.#ordered) this.notCopied(key16);
+  }
+
+  /** Returns the factors of a resource's worth, or undefined if it is not tracked. */
+  explain(key16: Key16, now: number): WorthExplanation | undefined {
+    const resource = this.#numbers.find(key16);
+    if (resource === undefined) return undefined;
+    const copy = this.#worth.explainCopy(resource, now / 1000);
+    const bytes = this.#sizes[resource] ?? 0;
+    const origin = this.#originOf(this.#sites[resource]);
+    const peer = this.#nearestPeer(resource);
+    return {
+      requestsPerHour: 3_600 * this.#worth.expected(resource, now / 1000),
+      savedMs: this.#worth.savedMs(resource),
+      bytes,
+      miss: {
+        originMs: fetchMs(origin, bytes),
+        peerMs: peer && fetchMs(peer, bytes),
+        source: sourceOfMiss(peer, origin, bytes).kind,
+      },
+      worth: this.#worth.savedPerByte(resource, now / 1000),
+      lastEvicted: this.#lastEvicted,
+      copy: copy.refusal === 'stored' ? undefined : copy,
+    };
+  }
+
+  /** Latency that a stored byte of an entry saves, ms per second. */
+  ofEntry({ tag, bytes, uses }: EntrySummary, now: number): number {
+    const resource = this.#byTag.get(tag);
+    if (resource === undefined) return this.#untracked(tag, (UNTRACKED_WORTH * (uses + 1)) / bytes);
+    return this.#inLocation(resource, this.#worth.worth(resource, now / 1000), now);
+  }
+
+  /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
+  of(
+    { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
+    now: number,
+  ): number {
+    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
+    const resource = this.#numbers.find(key16);
+    const own = resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
+    const worth = slice ? own + this.#inherited(slice, now) : own;
+    return resource === undefined
+      ? this.#untracked(tagOf(key16), worth)
+      : this.#inLocation(resource, worth, now);
+  }
+
+  #untracked(tag: number, worth: number): number {
+    return this.#policy.location?.otherKeeperOf(tag, undefined) ? SPARE : worth;
+  }
+
+  /** Lowers the worth of a replica if its keeper in this location has it too. */
+  #inLocation(resource: number, worth: number, now: number): number {
+    const key16 = this.#hasOtherKeeper(resource) && this.#numbers.keyOf(resource);
+    if (!key16 || this.#policy.location?.retained.has(key16)) return worth;
+    const isAwaited = now < (this.#unread.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
+    return isAwaited ? worth : this.#asSecondCopy(resource, worth, now);
+  }
+
+  #asSecondCopy(resource: number, worth: number, now: number): number {
+    return this.#secondCopies.worthOf(worth, this.#worth.lastHour(resource, now / 1000));
+  }
+
+  #hasOtherKeeper(resource: number): boolean {
+    const { location } = this.#policy;
+    const key16 = location?.siblings.length ? this.#numbers.keyOf(resource) : undefined;
+    return key16 !== undefined && location?.otherKeeperOf(tagOf(key16), this.#sites[resource]) !== undefined;
+  }
+
+  /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
+  #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
+    const resource = this.#numbers.find(file);
+    if (resource === undefined) return 0;
+    const perByte = this.#worth.worth(resource, now / 1000);
+    if (perByte === Number.POSITIVE_INFINITY) return perByte;
+    const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
+    return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
+  }
+
+  stored(replica: Replica, now: number): void {
+    const { key, key16, size, site, source, status } = replica;
+    // A shadow never has demand, so once it is tracked it has no worth, and is evicted first.
+    if (isShadowKey(key)) {
+      this.#use(key16, size, site);
+      return;
+    }
+    if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(site, key, fileOfHead(replica)?.size ?? size);
+    const resource = this.#use(key16, size, site);
+    this.#storedAt[resource] = now;
+    if (source === 'client') this.#uncounted.add(key16);
+    // A client may have read the slice while it arrived.
+    const isUnread = 1000 * this.#worth.counts.silence(resource, now / 1000) > UNREAD_MS;
+    if (this.#policy.location?.siblings.length && isUnread && sliceOf(key)) this.#unread.set(key16, now);
+    this.onStored(replica);
+  }
+
+  evicted(tag: number, now: number): void {
+    const resource = this.#byTag.get(tag);
+    this.#lastEvicted = resource === undefined ? 0 : this.#worth.savedPerByte(resource, now / 1000);
+    if (resource === undefined) return;
+    const worth = this.#inLocation(resource, this.#lastEvicted, now);
+    // A spare copy goes at once, which says nothing about how long others stay.
+    if (worth === SPARE) {
+      this.#worth.copies.evicted(resource);
+      return;
+    }
+    this.#secondCopies.evicted(worth);
+    this.#worth.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
+  }
+
+  get #state(): WorthState {
+    return { numbers: this.#numbers, sizes: this.#sizes, cluster: this.#cluster, worth: this.#worth };
+  }
+
+  #use(key16: Key16, size: number, site?: SiteId): number {
+    const resource = this.#numbers.use(key16);
+    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
+    if (site !== undefined) this.#sites[resource] = site;
+    this.#byTag.set(tagOf(key16), resource);
+    return resource;
+  }
+
+  /** Returns the resources of the sites for which this PoP is a target. */
+  #targeted(resources: readonly number[]): number[] {
+    const sites = new Set(resources.map((resource) => this.#sites[resource]));
+    for (const site of sites) if (site !== undefined && !this.#policy.isTarget(site)) sites.delete(site);
+    return resources.filter((resource) => sites.has(this.#sites[resource]));
+  }
+
+  /** Orders one copy after the other, because each lowers the trust in the next. */
+  #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
+    return this.#targeted(resources).flatMap((resource) => {
+      if (this.#isLeftToWarming(resource, now)) return [];
+      const order = this.#worth.demandElsewhere(resource, now);
+      return order ? this.#order([order], now) : [];
+    });
+  }
+
+  #isLeftToWarming(resource: number, now: number): boolean {
+    const key16 = this.#numbers.keyOf(resource);
+    if (key16 !== undefined && this.warming.queued.has(key16)) return true;
+    return this.warming.isJustPurged(this.#sites[resource], 1000 * now) && !this.#nearestPeer(resource);
+  }
+
+  #order(orders: readonly CopyOrder[], now: number): CopyRequest[] {
+    return orders.flatMap((order) => {
+      const { resource, kind, chance } = order;
+      const key16 = this.#numbers.keyOf(resource);
+      // Two PoPs may have announced the same resource.
+      if (key16 === undefined || this.#ordered.has(key16)) return [];
+      this.#ordered.add(key16);
+      this.#worth.copied(order, now);
+      const size = this.#sizes[resource] ?? 0;
+      return [{ key16, kind, size, value: Math.ceil((MILLI * chance * 2 ** 20) / (size + 1)) }];
+    });
+  }
+
+  #mayPrefetch({ resource }: CopyOrder): boolean {
+    const site = this.#sites[resource];
+    return site === undefined || this.#policy.prefetches(site);
+  }
+
+  #isStored(resource: number): boolean {
+    const key16 = this.#numbers.keyOf(resource);
+    return key16 === undefined || this.#ordered.has(key16) || this.#stored.has(key16);
+  }
+
+  #nearestPeer(resource: number, except: readonly PopId[] = []): Source | undefined {
+    const key16 = this.#numbers.keyOf(resource);
+    if (!key16) return undefined;
+    const holders = this.#peers.holders(key16).map(({ pop }) => pop);
+    return this.fetchTimes.nearest(
+      except.length > 0 ? holders.filter((pop) => !except.includes(pop)) : holders,
+    );
+  }
+
+  #originOf(site: SiteId | undefined): Source {
+    return this.fetchTimes.origin(site, site === undefined ? 0 : this.#policy.originPriceOf(site));
+  }
+
+  #randomStored(): number | undefined {
+    const entry = this.#stored.random();
+    return entry && this.#byTag.get(entry.tag);
+  }
+}

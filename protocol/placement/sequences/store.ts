@@ -1,0 +1,112 @@
+import type { SiteId } from '../../core/ids.ts';
+
+/** Number of a client's last files that are compared with a trail, and how many of them it must share. */
+export const RECENT = 8;
+const SHARED_MIN = 3;
+/** Places before and after a file within which the others may lie, because parallel requests change places. */
+export const BEFORE = 16;
+const AFTER = 3;
+/** Maximum number of files by which copies are ahead of a client. */
+export const AHEAD = 128;
+/** Number of trails through which a file is found. */
+const PLACES_MAX = 6;
+/** Maximum number of files in all trails. Each takes up to 200 bytes. */
+export const STEPS_MAX = 32_768;
+
+/** The distinct files of one visit to a site, in order. It names no client and no time. */
+export interface Trail<File, Peer> {
+  readonly site: SiteId;
+  /** Empty once the trail is forgotten. */
+  readonly files: File[];
+  /** The PoP that has sent it; undefined for a visit to this one. */
+  readonly source: Peer | undefined;
+  /** Whether the source has more of it, and has not been asked for that yet. */
+  hasMore: boolean;
+}
+
+interface Place<File, Peer> {
+  readonly trail: Trail<File, Peer>;
+  readonly index: number;
+}
+
+/** The place of a client in an earlier trail. */
+export interface Match<File, Peer> extends Place<File, Peer> {
+  /** Number of the client's last files that lie near this place. */
+  readonly shared: number;
+  /** Number of files after it, up to `AHEAD`. */
+  readonly left: number;
+}
+
+/** The trails of a site, oldest first, and the number of their files. */
+interface Chapter<File, Peer> {
+  readonly trails: Trail<File, Peer>[];
+  steps: number;
+}
+
+/** The trails that a PoP knows. The site with the most files forgets its oldest, so a busy one displaces no other. */
+export class TrailBook<File, Peer> {
+  /** Newest first. */
+  readonly #places = new Map<File, readonly Place<File, Peer>[]>();
+  readonly #chapters = new Map<SiteId, Chapter<File, Peer>>();
+  #steps = 0;
+
+  /** Adds a trail with at least one file. */
+  open(site: SiteId, files: Iterable<File>, source?: Peer, hasMore = false): Trail<File, Peer> {
+    const trail: Trail<File, Peer> = { site, files: [], source, hasMore };
+    const chapter = this.#chapters.get(site) ?? { trails: [], steps: 0 };
+    this.#chapters.set(site, chapter);
+    chapter.trails.push(trail);
+    for (const file of files) this.#append(chapter, trail, file);
+    this.#trim();
+    return trail;
+  }
+
+  /** Adds a file to a trail that is not forgotten, unless it has the file already. */
+  extend(trail: Trail<File, Peer>, file: File): void {
+    this.#append(this.#chapters.get(trail.site)!, trail, file);
+    this.#trim();
+  }
+
+  /** Returns the trail that goes on after the last of `recent`, and shares most of them; of equal ones, the longest. */
+  match(
+    recent: readonly File[],
+    counts: (trail: Trail<File, Peer>) => boolean,
+  ): Match<File, Peer> | undefined {
+    let best: Match<File, Peer> | undefined;
+    if (recent.length < SHARED_MIN) return undefined;
+    for (const { trail, index } of this.#places.get(recent.at(-1)!) ?? []) {
+      const left = Math.min(AHEAD, trail.files.length - index - 1);
+      if (left === 0 || !counts(trail)) continue;
+      const near = trail.files.slice(Math.max(0, index - BEFORE), index + 1 + AFTER);
+      const shared = recent.filter((file) => near.includes(file)).length;
+      const isBetter = best ? (shared - best.shared || left - best.left) > 0 : shared >= SHARED_MIN;
+      if (isBetter) best = { trail, index, shared, left };
+    }
+    return best;
+  }
+
+  #append(chapter: Chapter<File, Peer>, trail: Trail<File, Peer>, file: File): void {
+    const places = this.#places.get(file) ?? [];
+    if (places.some((place) => place.trail === trail)) return;
+    const place = { trail, index: trail.files.push(file) - 1 };
+    // Unlike a spread, `concat` leaves no spare capacity in the array.
+    this.#places.set(file, [place].concat(places.slice(0, PLACES_MAX - 1)));
+    chapter.steps += 1;
+    this.#steps += 1;
+  }
+
+  #trim(): void {
+    while (this.#steps > STEPS_MAX) {
+      const chapter = [...this.#chapters.values()].reduce((a, b) => (b.steps > a.steps ? b : a));
+      const trail = chapter.trails.shift()!;
+      if (chapter.trails.length === 0) this.#chapters.delete(trail.site);
+      chapter.steps -= trail.files.length;
+      this.#steps -= trail.files.length;
+      for (const file of trail.files.splice(0)) {
+        const others = this.#places.get(file)?.filter((place) => place.trail !== trail) ?? [];
+        if (others.length > 0) this.#places.set(file, others);
+        else this.#places.delete(file);
+      }
+    }
+  }
+}

@@ -1,0 +1,165 @@
+import * as v from 'valibot';
+import { PresageError } from '../core/errors.ts';
+import { idBytes, type Key16, key16FromBytes } from '../core/ids.ts';
+import type { ClusterDemand } from './cluster-demand.ts';
+import { COPY_KINDS } from './copies.ts';
+import { SPEEDS } from './decaying-counts.ts';
+import { RATES } from './rate-weights.ts';
+import type { ResourceNumbers } from './resource-numbers.ts';
+import type { Worth } from './utility.ts';
+
+const KEY_BYTES = 16;
+/** Fields of a resource: size, visits, then the `DecayingCounts` of this PoP and of the cluster. */
+const OWN_COUNTS = 2;
+const CLUSTER_COUNTS = OWN_COUNTS + 1 + SPEEDS;
+const RESOURCE_FIELDS = CLUSTER_COUNTS + 1 + SPEEDS;
+/** Resource, companion, visits in which it followed, and the PoPs that reported it. */
+const COMPANION_FIELDS = 4;
+/** Minimum number of visits for a pair of companions to be saved. */
+const COMPANION_VISITS_MIN = 2;
+
+const finite = v.pipe(v.number(), v.finite());
+const count = v.pipe(finite, v.minValue(0));
+const rates = v.pipe(v.array(count), v.length(RATES));
+
+/** Stored form of the demand counts. Resources are numbered by their index in `keys`, least recently used first. */
+const SNAPSHOT = v.pipe(
+  v.strictObject({
+    /** Demand time, s. */
+    at: count,
+    keys: v.instance(Uint8Array),
+    resources: v.pipe(
+      v.instance(Float32Array),
+      v.check((values) => values.every((value) => value >= 0 && value < Number.POSITIVE_INFINITY)),
+    ),
+    companions: v.instance(Uint32Array),
+    actual: rates,
+    predicted: rates,
+    stay: count,
+    accounts: v.array(
+      v.strictObject({
+        kind: v.picklist(COPY_KINDS),
+        reporter: count,
+        trust: v.pipe(count, v.maxValue(1)),
+        copies: finite,
+        bytes: finite,
+        usedBytes: finite,
+        evictedBytes: finite,
+      }),
+    ),
+    unused: v.array(
+      v.strictObject({
+        resource: count,
+        account: count,
+        chance: count,
+        size: count,
+        protectedUntil: count,
+      }),
+    ),
+  }),
+  v.check(
+    ({ keys, resources, companions }) =>
+      resources.length * KEY_BYTES === keys.length * RESOURCE_FIELDS &&
+      companions.length % COMPANION_FIELDS === 0,
+    'the lengths do not match',
+  ),
+);
+
+export type WorthSnapshot = v.InferOutput<typeof SNAPSHOT>;
+
+/** The state that a snapshot covers. */
+export interface WorthState {
+  readonly numbers: ResourceNumbers<Key16>;
+  readonly sizes: Float64Array;
+  readonly cluster: ClusterDemand;
+  readonly worth: Worth;
+}
+
+/** Number of resources that `takeSnapshot` handles before it yields. */
+const SLICE = 4_096;
+
+/**
+ * Takes a snapshot at demand time `now`, s. Yields regularly, so that the caller need not block the event loop. The
+ * state must not change until the generator returns.
+ */
+export function* takeSnapshot(
+  { numbers, sizes, cluster, worth }: WorthState,
+  now: number,
+): Generator<undefined, WorthSnapshot> {
+  const tracked = [...numbers];
+  const places = new Int32Array(sizes.length).fill(-1);
+  tracked.forEach(([, resource], place) => {
+    places[resource] = place;
+  });
+  const keys = new Uint8Array(KEY_BYTES * tracked.length);
+  const resources = new Float32Array(RESOURCE_FIELDS * tracked.length);
+  const companions: number[] = [];
+  for (const [place, [key16, resource]] of tracked.entries()) {
+    if (place % SLICE === SLICE - 1) yield;
+    keys.set(idBytes(key16), KEY_BYTES * place);
+    const first = RESOURCE_FIELDS * place;
+    resources[first] = sizes[resource] ?? 0;
+    resources[first + 1] = cluster.companions.visitsOf(resource);
+    worth.counts.save(resource, now, resources, first + OWN_COUNTS);
+    cluster.counts.save(resource, now, resources, first + CLUSTER_COUNTS);
+    cluster.companions.save(resource, ({ companion, visits, pops }) => {
+      const follower = places[companion] ?? -1;
+      if (follower >= 0 && visits >= COMPANION_VISITS_MIN) companions.push(place, follower, visits, pops);
+    });
+  }
+  const { accounts, unused } = worth.copies.save();
+  return {
+    at: now,
+    keys,
+    resources,
+    companions: Uint32Array.from(companions),
+    stay: worth.retention.stay,
+    actual: [...worth.weights.sums.actual],
+    predicted: [...worth.weights.sums.predicted],
+    accounts: [...accounts],
+    unused: unused.flatMap((copy) => {
+      const resource = places[copy.resource] ?? -1;
+      return resource < 0 ? [] : [{ ...copy, resource }];
+    }),
+  };
+}
+
+/** Returns the copies that no client had used. Throws `STORE_CORRUPT` and changes nothing if `saved` is damaged. */
+export function restoreSnapshot(
+  { numbers, sizes, cluster, worth }: WorthState,
+  saved: unknown,
+): Pick<WorthSnapshot, 'unused'> {
+  const parsed = v.safeParse(SNAPSHOT, saved, { abortEarly: true });
+  if (!parsed.success) throw new PresageError('STORE_CORRUPT', `saved demand: ${parsed.issues[0].message}`);
+  const { at, keys, resources, companions, accounts, actual, predicted, stay } = parsed.output;
+  const tracked = Array.from({ length: keys.length / KEY_BYTES }, (_, place) =>
+    key16FromBytes(keys.subarray(KEY_BYTES * place, KEY_BYTES * (place + 1))),
+  );
+  tracked.forEach((key16, place) => {
+    const resource = numbers.use(key16);
+    const first = RESOURCE_FIELDS * place;
+    sizes[resource] = resources[first] ?? 0;
+    cluster.companions.addVisits(resource, resources[first + 1]);
+    worth.counts.restore(resource, at, resources, first + OWN_COUNTS);
+    cluster.counts.restore(resource, at, resources, first + CLUSTER_COUNTS);
+  });
+  // If the capacity was lowered since the snapshot, some of its resources have already been evicted.
+  const resourceAt = (place: number): number | undefined => {
+    const key16 = tracked[place];
+    return key16 && numbers.find(key16);
+  };
+  for (let i = 0; i < companions.length; i += COMPANION_FIELDS) {
+    const [leader = -1, follower = -1, visits = 0, pops = 0] = companions.subarray(i, i + COMPANION_FIELDS);
+    const [resource, companion] = [resourceAt(leader), resourceAt(follower)];
+    if (resource !== undefined && companion !== undefined)
+      cluster.companions.restore(resource, { companion, visits, pops });
+  }
+  const unused = parsed.output.unused.flatMap((copy) => {
+    const resource = resourceAt(copy.resource);
+    return resource === undefined ? [] : [{ ...copy, resource }];
+  });
+  worth.copies.restore({ accounts, unused });
+  worth.weights.restore({ actual: Float64Array.from(actual), predicted: Float64Array.from(predicted) });
+  worth.retention.stay = stay;
+  return { unused };
+}

@@ -1,0 +1,600 @@
+import { BoundedMap } from '../core/bounded-map.ts';
+import { VISIT_S, Visits } from '../demand/visits.ts';
+import type { ClusterDemand } from './cluster-demand.ts';
+import { CopyAccounts, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
+import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
+import { type Borrowed, FRESH_S } from './families.ts';
+import { costMs, fetchMs, isNear, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
+import { RATES, RateWeights } from './rate-weights.ts';
+import { Retention } from './retention.ts';
+import { Trends } from './trends.ts';
+import { UseForecast } from './use-forecast.ts';
+import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
+
+/** Metadata of a stored response, bytes. */
+const METADATA_BYTES = 512;
+/**
+ * Bonus per request for the last replica in the cluster. It stands for the latency saved at other PoPs, ms, and for the
+ * origin traffic saved, as a multiple of the transfer time.
+ */
+const LAST_COPY_MS = 300;
+const LAST_COPY_TRANSFERS = 1;
+/** Time after which an estimate is compared with the actual requests, s. */
+const CHECK_AFTER_S = 3_600;
+/** Shortest time between two estimates that are checked, s. */
+const CHECK_EVERY_S = 0.5;
+/** Minimum chance of use for a copy from another PoP, and from the origin. */
+const PEER_CHANCE_MIN = 0.1;
+const ORIGIN_CHANCE_MIN = 0.25;
+/** Price of a copied byte that stays unused, ms: three times its transfer time. */
+const UNUSED_BYTE_MS = 0.0003;
+/** The same price in off-peak hours, when copies hardly compete with clients. */
+const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
+/**
+ * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies of each kind that has a
+ * reporter.
+ */
+export const COPY_SHARE_MAX = 1 / 5;
+/** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
+const BURST_REQUESTS_MAX = 100;
+/** How long before and after its start an announcement causes copies, s. */
+export const ANNOUNCED_S = 600;
+/** Requests from which the rate of a file is a first guess for its class. */
+const REPEATED_REQUESTS = 3;
+/** Requests from which the rate of a file says more than its class does, unless clients here shun that class. */
+const TELLING_REQUESTS = 8;
+/** Weight of a class that promises more than the rate of its file. One that promises less decides alone. */
+const HOPEFUL_CLASS_WEIGHT = 0.25;
+/** Number of unused copies that a new PoP risks for files with so many requests within minutes, whatever their class. */
+const FIRST_COPIES = { unused: 32, requests: 3 };
+/** Maximum number of parts that are remembered after they were refused for lack of trust. */
+const DOUBTED_MAX = 4_096;
+/** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
+const NEW_REQUESTS_MAX = 2;
+
+/** Time until which an unused copy is not evicted, s. */
+const protectionOf = (kind: CopyKind, now: number): number =>
+  kind === 'demand' || isWarming(kind) ? 0 : now + VISIT_S;
+
+/** The policy's view of the storage of this PoP and its peers. */
+export interface Surroundings {
+  isStored(resource: number): boolean;
+  /** Whether the resource is a sliced file that a copy could complete. */
+  isPartial?(resource: number): boolean;
+  /** Size of the response, bytes. */
+  sizeOf(resource: number): number;
+  /** The nearest other PoP that stores the resource, if there is one. */
+  nearestPeer(resource: number): Source | undefined;
+  /** Whether another PoP of this location keeps the resource. */
+  isKeptElsewhere?(resource: number): boolean;
+  /** Like `nearestPeer`, without the PoPs of this location, which rely on its keeper. */
+  nearestOutside?(resource: number): Source | undefined;
+  originOf(resource: number): Source;
+  /** Number of the resource's site, if there may be several. */
+  siteOf?(resource: number): number;
+  /** Storage of this PoP, bytes. */
+  readonly storage: number;
+  /** Returns a random stored resource. */
+  randomStored(): number | undefined;
+}
+
+/** A resource that this PoP should fetch before a client requests it here. */
+export interface CopyOrder {
+  readonly resource: number;
+  readonly kind: CopyKind;
+  /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
+  readonly reporter: number;
+  /** Estimated chance that a client uses the copy before it is evicted. */
+  readonly chance: number;
+  /** End of the announcement, s: until then, the unused copy is not evicted. */
+  readonly until?: number;
+}
+
+/** Demand that an operator announced at a PoP. */
+export interface AnnouncedDemand {
+  readonly resource: number;
+  /** Number of the PoP that announced it. */
+  readonly reporter: number;
+  /** Requests that are expected at this PoP. */
+  readonly requests: number;
+  /** When demand begins, s. */
+  readonly start: number;
+}
+
+/** Why a resource is not copied. */
+export type CopyRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
+
+/** The reasons for an unused copy, or for a possible one. `refusal` is set if the copy would not be made. */
+export interface CopyExplanation {
+  readonly kind: CopyKind;
+  readonly chance: number;
+  readonly trust: number;
+  readonly refusal: CopyRefusal | undefined;
+}
+
+/** An estimate that will be compared with the actual requests. */
+interface Check {
+  readonly due: number;
+  readonly resource: number;
+  readonly requestsBefore: number;
+  readonly rates: Float64Array;
+}
+
+export interface WorthOptions {
+  /** Number of this PoP. */
+  readonly pop: number;
+  /** Maximum number of tracked resources. */
+  readonly capacity: number;
+  readonly cluster: ClusterDemand;
+  readonly surroundings: Surroundings;
+}
+
+/**
+ * Ranks the resources of one PoP by worth: expected requests × latency saved ÷ bytes. The ranking decides evictions,
+ * and which resources are copied before clients request them. Worth is computed on demand, so it reflects changes of
+ * demand and holders immediately. Times are in seconds.
+ */
+export class Worth {
+  readonly weights = new RateWeights();
+  readonly copies = new CopyAccounts();
+  readonly trends = new Trends();
+  readonly uses = new UseForecast();
+  readonly retention: Retention;
+  readonly #options: WorthOptions;
+  /** Requests of clients at this PoP. */
+  readonly counts: DecayingCounts;
+  readonly #requests: Uint32Array;
+  /** Requests per second that the PoPs agreed to expect here. */
+  readonly #forecasts: Float32Array;
+  /** Requests per second that new files borrow from their families, until their first request here. */
+  readonly #borrowed: Float32Array;
+  readonly #purges: PurgeHistory;
+  readonly #visits = new Visits<number>();
+  /** Announcements whose first request is awaited. */
+  #announced = new Map<number, AnnouncedDemand[]>();
+  /** Parts that were not copied for lack of trust. Requests for them restore it, for example after a crawl. */
+  readonly #doubted = new BoundedMap<number, CopyOrder>(DOUBTED_MAX);
+  readonly #checks: Check[] = [];
+  #checkedAt = 0;
+  /** Whether the region of this PoP is in an off-peak window. */
+  isOffPeak = false;
+  readonly #rates = new Float64Array(RATES);
+  readonly #ownCounts = new Float64Array(SPEEDS);
+  readonly #clusterCounts = new Float64Array(SPEEDS);
+
+  constructor(options: WorthOptions) {
+    this.#options = options;
+    this.retention = new Retention(options.surroundings.storage);
+    this.counts = new DecayingCounts(options.capacity);
+    this.#purges = new PurgeHistory(options.capacity);
+    this.#requests = new Uint32Array(options.capacity);
+    this.#forecasts = new Float32Array(options.capacity);
+    this.#borrowed = new Float32Array(options.capacity);
+  }
+
+  /** Replaces all forecasts: the requests per second that are expected at this PoP. */
+  setForecasts(forecasts: Iterable<readonly [resource: number, rate: number]>): void {
+    this.#forecasts.fill(0);
+    for (const [resource, rate] of forecasts) this.#forecasts[resource] = rate;
+  }
+
+  /** Forgets a resource, so that its number can be given to another one. */
+  forget(resource: number): void {
+    this.counts.clear(resource);
+    this.#requests[resource] = 0;
+    this.#forecasts[resource] = 0;
+    this.trends.forget(resource);
+    this.uses.drop(resource);
+    this.#borrowed[resource] = 0;
+    this.#purges.clear(resource);
+    this.#doubted.delete(resource);
+    this.#announced.delete(resource);
+    this.copies.evicted(resource);
+  }
+
+  /** Counts requests of clients at this PoP. */
+  count(resource: number, now: number, requests = 1): void {
+    this.#learn(now);
+    this.trends.requested(resource, requests, now);
+    const size = this.#options.surroundings.sizeOf(resource);
+    this.retention.requested(this.#requests[resource] === 0 ? size : 0, now);
+    if (this.uses.has(resource)) {
+      if (this.#wouldLast(resource, now)) this.uses.confirm(resource, now);
+      else this.uses.drop(resource);
+    }
+    const copy = this.copies.used(resource, size);
+    if (copy) this.copies.saved(copy, this.#missMs(resource));
+    const announced = this.#announced.get(resource);
+    if (announced) {
+      this.#announced.delete(resource);
+      for (const { reporter } of announced)
+        if (copy?.account.reporter !== reporter) this.copies.missed('announcement', reporter, size);
+    }
+    const doubted = this.#doubted.get(resource);
+    if (doubted) {
+      this.#doubted.delete(resource);
+      this.copies.missed(doubted.kind, doubted.reporter, size);
+    }
+    this.#borrowed[resource] = 0;
+    this.#purges.requested(resource);
+    this.counts.add(resource, now, requests);
+    this.#requests[resource] = (this.#requests[resource] ?? 0) + requests;
+  }
+
+  /** Adds a resource to the visit of a client, and returns its companions that should be copied now. */
+  visit(resource: number, client: number, now: number): CopyOrder[] {
+    const { cluster, pop } = this.#options;
+    const before = this.#visits.add(client, resource, now);
+    if (!before) return [];
+    if (this.#recent(resource, now) <= NEW_REQUESTS_MAX) this.trends.visited(resource, before, now);
+    cluster.companions.addVisits(resource);
+    for (const leader of before) cluster.companions.add(pop, leader, resource);
+    const orders: CopyOrder[] = [];
+    const trust = this.copies.trustIn('companions');
+    const isWasteful = this.copies.isMostlyUnused('companions');
+    cluster.companions.forEach(resource, pop, cluster.maxFaulty, (companion, follows, visits) => {
+      // Crawlers leave countless pairs that never recur.
+      if (visits < 2 && isWasteful) return;
+      const order = {
+        resource: companion,
+        kind: 'companions',
+        reporter: 0,
+        chance: trust * follows,
+      } as const;
+      if (!before.includes(companion) && !this.#refusal(order)) orders.push(order);
+    });
+    return orders;
+  }
+
+  /** Begins trials for the resources in a summary. Returns those to pass to `demandElsewhere`. */
+  reported(resources: readonly number[], now: number): readonly number[] {
+    const { surroundings } = this.#options;
+    this.copies.waste.fade(now);
+    for (const resource of resources) {
+      const isCandidate =
+        this.copies.get(resource)?.account.kind === 'demand' || !surroundings.isStored(resource);
+      if (!isCandidate || surroundings.isKeptElsewhere?.(resource)) continue;
+      if (this.#wouldLast(resource, now)) this.uses.open(resource, this.#classesOf(resource), now);
+      else this.uses.drop(resource);
+    }
+    // The first files that a PoP hears of are the most popular, but come before it has any evidence.
+    const earlier = this.retention.reach(0) > 1 ? this.uses.takeTurn(resources.length) : [];
+    return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
+  }
+
+  /** Returns an order if demand at other PoPs justifies a copy now. */
+  demandElsewhere(resource: number, now: number): CopyOrder | undefined {
+    const { surroundings } = this.#options;
+    if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
+    // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
+    const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
+    if (isPurged && !surroundings.nearestPeer(resource)) return undefined;
+    const order = this.#demandOrder(resource, now);
+    return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Records that a purge has removed a replica, or made it stale. */
+  purged(resource: number, now: number): void {
+    this.#purges.add(resource, now, this.copies.purged(resource)?.account.kind === 'purge');
+  }
+
+  /** Whether a request within the time for which warming looks ahead is likely enough. */
+  isWorthWarming(resource: number, now: number): boolean {
+    return this.#chanceSoon(resource, now) >= ORIGIN_CHANCE_MIN;
+  }
+
+  /**
+   * Chooses among resources that this PoP has lost or never had, and returns their orders, the most valuable first.
+   * `bytesOf` includes the slices that are copied with a head.
+   */
+  warm(
+    kind: WarmKind,
+    resources: readonly number[],
+    now: number,
+    bytesOf = (resource: number) => this.#options.surroundings.sizeOf(resource),
+  ): CopyOrder[] {
+    const ranked = resources
+      .map((resource) => ({ resource, kind, reporter: 0, chance: this.#chanceSoon(resource, now) }))
+      .filter((order) => !this.#refusal(order) && !this.#purges.isPurgedTooOften(order.resource))
+      .map((order) => ({ order, worth: this.savedPerByte(order.resource, now) }))
+      .sort((a, b) => b.worth - a.worth);
+    let room = WARM_SHARE * this.#options.surroundings.storage;
+    return ranked.flatMap(({ order }) => {
+      const bytes = bytesOf(order.resource) + METADATA_BYTES;
+      if (bytes > room) return [];
+      room -= bytes;
+      return [order];
+    });
+  }
+
+  /** Replaces all announcements. Returns the resources that should be copied now. */
+  announce(announced: readonly AnnouncedDemand[], now: number): CopyOrder[] {
+    const open = announced.filter(({ resource, start }) => {
+      const requestedAt = now - this.counts.silence(resource, now);
+      if (Math.abs(now - start) > ANNOUNCED_S) return false;
+      return requestedAt < start - ANNOUNCED_S || this.#options.surroundings.isPartial?.(resource);
+    });
+    this.#announced = Map.groupBy(open, ({ resource }) => resource);
+    return open.map((one) => this.#announcementOrder(one)).filter((order) => !this.#refusal(order));
+  }
+
+  /**
+   * Raises the worth of a resource for which `reporter` expects `requests` at each PoP, and returns an order if they
+   * justify a copy. Burst reports and summaries of a PoP share one volume limit, so a faulty PoP gains no extra weight.
+   */
+  burst(resource: number, reporter: number, requests: number, now: number): CopyOrder | undefined {
+    const trust = this.copies.trustIn('burst', reporter);
+    this.#options.cluster.add(reporter, [[resource, trust * Math.min(requests, BURST_REQUESTS_MAX)]], now);
+    const chance = trust * (1 - Math.exp(-requests));
+    const order = { resource, kind: 'burst', reporter, chance } as const;
+    return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Notes that a resource rises at `reporter`. Returns an order if clients here tend to follow those of that PoP. */
+  rising(resource: number, reporter: number, now: number): CopyOrder | undefined {
+    // Demand that was here before says nothing about who follows whom.
+    if (this.#recent(resource, now) >= 1 / 2) return undefined;
+    const chance = this.copies.trustIn('burst', reporter) * this.trends.chance(reporter);
+    this.trends.add(resource, reporter, now);
+    const order = { resource, kind: 'burst', reporter, chance, until: 0 } as const;
+    return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
+  part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
+    return this.#named({ resource, kind, reporter: site }, (trust) => trust);
+  }
+
+  /** Returns an order if a file that lies ahead on a trail of the PoP `reporter` should be copied from a peer. */
+  onTrail(resource: number, reporter: number, chance: number): CopyOrder | undefined {
+    const { surroundings } = this.#options;
+    const peer = surroundings.nearestPeer(resource);
+    if (!peer || (isNear(peer) && surroundings.isKeptElsewhere?.(resource))) return undefined;
+    return this.#named({ resource, kind: 'trails', reporter }, (trust) => trust * chance);
+  }
+
+  /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be copied now. */
+  published(
+    resource: number,
+    reporter: number,
+    { rate, dailyRate, mayOrder }: Borrowed,
+  ): CopyOrder | undefined {
+    this.#borrowed[resource] = rate;
+    if (!mayOrder) return undefined;
+    // A copy that the next busy hours will need is cheaper now.
+    const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.retention.stay || FRESH_S);
+    // Trust scales the requests and not the chance, so that a strong forecast counts after many unused copies.
+    return this.#named({ resource, kind: 'published', reporter }, (trust) => 1 - Math.exp(-trust * requests));
+  }
+
+  /** Records that a file is no longer new. In a store with room, its unused copy would block later ones forever. */
+  outdated(resource: number): void {
+    this.#borrowed[resource] = 0;
+    if (this.copies.get(resource)?.account.kind === 'published') this.copies.evicted(resource);
+  }
+
+  /** Records that a copy was ordered. */
+  copied(order: CopyOrder, now: number): void {
+    const size = this.#options.surroundings.sizeOf(order.resource);
+    this.copies.add(order.resource, order, size, order.until ?? protectionOf(order.kind, now));
+  }
+
+  /** Records that a copy has been stored, which may have taken a while. */
+  arrived(resource: number, now: number, copiedBytes = 0): void {
+    const copy = this.copies.get(resource);
+    if (!copy) return;
+    const { surroundings } = this.#options;
+    const { kind, reporter } = copy.account;
+    const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
+    const protectedUntil =
+      kind === 'announcement' ? copy.protectedUntil : copy.protectedUntil && protectionOf(kind, now);
+    // The size of announced content is not known before the first copy, which may be larger than the gate allows.
+    const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
+    const isTooLarge = unused > surroundings.storage * COPY_SHARE_MAX;
+    this.copies.arrived(resource, size, isTooLarge ? 0 : protectedUntil);
+  }
+
+  /** Explains why the resource was copied, or else the strongest reason to copy it. */
+  explainCopy(resource: number, now: number): CopyExplanation {
+    const copy = this.copies.get(resource);
+    if (copy) {
+      const { kind, trust } = copy.account;
+      return { kind, trust, chance: copy.chance, refusal: undefined };
+    }
+    const announced = (this.#announced.get(resource) ?? []).map((one) => this.#announcementOrder(one));
+    const order = announced.reduce(
+      (best, other) => (other.chance > best.chance ? other : best),
+      this.#demandOrder(resource, now),
+    );
+    const { kind, reporter, chance } = order;
+    return { kind, chance, trust: this.copies.trustIn(kind, reporter), refusal: this.#refusal(order) };
+  }
+
+  /** Requests per second that are expected here. */
+  expected(resource: number, now: number): number {
+    const measured = this.weights.expected(this.#measure(resource, now, this.#rates));
+    return Math.max(measured, this.#borrowed[resource] ?? 0);
+  }
+
+  /** The worth by which replicas are evicted: infinite for copies that are still protected. */
+  worth(resource: number, now: number): number {
+    const isProtected = now < (this.copies.get(resource)?.protectedUntil ?? 0);
+    return isProtected ? Number.POSITIVE_INFINITY : this.savedPerByte(resource, now);
+  }
+
+  /** Latency that a stored byte of the resource saves, ms per second. */
+  savedPerByte(resource: number, now: number): number {
+    const size = this.#options.surroundings.sizeOf(resource);
+    const rate = this.expected(resource, now) + this.trends.rate(resource, now);
+    return (rate * this.savedMs(resource)) / (size + METADATA_BYTES);
+  }
+
+  /** Latency that a stored replica saves per request, ms. */
+  savedMs(resource: number): number {
+    const { surroundings } = this.#options;
+    const size = surroundings.sizeOf(resource);
+    const peer = (surroundings.nearestOutside ?? surroundings.nearestPeer)(resource);
+    const origin = surroundings.originOf(resource);
+    const lastCopyMs = peer ? 0 : LAST_COPY_MS + LAST_COPY_TRANSFERS * size * origin.byteMs;
+    return costMs(sourceOfMiss(peer, origin, size), size) + lastCopyMs;
+  }
+
+  /** Records an eviction. `storedAt`: when the replica was stored, s. */
+  evicted(resource: number, storedAt: number, now: number): void {
+    const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
+    this.retention.evicted(unused, this.savedPerByte(resource, now), now);
+    this.uses.drop(resource);
+    this.copies.evicted(resource);
+  }
+
+  /** Returns the requests of about the last hour at this PoP. */
+  lastHour(resource: number, now: number): number {
+    this.counts.read(resource, now, this.#ownCounts);
+    return this.#ownCounts[1] ?? 0;
+  }
+
+  /** Returns the requests of the last minutes at this PoP. */
+  #recent(resource: number, now: number): number {
+    this.counts.read(resource, now, this.#ownCounts);
+    return this.#ownCounts[0] ?? 0;
+  }
+
+  #missMs(resource: number): number {
+    const { surroundings } = this.#options;
+    const size = surroundings.sizeOf(resource);
+    return fetchMs(
+      sourceOfMiss(surroundings.nearestPeer(resource), surroundings.originOf(resource), size),
+      size,
+    );
+  }
+
+  /** Returns the order for a resource that content names, if it passes with the trust in its reporter. */
+  #named(named: Omit<CopyOrder, 'chance'>, chanceWith: (trust: number) => number): CopyOrder | undefined {
+    const order = { ...named, chance: chanceWith(this.copies.trustIn(named.kind, named.reporter)) };
+    const refusal = this.#refusal(order);
+    if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) }))
+      this.#doubted.set(order.resource, order);
+    return refusal ? undefined : order;
+  }
+
+  #chanceSoon(resource: number, now: number): number {
+    return 1 - Math.exp(-this.expected(resource, now) * WARM_AHEAD_S);
+  }
+
+  #demandOrder(resource: number, now: number): CopyOrder {
+    this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
+    const stay = this.retention.stayOfCopy((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
+    const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
+    const byClass = this.#chanceByClass(resource, byRate, now);
+    const chance = Math.min(byClass, byClass ** HOPEFUL_CLASS_WEIGHT * byRate ** (1 - HOPEFUL_CLASS_WEIGHT));
+    return { resource, kind: 'demand', reporter: 0, chance };
+  }
+
+  /** Returns the chance of use that follows from what became of similar files. */
+  #chanceByClass(resource: number, byRate: number, now: number): number {
+    const { sightings, counts } = this.#options.cluster;
+    const requests = sightings.requestsOf(resource);
+    // A forecast from signals or from an earlier run needs no summary.
+    if (requests === 0) return byRate;
+    const size = this.#options.surroundings.sizeOf(resource);
+    const isFleeting = sightings.isFleeting(resource, size);
+    const guess = requests < REPEATED_REQUESTS || isFleeting ? 0 : byRate;
+    const chance = this.uses.chance(
+      this.#classesOf(resource),
+      guess,
+      isFleeting ? 1 : this.retention.reach(size),
+    );
+    if (requests >= TELLING_REQUESTS && !isFleeting && chance >= PEER_CHANCE_MIN) return byRate;
+    if (!this.#wouldLast(resource, now)) return 0;
+    counts.read(resource, now, this.#clusterCounts);
+    const isFirst =
+      (this.#clusterCounts[0] ?? 0) >= FIRST_COPIES.requests &&
+      this.copies.unusedCopies('demand') < FIRST_COPIES.unused;
+    return isFirst ? Math.max(guess, chance) : chance;
+  }
+
+  #classesOf(resource: number): number[] {
+    const { cluster, surroundings } = this.#options;
+    return cluster.sightings.classesOf(
+      resource,
+      surroundings.siteOf?.(resource) ?? 0,
+      surroundings.sizeOf(resource),
+    );
+  }
+
+  /** Whether a copy of the resource is in the store, or is worth enough to stay there. */
+  #wouldLast(resource: number, now: number): boolean {
+    const least = this.retention.lastingWorth(now);
+    return least === 0 || !!this.copies.get(resource) || this.savedPerByte(resource, now) >= least;
+  }
+
+  #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): CopyOrder {
+    const chance = this.copies.trustIn('announcement', reporter) * (1 - Math.exp(-requests));
+    return { resource, kind: 'announcement', reporter, chance, until: start + ANNOUNCED_S };
+  }
+
+  /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
+  #refusal({ resource, kind, reporter, chance }: CopyOrder): CopyRefusal | undefined {
+    const { surroundings } = this.#options;
+    // A soft purge leaves the replica in the store.
+    const completes = kind === 'purge' || (kind === 'announcement' && surroundings.isPartial?.(resource));
+    if (surroundings.isStored(resource) && !completes) return 'stored';
+    const size = surroundings.sizeOf(resource);
+    // Peers lose their replicas to the same purge.
+    const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
+    if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
+    const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
+    if (unused + size > surroundings.storage * COPY_SHARE_MAX) return 'too-large';
+    const origin = surroundings.originOf(resource);
+    const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);
+    const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);
+    // If the copy is used, the price of its traffic would have been paid anyway.
+    const pays =
+      chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
+    if (!pays) return 'not-worth-its-bytes';
+    // Other kinds are used within moments or not at all, so trust steers them in time.
+    if (kind !== 'demand' || this.isOffPeak) return undefined;
+    const pending = this.uses.pending(this.retention.reach(size));
+    return this.copies.waste.admits(size, chance, pending) ? undefined : 'not-worth-its-bytes';
+  }
+
+  /** Writes the rates that estimate the demand: four of this PoP, four of the others at its size, and the forecast. */
+  #measure(resource: number, now: number, rates: Float64Array): Float64Array {
+    const { cluster, pop } = this.#options;
+    const own = this.#ownCounts;
+    const all = this.#clusterCounts;
+    this.counts.read(resource, now, own);
+    cluster.counts.read(resource, now, all);
+    const silence = this.counts.silence(resource, now);
+    const clusterSilence = cluster.counts.silence(resource, now);
+    const share = cluster.shareOf(pop);
+    for (let speed = 0; speed < SPEEDS; speed += 1) {
+      const mine = own[speed] ?? 0;
+      rates[speed] = rateOf(mine, speed, silence);
+      rates[SPEEDS + speed] = rateOf(Math.max(0, (all[speed] ?? 0) - mine), speed, clusterSilence) * share;
+    }
+    rates[2 * SPEEDS] = this.#forecasts[resource] ?? 0;
+    return rates;
+  }
+
+  /** Checks the estimates that are due, and notes a new one for a random replica. */
+  #learn(now: number): void {
+    while ((this.#checks[0]?.due ?? Number.POSITIVE_INFINITY) <= now) {
+      const check = this.#checks.shift();
+      if (!check) break;
+      // `forget` may have reset the count. Negative sums would make summaries and snapshots invalid.
+      const requests = Math.max(0, (this.#requests[check.resource] ?? 0) - check.requestsBefore);
+      this.weights.check(check.rates, requests, CHECK_AFTER_S);
+    }
+    if (now < this.#checkedAt + CHECK_EVERY_S) return;
+    const resource = this.#options.surroundings.randomStored();
+    if (resource === undefined) return;
+    this.#checkedAt = now;
+    this.#checks.push({
+      due: now + CHECK_AFTER_S,
+      resource,
+      requestsBefore: this.#requests[resource] ?? 0,
+      rates: this.#measure(resource, now, new Float64Array(RATES)),
+    });
+  }
+}

@@ -1,0 +1,436 @@
+import { PresageError } from '../../core/errors.ts';
+import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
+import { highest } from '../../core/ports/limits.ts';
+import { fetchersOf, type PurgeFence, type Validity } from '../../core/replica.ts';
+import { sliceOf } from '../../core/slices.ts';
+import { withoutShadow } from '../../sites/shadow-rules.ts';
+import { plainSpelling } from '../../sites/spellings.ts';
+import type { NoticeKind } from '../notices/notice.ts';
+import { PurgeBudget } from './budget.ts';
+import {
+  decodePurge,
+  encodePurge,
+  isSiteWide,
+  type Purge,
+  type PurgeNotice,
+  type PurgeTarget,
+} from './purge.ts';
+import { type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
+import { type Write, Writes } from './writes.ts';
+
+/**
+ * Maximum number of purges that one issuer keeps, about 10 MB in memory. An issuer that would exceed it purges a whole
+ * site instead, which replaces all its purges of that site. The limit falls where many PoPs issue purges.
+ */
+const MAX_PURGES_PER_ISSUER = 16_384;
+/** Limit for all issuers together, about 150 MB in memory. Each issuer gets an equal share. */
+const MAX_PURGES = 262_144;
+const MIN_PURGES_PER_ISSUER = 1_024;
+/** Number of purges above which an issuer counts as broken: twice as many as a correct one keeps. */
+const MAX_PURGES_ACCEPTED = 2 * MAX_PURGES_PER_ISSUER;
+/** Part of its share that an issuer may fill with the hard purges of writes, and again with soft ones. */
+const WRITES_SHARE = 0.25;
+/** Other issuers get larger bursts than they allow themselves, because the network can bunch their purges. */
+const PEER_BURST_FACTOR = 1.5;
+/** Time for which an issuer is reported after it has exceeded its budget, ms. */
+const REPORTED_MS = 60_000;
+
+/** A purge that is in effect on this PoP. */
+interface Entry {
+  readonly purge: PurgeNotice;
+  /** Position in the order in which this PoP applied purges since it started. */
+  readonly ordinal: number;
+}
+
+/** The purges of one issuer for one scope: the latest hard one, and the latest soft one after it. */
+interface ScopePurges {
+  hard?: Entry;
+  soft?: Entry;
+}
+
+interface Issuer {
+  readonly entries: Set<Entry>;
+  /** Number of soft purges among them. */
+  soft: number;
+  /** Purges of whole sites, by site. */
+  readonly siteWide: Map<string, ScopePurges>;
+}
+
+/** The purges by prefix or tag of one site. */
+interface SitePurges {
+  /** For each length of a prefix, the number of purges and the position of the last one. */
+  readonly prefixLengths: Map<number, { count: number; readonly last: number }>;
+  /** Positions of the last purge by prefix and by tag. */
+  lastPrefix: number;
+  lastTag: number;
+}
+
+export interface PurgeSetOptions {
+  readonly self: PopId;
+  /** Secret of a site of the charter. */
+  readonly secretOf: (site: SiteId) => Uint8Array | undefined;
+  readonly maxPurgesPerIssuer?: number;
+}
+
+/**
+ * The purges that this PoP has applied. It decides which content they invalidate. For each issuer and scope, only
+ * purges that no later one replaces are kept. Clocks are never compared.
+ */
+export class PurgeSet implements NoticeKind<Purge> {
+  readonly name = 'purge';
+  /** Content that a PoP has purged does not come back when the PoP leaves the cluster. */
+  readonly outlivesCertificate = true;
+  readonly encode = encodePurge;
+  readonly decode = decodePurge;
+  /** Called as soon as a purge is in effect, and so before it is acknowledged. */
+  onApply: (target: PurgeTarget) => void = () => undefined;
+  readonly writes = new Writes();
+  readonly #options: PurgeSetOptions;
+  readonly #issuers = new Map<PopId, Issuer>();
+  readonly #scopes = new Map<string, Map<PopId, ScopePurges>>();
+  readonly #sites = new Map<string, SitePurges>();
+  readonly #hashes = new Map<SiteId, SiteScopes>();
+  /** Highest number among the purges of each issuer. */
+  readonly #lastSeqs = new Map<PopId, number>();
+  /** Issuers without a certificate share the budget `undefined`, because anyone can create them. */
+  readonly #budgets = new Map<PopId | undefined, PurgeBudget>();
+  #ordinal = 0;
+  #prefixHashes = 0;
+  /** Purges that this PoP has requested above its share since it last purged a whole site. */
+  #surplus = 0;
+
+  constructor(options: PurgeSetOptions) {
+    this.#options = options;
+  }
+
+  /** Position of the purge that was applied last. */
+  get ordinal(): number {
+    return this.#ordinal;
+  }
+
+  /** Number of prefixes hashed so far, which measures the work of matching. */
+  get prefixHashes(): number {
+    return this.#prefixHashes;
+  }
+
+  get size(): number {
+    let size = 0;
+    for (const { entries } of this.#issuers.values()) size += entries.size;
+    return size;
+  }
+
+  /**
+   * Returns the purges that this PoP issues for a scope: one for each of its `targets`, and one more when it also purges
+   * a whole site to stay below its limit. Throws `RPC_PARAMS` for a site that is not in the charter.
+   */
+  purgesFor(site: SiteId, scope: PurgeScope, soft: boolean): Purge[] {
+    const hashes = this.hashesOf(site);
+    if (!hashes) throw new PresageError('RPC_PARAMS', `no site ${site} in the charter`);
+    const targets = hashes.targets(scope);
+    const own = this.#issuers.get(this.#options.self);
+    const isNew = targets.some(({ scope: hash }) => !this.#scopes.get(hash)?.has(this.#options.self));
+    const isSurplus = own && isNew && own.entries.size >= this.#share();
+    // Concurrent purges must not each purge the site. It is repeated only in case that purge has failed.
+    const widest =
+      isSurplus && this.#surplus++ % MIN_PURGES_PER_ISSUER === 0 ? this.#fullestSite(own.entries) : undefined;
+    const purges = targets.map((target) => ({ target, soft }));
+    return widest ? [...purges, { target: widest.all, soft: false }] : purges;
+  }
+
+  /** Adds a write to `writes`. One to a stem makes the replicas below it stale at once. */
+  wrote(write: Write): Write | undefined {
+    if (write.stem === undefined) return this.writes.add(write);
+    const added = this.writes.add({ ...write, ordinal: ++this.#ordinal });
+    if (added) this.onApply(write.target);
+    return added;
+  }
+
+  /**
+   * Returns the purge for a write, if this PoP has room to keep it. It is soft once many purges are kept, because only a
+   * hard purge of the whole site could replace a hard one.
+   */
+  fitting({ target, soft }: Purge): Purge | undefined {
+    const { self } = this.#options;
+    const own = this.#issuers.get(self);
+    const kept = this.#scopes.get(target.scope)?.get(self);
+    const room = WRITES_SHARE * this.#share();
+    if (!soft && (kept?.hard || (own?.entries.size ?? 0) < room)) return { target, soft };
+    return kept?.soft || (own?.soft ?? 0) < room ? { target, soft: true } : undefined;
+  }
+
+  /** Returns the site whose soft purge would make the most room, if writes have none left. */
+  siteToCompact(): SiteScopes | undefined {
+    const own = this.#issuers.get(this.#options.self);
+    if (!own || own.soft < WRITES_SHARE * this.#share()) return undefined;
+    return this.#fullestSite([...own.entries].filter(({ purge }) => purge.body.soft));
+  }
+
+  #share(): number {
+    const { maxPurgesPerIssuer = MAX_PURGES_PER_ISSUER } = this.#options;
+    const share = Math.floor(MAX_PURGES / this.#issuers.size);
+    return Math.min(maxPurgesPerIssuer, Math.max(MIN_PURGES_PER_ISSUER, share));
+  }
+
+  /** Returns the known site with the most of these purges. */
+  #fullestSite(entries: Iterable<Entry>): SiteScopes | undefined {
+    const counts = new Map<string, number>();
+    for (const { purge } of entries) {
+      const { site } = purge.body.target;
+      counts.set(site, (counts.get(site) ?? 0) + 1);
+    }
+    let best: SiteScopes | undefined;
+    let most = 1;
+    for (const hashes of this.#hashes.values()) {
+      const count = counts.get(hashes.site) ?? 0;
+      if (count <= most) continue;
+      most = count;
+      best = hashes;
+    }
+    return best;
+  }
+
+  /** Throws `MAILBOX_FULL` if the issuer has more purges than a correct PoP keeps, or `PURGE_LIMITED`. */
+  checkLimits(purge: PurgeNotice, now: number, isCertified = true): void {
+    // A peer must not use up the budget of another PoP by replaying its old purges.
+    if (this.#isReplaced(purge)) return;
+    const { issuer } = purge;
+    const count = this.#issuers.get(issuer)?.entries.size ?? 0;
+    if (count >= MAX_PURGES_ACCEPTED)
+      throw new PresageError('MAILBOX_FULL', `${issuer} keeps too many purges`);
+    const create = () => new PurgeBudget(issuer === this.#options.self ? 1 : PEER_BURST_FACTOR, now);
+    getOrCreate(this.#budgets, isCertified ? issuer : undefined, create).spend(purge.body.target, now);
+  }
+
+  /** Returns the highest use of an issuer's budget. */
+  budgetUse(now: number): number {
+    return highest(this.#budgets.values(), (budget) => budget.used(now));
+  }
+
+  /** Returns the issuers that have recently exceeded their budget; `undefined` stands for those without a certificate. */
+  overBudget(now: number): (PopId | undefined)[] {
+    return [...this.#budgets]
+      .filter(([, { exceededAt }]) => now - exceededAt < REPORTED_MS)
+      .map(([issuer]) => issuer);
+  }
+
+  #isReplaced(purge: PurgeNotice): boolean {
+    const { scope, site } = purge.body.target;
+    const sameScope = this.#scopes.get(scope)?.get(purge.issuer);
+    return (
+      isReplaced(purge, sameScope) || isReplaced(purge, this.#issuers.get(purge.issuer)?.siteWide.get(site))
+    );
+  }
+
+  apply(purge: PurgeNotice): readonly PurgeNotice[] | undefined {
+    const { target } = purge.body;
+    const known = this.#issuers.get(purge.issuer);
+    const issuer = known ?? { entries: new Set(), soft: 0, siteWide: new Map() };
+    const sameScope = this.#scopes.get(target.scope)?.get(purge.issuer);
+    if (this.#isReplaced(purge)) return undefined;
+    if (isSiteWide(target) && purge.issuer === this.#options.self) this.#surplus = 0;
+    if (!known) this.#issuers.set(purge.issuer, issuer);
+    const candidates = isSiteWide(target) ? issuer.entries : entriesOf(sameScope);
+    const replaced = [...candidates].filter(
+      (entry) => entry.purge.body.target.site === target.site && replaces(purge, entry.purge),
+    );
+    for (const entry of replaced) this.#remove(issuer, entry);
+    this.#insert(issuer, purge);
+    if (purge.issuer === this.#options.self) this.writes.purged(target);
+    this.onApply(target);
+    return replaced.map((entry) => entry.purge);
+  }
+
+  /** Purges are kept until others replace them. */
+  expire(): readonly PurgeNotice[] {
+    return [];
+  }
+
+  #insert(issuer: Issuer, purge: PurgeNotice): void {
+    const { target, soft } = purge.body;
+    const ordinal = ++this.#ordinal;
+    const entry: Entry = { purge, ordinal };
+    issuer.entries.add(entry);
+    if (soft) issuer.soft += 1;
+    this.#lastSeqs.set(purge.issuer, Math.max(purge.seq, this.#lastSeqs.get(purge.issuer) ?? 0));
+    const byIssuer = getOrCreate(this.#scopes, target.scope, () => new Map<PopId, ScopePurges>());
+    const slot = getOrCreate(byIssuer, purge.issuer, (): ScopePurges => ({}));
+    slot[soft ? 'soft' : 'hard'] = entry;
+    if (isSiteWide(target)) issuer.siteWide.set(target.site, slot);
+    if (target.kind === 'url') return;
+    const site = getOrCreate(
+      this.#sites,
+      target.site,
+      (): SitePurges => ({
+        prefixLengths: new Map(),
+        lastPrefix: 0,
+        lastTag: 0,
+      }),
+    );
+    if (target.kind === 'tag') {
+      site.lastTag = ordinal;
+      return;
+    }
+    site.lastPrefix = ordinal;
+    site.prefixLengths.set(target.length, {
+      count: (site.prefixLengths.get(target.length)?.count ?? 0) + 1,
+      last: ordinal,
+    });
+  }
+
+  #remove(issuer: Issuer, entry: Entry): void {
+    issuer.entries.delete(entry);
+    const { issuer: pop, body } = entry.purge;
+    const { target, soft } = body;
+    if (soft) issuer.soft -= 1;
+    const byIssuer = this.#scopes.get(target.scope);
+    const slot = byIssuer?.get(pop);
+    if (byIssuer && slot) {
+      delete slot[soft ? 'soft' : 'hard'];
+      if (!slot.hard && !slot.soft) {
+        byIssuer.delete(pop);
+        if (byIssuer.size === 0) this.#scopes.delete(target.scope);
+        if (isSiteWide(target)) issuer.siteWide.delete(target.site);
+      }
+    }
+    const lengths = this.#sites.get(target.site)?.prefixLengths;
+    if (target.kind !== 'prefix' || !lengths) return;
+    const sameLength = lengths.get(target.length);
+    if (sameLength && sameLength.count > 1) sameLength.count -= 1;
+    else lengths.delete(target.length);
+  }
+
+  /** Undefined if the site is not in the charter. */
+  hashesOf(site: SiteId): SiteScopes | undefined {
+    const secret = this.#options.secretOf(site);
+    if (!secret) return undefined;
+    let hashes = this.#hashes.get(site);
+    if (!hashes || hashes.secret !== secret) {
+      hashes = new SiteScopes(secret);
+      this.#hashes.set(site, hashes);
+    }
+    return hashes;
+  }
+
+  handle(resource: Purgeable): PurgeHandle {
+    const site = this.hashesOf(resource.site);
+    const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
+    const fetchers = site ? fetchersOf(resource, this.#options.self).map((pop) => site.fetcher(pop)) : [];
+    const { key, key16 } = resource;
+    if (!site) return { key, site, scopes: [key16] };
+    const slice = sliceOf(key);
+    const name = slice?.file.key ?? key;
+    const spelled = plainSpelling(withoutShadow(name));
+    const plain = spelled === name ? undefined : spelled;
+    const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
+    if (!slice) return { key, plain, site, scopes: [key16, ...others] };
+    const file = key16Of(name, site.secret);
+    return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
+  }
+
+  /**
+   * Checks content with this fence against the purges applied after the position `since`: `gone` if the fence does not
+   * cover a hard one, `stale` if it does not cover a soft one or a stem was written. With `since` 0, all purges count.
+   */
+  check(fence: PurgeFence, handle: PurgeHandle, since = 0): Validity {
+    let validity: Validity = handle.site ? 'valid' : 'stale';
+    if (since >= this.#ordinal) return validity;
+    for (const [issuer, { hard, soft }] of this.#matching(handle, since)) {
+      const covered = fence.get(issuer) ?? -1;
+      if (hard && hard.ordinal > since && hard.purge.seq > covered) return 'gone';
+      if (soft && !handle.slice && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
+    }
+    return !handle.slice && this.writes.isBelowWritten(handle.key, since) ? 'stale' : validity;
+  }
+
+  /** Whether signed purges prove every number in a fence. A higher number would exempt content from future purges. */
+  wasIssued(fence: PurgeFence): boolean {
+    for (const [issuer, seq] of fence) if (seq > (this.#lastSeqs.get(issuer) ?? -1)) return false;
+    return true;
+  }
+
+  /** `check` for a replica that is not stored here. It may be older than any write that no purge covers yet. */
+  covers(
+    fence: PurgeFence,
+    resource: Purgeable & { readonly status?: number },
+    handle = this.handle(resource),
+  ): Validity {
+    const validity = this.check(fence, handle);
+    return validity === 'valid' && this.writes.outdates(resource.key16, resource.status) ? 'stale' : validity;
+  }
+
+  /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */
+  covered(fence: PurgeFence, handle: PurgeHandle): boolean {
+    for (const [issuer, { hard, soft }] of this.#matching(handle, 0)) {
+      const newest = Math.max(hard?.purge.seq ?? -1, soft?.purge.seq ?? -1);
+      if (newest > (fence.get(issuer) ?? -1)) return false;
+    }
+    return true;
+  }
+
+  /**
+   * Whether a purge applied after `since` matches. A response that was requested before the purge must not be sent to
+   * clients that request it now. While the tags are unknown, any purge by tag on the site counts.
+   */
+  purgedSince(since: number, handle: PurgeHandle, tagsKnown: boolean): boolean {
+    if (since >= this.#ordinal) return false;
+    const lastTag = handle.site ? this.#sites.get(handle.site.site)?.lastTag : undefined;
+    if (!tagsKnown && lastTag !== undefined && lastTag > since) return true;
+    return this.check(NO_FENCE, handle, since) !== 'valid';
+  }
+
+  /**
+   * The fence of content that was requested when the purge at `ordinal` was the last one applied. Later purges do not
+   * raise it, whatever their numbers.
+   */
+  fenceAt(ordinal: number, handle: PurgeHandle): PurgeFence {
+    const fence = new Map<PopId, number>();
+    for (const [issuer, purges] of this.#matching(handle, 0))
+      for (const { purge, ordinal: position } of entriesOf(purges))
+        if (position <= ordinal) fence.set(issuer, Math.max(fence.get(issuer) ?? 0, purge.seq));
+    return fence;
+  }
+
+  /** Purges that match a handle. Those by prefix are left out if none of their length was applied after `since`. */
+  *#matching(handle: PurgeHandle, since: number): Iterable<[PopId, ScopePurges]> {
+    for (const scope of handle.scopes) yield* this.#scopes.get(scope) ?? [];
+    const site = handle.site && this.#sites.get(handle.site.site);
+    if (!handle.site || !site || site.lastPrefix <= since) return;
+    for (const [length, { last }] of site.prefixLengths) {
+      if (last <= since || length > handle.key.length) continue;
+      this.#prefixHashes += 1;
+      yield* this.#scopes.get(handle.site.prefix(handle.key.slice(0, length))) ?? [];
+      if (handle.plain && length <= handle.plain.length)
+        yield* this.#scopes.get(handle.site.prefix(handle.plain.slice(0, length))) ?? [];
+    }
+  }
+}
+
+const NO_FENCE: PurgeFence = new Map();
+
+function* entriesOf(purges: ScopePurges | undefined): Iterable<Entry> {
+  if (purges?.hard) yield purges.hard;
+  if (purges?.soft) yield purges.soft;
+}
+
+/** Whether `later`, whose scope contains that of `earlier`, makes `earlier` unnecessary. */
+function replaces(later: PurgeNotice, earlier: PurgeNotice): boolean {
+  if (later.body.soft && !earlier.body.soft) return false;
+  if (later.seq !== earlier.seq) return later.seq > earlier.seq;
+  // Only a faulty issuer uses a number twice. The order by id keeps the sets of all PoPs equal even then.
+  return later.body.soft === earlier.body.soft && later.id > earlier.id;
+}
+
+function isReplaced(purge: PurgeNotice, others: ScopePurges | undefined): boolean {
+  for (const entry of entriesOf(others)) if (replaces(entry.purge, purge)) return true;
+  return false;
+}
+
+/** Returns the value of a key, and creates it first if it is missing. */
+function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => V): V {
+  let value = map.get(key);
+  if (value === undefined) {
+    value = create();
+    map.set(key, value);
+  }
+  return value;
+}

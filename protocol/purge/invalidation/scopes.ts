@@ -1,0 +1,119 @@
+import { createHmac } from 'node:crypto';
+import { PresageError } from '../../core/errors.ts';
+import {
+  type Key16,
+  key16Of,
+  type PopId,
+  type ResourceKey,
+  type SiteId,
+  secretKeyOf,
+} from '../../core/ids.ts';
+import type { Replica } from '../../core/replica.ts';
+import { TAGS_LENGTH_MAX } from '../../core/wire/http-metadata.ts';
+import { plainSpelling } from '../../sites/spellings.ts';
+import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
+
+/** The scope of a purge, not hashed: a canonical key, a surrogate key, or a prefix of canonical keys. */
+export type PurgeScope =
+  | { readonly kind: 'url'; readonly key: ResourceKey }
+  | { readonly kind: 'tag'; readonly tag: string }
+  | { readonly kind: 'prefix'; readonly prefix: string };
+
+/** The properties of a resource that purges can match. */
+export interface Purgeable extends Pick<Replica, 'provenance'> {
+  readonly key: ResourceKey;
+  readonly key16: Key16;
+  readonly site: SiteId;
+  readonly tags: readonly string[];
+}
+
+/** A resource with its hashed scopes. Hashing takes some microseconds, so each replica keeps its handle. */
+export interface PurgeHandle {
+  readonly key: ResourceKey;
+  /** `plainSpelling` of the key, if that differs. */
+  readonly plain?: string | undefined;
+  /** Undefined if the site is not in the charter. Only purges of the URL can then be matched. */
+  readonly site: SiteScopes | undefined;
+  /** The key16, also of the plain spelling, and the hash of each tag and of each PoP that fetched the response. */
+  readonly scopes: readonly string[];
+  /** Set for a slice. Hard purges of its file match it. Soft purges never do: revalidating the head is enough. */
+  readonly slice?: { readonly file: Key16; readonly index: number };
+}
+
+/** The implicit surrogate key of all responses that a PoP fetched. No header can contain it, because of the NUL. */
+export const fetcherTag = (pop: PopId): string => `\0fetched by ${pop}`;
+
+/** Hashes the scopes of one site with its secret. */
+export class SiteScopes {
+  readonly secret: Uint8Array;
+  readonly site: string;
+  /** The target that matches the whole site. */
+  readonly all: PurgeTarget;
+  readonly #fetchers = new Map<PopId, string>();
+
+  constructor(secret: Uint8Array) {
+    this.secret = secret;
+    this.site = this.#hash('site', '').slice(0, 16);
+    this.all = this.#target('prefix', this.prefix(''));
+  }
+
+  /** Tags are compared byte for byte, because surrogate keys have no rule for upper and lower case. */
+  tag(tag: string): string {
+    return this.#hash('tag', tag);
+  }
+
+  fetcher(pop: PopId): string {
+    const hash = this.#fetchers.get(pop) ?? this.tag(fetcherTag(pop));
+    this.#fetchers.set(pop, hash);
+    return hash;
+  }
+
+  prefix(prefix: string): string {
+    return this.#hash('prefix', prefix);
+  }
+
+  url(key16: Key16): PurgeTarget {
+    return this.#target('url', key16);
+  }
+
+  /** Returns `target`, and that of the plain spelling, which matches all others. Older releases match only the first. */
+  targets(scope: PurgeScope): PurgeTarget[] {
+    const given = this.target(scope);
+    if (scope.kind === 'tag') return [given];
+    const plain =
+      scope.kind === 'url'
+        ? this.url(key16Of(plainSpelling(scope.key), this.secret))
+        : this.target({ kind: 'prefix', prefix: plainSpelling(scope.prefix) });
+    return plain.scope === given.scope ? [given] : [given, plain];
+  }
+
+  /** Throws `RPC_PARAMS` if the scope is empty or too long. */
+  target(scope: PurgeScope): PurgeTarget {
+    switch (scope.kind) {
+      case 'url':
+        return this.url(key16Of(scope.key, this.secret));
+      case 'tag':
+        if (scope.tag.length === 0 || scope.tag.length > TAGS_LENGTH_MAX)
+          throw new PresageError('RPC_PARAMS', `a tag has 1 to ${TAGS_LENGTH_MAX} characters`);
+        return this.#target('tag', this.tag(scope.tag));
+      case 'prefix': {
+        if (scope.prefix.length > MAX_PREFIX_LENGTH)
+          throw new PresageError('RPC_PARAMS', `a prefix has at most ${MAX_PREFIX_LENGTH} characters`);
+        const length = purgedLength(scope.prefix.length);
+        return this.#target('prefix', this.prefix(scope.prefix.slice(0, length)), length);
+      }
+    }
+  }
+
+  #target(kind: PurgeKind, scope: string, length = 0): PurgeTarget {
+    return { kind, site: this.site, scope, length };
+  }
+
+  /** A NUL separates the hash domains from each other and from `key16Of`, whose keys contain no NUL. */
+  #hash(kind: string, text: string): string {
+    return createHmac('sha256', secretKeyOf(this.secret))
+      .update(`\0${kind}\0${text}`)
+      .digest('hex')
+      .slice(0, 32);
+  }
+}

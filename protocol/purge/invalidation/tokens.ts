@@ -1,0 +1,188 @@
+import * as v from 'valibot';
+import type { PopId, SiteId } from '../../core/ids.ts';
+import { hash32 } from '../../core/math/rendezvous.ts';
+import { streamProtocol } from '../../core/ports/streams.ts';
+import { messageCodec } from '../../core/wire/codec.ts';
+import { popId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
+
+/** Number of tokens above which a PoP creates none. It accepts twice as many, because PoPs create them concurrently. */
+export const TOKENS_MAX = 4_096;
+/** Number of revoked tokens that are remembered, so that a PoP that has been away cannot bring them back. */
+const REVOKED_MAX = 16_384;
+const HOPS_MAX = 16;
+/** Tokens are compared in parts, by the start of their hash. */
+const SHARDS = 64;
+export const TOKENS_PER_CALL = 1_024;
+
+/** A PoP that has passed a token on, and when the next one accepted it, Unix ms. */
+export type Hop = readonly [pop: PopId, at: number];
+
+/** The permission to purge one site. Times are Unix ms. */
+export interface PurgeToken {
+  readonly name: string;
+  readonly site: SiteId;
+  /** Hash of the secret, which identifies the token. */
+  readonly sha256: string;
+  readonly createdAt: number;
+  readonly expiresAt: number | null;
+  readonly revokedAt: number | null;
+  /**
+   * The way of the token, or of its revocation, from the PoP that made it. Each receiver adds the sender, so a compromised
+   * PoP cannot leave itself out. Empty if this PoP made it.
+   */
+  readonly via: readonly Hop[];
+}
+
+/** Whether a PoP was trustworthy at a time, by the operator's revocations. */
+export type IsCredible = (...hop: Hop) => boolean;
+
+const shardOf = ({ sha256: hash }: PurgeToken): number => Number.parseInt(hash.slice(0, 2), 16) % SHARDS;
+
+/** Returns a token as its receiver stores it. */
+export const receivedFrom = (token: PurgeToken, ...hop: Hop): PurgeToken => ({
+  ...token,
+  via: [...token.via, hop].slice(-HOPS_MAX),
+});
+
+/** All tokens of a cluster. A revocation wins over its token, so PoPs agree whatever the order of their messages. */
+export class TokenSet {
+  readonly #tokens: ReadonlyMap<string, PurgeToken>;
+  readonly #isCredible: IsCredible;
+
+  constructor(tokens: Iterable<PurgeToken>, isCredible: IsCredible) {
+    this.#tokens = new Map([...tokens].map((token) => [token.sha256, token]));
+    this.#isCredible = isCredible;
+  }
+
+  /** Includes the revoked ones. */
+  get all(): PurgeToken[] {
+    return [...this.#tokens.values()];
+  }
+
+  /** Oldest first. */
+  get unrevoked(): PurgeToken[] {
+    return this.all.filter(({ revokedAt }) => revokedAt === null).sort((a, b) => a.createdAt - b.createdAt);
+  }
+
+  get(hash: string): PurgeToken | undefined {
+    return this.#tokens.get(hash);
+  }
+
+  /** Returns a revoked PoP that may have made up a token. */
+  suspectOf({ via }: PurgeToken): PopId | undefined {
+    return via.find((hop) => !this.#isCredible(...hop))?.[0];
+  }
+
+  /** Returns the set with these tokens and revocations, or this very set if none of them is news. */
+  with(tokens: readonly PurgeToken[]): TokenSet {
+    const merged = new Map(this.#tokens);
+    let room = 2 * TOKENS_MAX - this.unrevoked.length;
+    for (const token of tokens) {
+      const known = merged.get(token.sha256);
+      const isNews = known
+        ? this.#rankOf(token) > this.#rankOf(known)
+        : token.revokedAt !== null || room-- > 0;
+      if (isNews) merged.set(token.sha256, token);
+    }
+    const revoked = [...merged.values()].filter(({ revokedAt }) => revokedAt !== null);
+    revoked.sort((a, b) => (b.revokedAt ?? 0) - (a.revokedAt ?? 0) || (a.sha256 < b.sha256 ? -1 : 1));
+    for (const token of revoked.slice(REVOKED_MAX)) merged.delete(token.sha256);
+    const isSame = [...merged].every(([hash, token]) => this.#tokens.get(hash) === token);
+    return isSame ? this : new TokenSet(merged.values(), this.#isCredible);
+  }
+
+  /** Returns a number for each shard. Equal numbers mean equal tokens. */
+  digest(): number[] {
+    const sums = new Array<number>(SHARDS).fill(0);
+    for (const token of this.#tokens.values()) {
+      const state = token.revokedAt === null ? Number(!this.suspectOf(token)) : 2;
+      sums[shardOf(token)] = ((sums[shardOf(token)] ?? 0) ^ hash32(token.sha256, state)) >>> 0;
+    }
+    return sums;
+  }
+
+  /** Returns the tokens of the shards that differ from a digest, from the shard `first` on. */
+  differing(digest: readonly number[], first: number): TokensReply {
+    const own = this.digest();
+    const shards = Map.groupBy(this.#tokens.values(), shardOf);
+    const tokens: PurgeToken[] = [];
+    for (let shard = first; shard < SHARDS; shard += 1) {
+      const more = own[shard] === digest[shard] ? [] : (shards.get(shard) ?? []);
+      if (tokens.length > 0 && tokens.length + more.length > TOKENS_PER_CALL) return { tokens, next: shard };
+      tokens.push(...more.slice(0, TOKENS_PER_CALL));
+    }
+    return { tokens, next: null };
+  }
+
+  /** Of two records of one token, the one with the higher rank stays. */
+  #rankOf(token: PurgeToken): number {
+    if (token.revokedAt !== null) return 3;
+    if (token.via.length === 0) return 2;
+    return this.suspectOf(token) ? 0 : 1;
+  }
+}
+
+/** Delivers new tokens and revocations, or asks for those that the caller may lack. */
+export type TokensCall =
+  | { readonly type: 'push'; readonly tokens: readonly PurgeToken[] }
+  | { readonly type: 'pull'; readonly digest: readonly number[]; readonly first: number };
+
+export interface TokensReply {
+  readonly tokens: readonly PurgeToken[];
+  /** The shard at which to continue, if the tokens did not fit. */
+  readonly next: number | null;
+}
+
+export const hops = rows(v.strictTuple([popId, uint()]), HOPS_MAX);
+const time = v.nullable(uint());
+const tokenRows = rows(
+  v.strictTuple([text(64, 1), siteId, sha256, uint(), time, time, hops]),
+  TOKENS_PER_CALL,
+);
+
+const pack = (tokens: readonly PurgeToken[]) =>
+  tokens.map((one) => [
+    one.name,
+    one.site,
+    Buffer.from(one.sha256, 'hex'),
+    one.createdAt,
+    one.expiresAt,
+    one.revokedAt,
+    one.via,
+  ]);
+
+const unpack = (packed: v.InferOutput<typeof tokenRows>): PurgeToken[] =>
+  packed.map(([name, site, hash, createdAt, expiresAt, revokedAt, via]) => ({
+    name,
+    site,
+    sha256: hash,
+    createdAt,
+    expiresAt,
+    revokedAt,
+    via,
+  }));
+
+/** The reply to a push is its acknowledgment. Messages contain no secret, and of a site only the id from the charter. */
+export const TOKENS_PROTOCOL = streamProtocol({
+  name: 'tokens',
+  id: '/presage/tokens/1',
+  concurrency: 8,
+  request: messageCodec(
+    'tokens call',
+    v.union([
+      v.strictTuple([v.literal(0), tokenRows]),
+      v.strictTuple([v.literal(1), rows(uint(0xffff_ffff), SHARDS), uint(SHARDS)]),
+    ]),
+    (call: TokensCall) => (call.type === 'push' ? [0, pack(call.tokens)] : [1, call.digest, call.first]),
+    (call): TokensCall =>
+      call[0] === 0
+        ? { type: 'push', tokens: unpack(call[1]) }
+        : { type: 'pull', digest: call[1], first: call[2] },
+  ),
+  reply: messageCodec(
+    'tokens reply',
+    v.strictTuple([tokenRows, v.nullable(uint(SHARDS))]),
+    ({ tokens, next }: TokensReply) => [pack(tokens), next],
+    ([tokens, next]): TokensReply => ({ tokens: unpack(tokens), next }),
+  ),
+});

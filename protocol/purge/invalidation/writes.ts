@@ -1,0 +1,129 @@
+import { BoundedMap } from '../../core/bounded-map.ts';
+import type { Key16, ResourceKey, SiteId } from '../../core/ids.ts';
+import { HEAD_STATUS } from '../../core/slices.ts';
+import { isSiteWide, type Purge, type PurgeTarget } from './purge.ts';
+import type { SiteScopes } from './scopes.ts';
+import { someStem } from './stems.ts';
+
+/** Maximum number of written URLs that no other PoP is known to store. */
+const WATCHED_MAX = 16_384;
+/** Maximum number of writes that wait for their purge. */
+export const DUE_MAX = 4_096;
+
+/** A resource that an unsafe request has changed, or may have. */
+export interface Change {
+  readonly site: SiteId;
+  readonly key: ResourceKey;
+  readonly key16: Key16;
+  /** The starts of the keys that show the same content: with further parameters, or as the data of a page. */
+  readonly views: readonly string[];
+  /** Whether its content is replaced or deleted for certain. Within one second, its validator may stay the same. */
+  readonly isReplaced: boolean;
+  /** Whether the origin has answered that the resource is new. */
+  readonly isCreated: boolean;
+  /** Whether its URL names the hash of its content. */
+  readonly namesHash: boolean;
+  /** Whether it is the target of a POST, as a page is for its own forms. */
+  readonly isPosted: boolean;
+  /** Whether all URLs below it have changed too; `unknown` if that would hold in case it is a folder. */
+  readonly isFolder: boolean | 'unknown';
+}
+
+/** A write, with the purge that would cover it. */
+export interface Write extends Purge {
+  readonly hashes: SiteScopes;
+  /** Real Unix ms. */
+  readonly at: number;
+  readonly isCreated?: boolean;
+  readonly namesHash?: boolean;
+  /** For a prefix: its plain spelling, and the position of the write among the purges of this PoP. */
+  readonly stem?: string;
+  readonly ordinal?: number;
+}
+
+/**
+ * The writes through this PoP that none of its purges covers yet. No fence can tell whether a replica is older than such
+ * a write, so this PoP accepts none from its peers that the write may have changed.
+ */
+export class Writes {
+  /** By scope, oldest first. */
+  readonly #due = new Map<string, Write>();
+  readonly #watched = new BoundedMap<string, Write>(WATCHED_MAX);
+  /** The last write to each stem. */
+  readonly #stems = new Map<string, Write>();
+  /** Sites with writes that did not fit into `#due`, by hash. */
+  readonly #overflowed = new Map<string, SiteScopes>();
+
+  get size(): number {
+    return this.#due.size;
+  }
+
+  get isIdle(): boolean {
+    return this.#due.size === 0 && this.#overflowed.size === 0;
+  }
+
+  due(): Write[] {
+    return [...this.#due.values()];
+  }
+
+  /** Returns the sites that only a purge of all their content can bring up to date. */
+  overflowed(): SiteScopes[] {
+    return [...this.#overflowed.values()];
+  }
+
+  /** Notes a write that needs a purge. Returns it merged with earlier ones, or `undefined` if there is no room. */
+  add(write: Write): Write | undefined {
+    const { scope, site } = write.target;
+    const earlier = this.#due.get(scope);
+    if (!earlier && this.#due.size >= DUE_MAX) {
+      this.#overflowed.set(site, write.hashes);
+      if (write.stem === undefined) this.watch(write);
+      return undefined;
+    }
+    const merged = { ...write, soft: write.soft && earlier?.soft !== false };
+    this.#watched.delete(scope);
+    this.#due.set(scope, merged);
+    if (merged.stem !== undefined) this.#stems.set(merged.stem, merged);
+    return merged;
+  }
+
+  /** Notes a write to a URL that needs a purge only if another PoP turns out to store it. */
+  watch(write: Write): void {
+    if (this.#due.has(write.target.scope)) this.add(write);
+    else this.#watched.set(write.target.scope, write);
+  }
+
+  watched(key16: Key16): Write | undefined {
+    return this.#watched.get(key16);
+  }
+
+  /** Whether a write may have changed a response. A new URL that names its hash can have only one content. */
+  outdates(key16: Key16, status: number | undefined): boolean {
+    const write = this.#watched.get(key16);
+    if (!write) return this.#due.has(key16);
+    return !(write.isCreated && write.namesHash && (status === 200 || status === HEAD_STATUS));
+  }
+
+  /** Whether a stem of a key has been written after the position `since`. */
+  isBelowWritten(key: ResourceKey, since: number): boolean {
+    return this.#stems.size > 0 && someStem(key, (stem) => (this.#stems.get(stem)?.ordinal ?? 0) > since);
+  }
+
+  /** Forgets the writes that a new purge of this PoP covers. */
+  purged(target: PurgeTarget): void {
+    if (!isSiteWide(target)) {
+      this.#forget(target.scope);
+      return;
+    }
+    this.#overflowed.delete(target.site);
+    for (const write of [...this.#due.values(), ...this.#watched.values()])
+      if (write.target.site === target.site) this.#forget(write.target.scope);
+  }
+
+  #forget(scope: string): void {
+    const write = this.#due.get(scope);
+    if (write?.stem !== undefined && this.#stems.get(write.stem) === write) this.#stems.delete(write.stem);
+    this.#due.delete(scope);
+    this.#watched.delete(scope);
+  }
+}

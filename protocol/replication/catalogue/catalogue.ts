@@ -1,0 +1,675 @@
+import { compareStamps, type HybridClock } from '../../core/hybrid-clock.ts';
+import {
+  type BlobHash,
+  type Key16,
+  key16Of,
+  type PopId,
+  type ResourceKey,
+  type SiteId,
+} from '../../core/ids.ts';
+import { type Entries, prefixOfTag, tagOf } from '../../core/ports/entries.ts';
+import type { Random } from '../../core/ports/random.ts';
+import {
+  type FetchedResponse,
+  type FetchTicket,
+  type PurgeFence,
+  type Replica,
+  SHARING_RULES,
+  type Validity,
+} from '../../core/replica.ts';
+import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
+import { type Estimates, ReplicaWorth, type SitePolicy } from '../../placement/replica-utility.ts';
+import { key16OfPurge, type PurgeNotice } from '../../purge/invalidation/purge.ts';
+import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
+import { Stems } from '../../purge/invalidation/stems.ts';
+import { isShadowKey } from '../../sites/shadow-rules.ts';
+import { SOURCES_MAX } from '../provenance/signature.ts';
+import type { Trust } from '../provenance/trust.ts';
+import { type BlobReference, BlobReferences } from './blob-references.ts';
+import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
+import { HeldReplica, plainReplica } from './held-replica.ts';
+import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
+import { Inventory } from './inventory.ts';
+import { KeptReplicas } from './kept.ts';
+import type { CatalogueRow } from './messages.ts';
+import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
+import {
+  key16OfVariant,
+  type VariantId,
+  type Version,
+  Versions,
+  validatorOf,
+  variantHash,
+  variantId,
+} from './versions.ts';
+
+export interface CatalogueOptions {
+  readonly self: PopId;
+  readonly purges: PurgeSet;
+  readonly trust: Trust;
+  readonly sitePolicy?: SitePolicy | undefined;
+  readonly estimates?: Estimates | undefined;
+  readonly clock: HybridClock;
+  /** Disk space for blobs and entries. */
+  readonly budgetBytes: number;
+  /** Memory for loaded replicas. */
+  readonly memoryBytes: number;
+  readonly entries: Pick<Entries, 'capacity' | 'countOf' | 'random'>;
+  /** Whether purges are reconciled with the peers. */
+  readonly reconciled: () => boolean;
+  /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
+  readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
+  /** Number of this process run. Increases with each start. */
+  readonly incarnation: number;
+  readonly random: Random;
+  /** Maximum number of resources whose demand is counted for `worth`. */
+  readonly trackedResources: number;
+  readonly maxVersions?: number;
+}
+
+/** Number of known versions below which every response is announced to the peers. */
+const ANNOUNCED_VERSIONS = 16_384;
+/**
+ * Shares of all entries and of the disk space that the records of large replicas may take. The entry store cannot evict
+ * these records, and a client can create any number of them for one blob.
+ */
+const LARGE_ENTRIES_SHARE = 0.9;
+const LARGE_METADATA_SHARE = 0.25;
+/** Number of hashed prefixes that ends a step of a sweep, about 2 ms. */
+const SWEEP_HASHES = 400;
+/** Maximum number of slices of a file that are looked up at once, about 30 ms. */
+const LISTED_SLICES_MAX = 8_192;
+const NO_FENCE: PurgeFence = new Map();
+
+const versionOf = ({ content, size, headers, version: stamp }: Replica): Version => ({
+  content,
+  size,
+  validator: validatorOf(headers),
+  stamp,
+});
+
+/** Tracks which replicas this PoP and its peers store, and the newest version of each. */
+export class Catalogue {
+  readonly log: HoldingsLog;
+  readonly peers = new PeerHoldings();
+  readonly versions: Versions;
+  readonly #options: CatalogueOptions;
+  readonly #purges: PurgeSet;
+  readonly inventory = new Inventory();
+  readonly stems = new Stems();
+  readonly references = new BlobReferences();
+  /** Decides which replicas are evicted first and which resources are copied to this PoP. */
+  readonly worth: ReplicaWorth;
+  readonly kept: KeptReplicas;
+  /**
+   * Called with the key16 of a resource when one of its variants is stored, deleted or may be outdated. The store knows only
+   * the tag of an entry that it has removed, so that comes as `prefixOfTag`.
+   */
+  onChange: (scope: string) => void = () => undefined;
+  /** Called when a purge has removed a replica, or made it stale. */
+  onPurged: (replica: Replica) => void = () => undefined;
+
+  constructor(options: CatalogueOptions) {
+    this.#options = options;
+    this.#purges = options.purges;
+    const { self, budgetBytes, entries, trackedResources } = options;
+    const stored = {
+      budgetBytes,
+      has: (key16: Key16) => this.has(key16),
+      random: () => entries.random(),
+      lacksSlices: (key16: Key16, bytes: number) =>
+        this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
+    };
+    this.worth = new ReplicaWorth(
+      self,
+      stored,
+      this.peers,
+      trackedResources,
+      options.sitePolicy,
+      options.estimates,
+    );
+    this.kept = new KeptReplicas(budgetBytes, entries.capacity);
+    this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
+    this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
+  }
+
+  /** Variants of a resource that are in memory. */
+  get(key16: Key16): readonly HeldReplica[] {
+    return this.inventory.get(key16);
+  }
+
+  /** Whether a resource is stored here, without reading the disk. Hash collisions cause rare false positives. */
+  has(key16: Key16): boolean {
+    return this.inventory.get(key16).length > 0 || this.#options.entries.countOf(key16) > 0;
+  }
+
+  /** Returns for each slice in the first `bytes` of a file whether it is stored. Empty unless the replica is a head. */
+  storedSlices(head: HeldReplica, bytes = Number.POSITIVE_INFINITY): boolean[] {
+    const file = fileOfHead(head);
+    const { site } = head.handle;
+    if (!file || !site) return [];
+    const length = Math.min(LISTED_SLICES_MAX, sliceCount({ size: Math.min(bytes, file.size) }));
+    return Array.from({ length }, (_, index) => {
+      const key16 = key16Of(sliceKey({ file, index }), site.secret);
+      return this.has(key16) && this.get(key16).every((held) => this.#purged(held) !== 'gone');
+    });
+  }
+
+  validity(replica: Replica): Validity {
+    const held = replica instanceof HeldReplica ? replica : undefined;
+    if (held?.dropped) return 'gone';
+    const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
+    if (purged === 'gone') return 'gone';
+    // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
+    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentRecipe(replica) ? 'stale' : 'gone';
+    if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
+    if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
+    return 'valid';
+  }
+
+  /** See `ReplicaIndex.isTrusted`. */
+  isTrusted(replica: Replica): boolean {
+    const { trust } = this.#options;
+    if (!(replica instanceof HeldReplica)) return trust.accepts(replica);
+    if (replica.trustGeneration !== trust.generation) {
+      replica.isTrusted = trust.accepts(replica);
+      replica.trustGeneration = trust.generation;
+    }
+    return replica.isTrusted;
+  }
+
+  /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
+  #purged(held: HeldReplica): Validity {
+    const { ordinal } = this.#purges;
+    if (held.checkedAt !== ordinal) {
+      const since = Math.max(0, held.checkedAt);
+      const found = this.#purges.check(held.fence, held.handle, since);
+      if (held.purged !== 'gone' && found !== 'valid') held.purged = found;
+      held.checkedAt = ordinal;
+    }
+    return held.purged;
+  }
+
+  #outdated(replica: Replica): boolean {
+    const id = variantId(replica.key16, variantHash(replica.variant));
+    return isOutdated(replica, this.versions.get(id));
+  }
+
+  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe = ''): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.ordinal, recipe };
+  }
+
+  /** See `ReplicaIndex.purgedSince`. */
+  purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
+    if (ordinal >= this.#purges.ordinal) return false;
+    const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
+    return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
+  }
+
+  /**
+   * Stores a response of the origin. Returns undefined if it was requested before a matching purge or under
+   * other rules, and a change without `replica` if it exceeds the storage budget.
+   */
+  store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
+    const { key, key16, site } = ticket;
+    if (!this.#options.trust.hasCurrentRecipe(ticket)) return undefined;
+    const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
+    const fence = this.#purges.fenceAt(ticket.ordinal, handle);
+    if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
+    const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;
+    const draft = new Draft();
+    const id = variantId(key16, variantHash(variant));
+    if (!this.#freeSpace(response, id, now, draft)) return draft;
+    const version = this.#isUnannounced({ key, body, source }, id)
+      ? this.#options.clock.next(now.real)
+      : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
+    const replica: Replica = {
+      key,
+      key16,
+      site,
+      variant,
+      status,
+      headers,
+      content,
+      size,
+      body,
+      requestedAt,
+      receivedAt,
+      fence,
+      tags,
+      version,
+      provenance: response.provenance,
+      recipe: ticket.recipe || undefined,
+      clientHeaders: response.clientHeaders,
+      source,
+      group: 0,
+      rules: SHARING_RULES,
+    };
+    this.#put(new HeldReplica(replica, handle), now.demand, draft);
+    this.#trim(2, draft);
+    return draft;
+  }
+
+  /**
+   * Stores a replica from a peer. Returns undefined if it is purged, outdated or stamped too far in the future, and a
+   * change without `replica` if it exceeds the storage budget.
+   */
+  adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
+    if (!this.#options.trust.hasCurrentRecipe(replica)) return undefined;
+    const handle = this.#purges.handle(replica);
+    if (this.#purges.covers(replica.fence, replica, handle) !== 'valid') return undefined;
+    if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
+    const id = variantId(replica.key16, variantHash(replica.variant));
+    if (isOutdated(replica, this.versions.get(id))) return undefined;
+    const draft = new Draft();
+    const existing = this.inventory.find(id);
+    if (existing && existing.content === replica.content && existing.receivedAt >= replica.receivedAt) {
+      if (this.validity(existing) === 'valid') {
+        draft.replica = existing;
+        return draft;
+      }
+    }
+    if (!this.#freeSpace(replica, id, now, draft)) return draft;
+    if (this.isTrusted(replica) && !this.#isUnannounced(replica, id))
+      this.#merge(id, versionOf(replica), draft);
+    this.#put(new HeldReplica(replica, handle), now.demand, draft);
+    return draft;
+  }
+
+  /**
+   * Whether a replica is stored without announcing it. This applies to small responses once many versions are known:
+   * most are requested only once, and peers find them at the home PoP of the key. A shadow has no home PoP.
+   */
+  #isUnannounced({ key, body, source }: Pick<Replica, 'key' | 'body' | 'source'>, id: VariantId): boolean {
+    if (body === undefined || source !== 'client' || this.versions.get(id)) return false;
+    return this.versions.size >= ANNOUNCED_VERSIONS && !isShadowKey(key);
+  }
+
+  /** Freshens a replica after a 304. Returns undefined if it was deleted, replaced or purged during the request. */
+  refresh(
+    ticket: FetchTicket,
+    replica: Replica,
+    headers: FetchedResponse['headers'],
+    requestedAt: number,
+    receivedAt: number,
+    now: Moment,
+  ): CatalogueChange | undefined {
+    const id = variantId(replica.key16, variantHash(replica.variant));
+    // A replica that has left memory meanwhile may still be stored.
+    const existing = this.inventory.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
+    if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
+      return undefined;
+    if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
+    if ((existing.recipe ?? '') !== ticket.recipe || !this.#isRenewable(existing, replica)) return undefined;
+    // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
+    const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
+    const handle = provenance
+      ? this.#purges.handle({ ...plainReplica(existing), provenance })
+      : existing.handle;
+    const fence = mergeFences(existing.fence, this.#purges.fenceAt(ticket.ordinal, handle));
+    if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
+    const draft = new Draft();
+    const renewed = freshen(existing.headers, headers);
+    const { content, size } = existing;
+    const version = this.#note(id, { content, size, validator: validatorOf(renewed) }, now, draft);
+    const next = new HeldReplica(
+      {
+        ...plainReplica(existing),
+        headers: renewed,
+        fence,
+        requestedAt,
+        receivedAt,
+        version: version.stamp,
+        provenance,
+        rules: SHARING_RULES,
+        // Otherwise each revalidation would be followed by another first use of the copy.
+        source: existing.uses > 0 ? 'client' : existing.source,
+      },
+      handle,
+    );
+    next.uses = existing.uses;
+    this.#put(next, now.demand, draft);
+    return draft;
+  }
+
+  /** Whether this PoP may sign `existing` with the fields of `revalidated`, which it may have replaced meanwhile. */
+  #isRenewable(existing: HeldReplica, revalidated: Replica): boolean {
+    const sources = existing.provenance?.sources.map(({ pop }) => pop) ?? [];
+    const hasAllSources = revalidated.provenance?.sources.every(({ pop }) => sources.includes(pop)) ?? true;
+    return hasAllSources && sources.length < SOURCES_MAX && this.isTrusted(existing);
+  }
+
+  drop(id: VariantId): CatalogueChange {
+    const draft = new Draft();
+    if (this.has(key16OfVariant(id))) this.#delete(id, draft);
+    return draft;
+  }
+
+  /** Logs a change for the peers after the store has evicted or lost the entry with this tag. */
+  removed(tag: number): void {
+    this.onChange(prefixOfTag(tag));
+    for (const id of this.log.withTag(tag)) this.log.append(id);
+  }
+
+  /** Counts a use. The first use announces the replica to the peers, unless its version is already known. */
+  touch(replica: Replica): CatalogueChange | undefined {
+    if (!(replica instanceof HeldReplica) || replica.dropped) return undefined;
+    replica.uses += 1;
+    if (replica.uses > 1 || this.versions.get(replica.id)) return undefined;
+    const draft = new Draft();
+    this.#merge(replica.id, versionOf(replica), draft);
+    return draft;
+  }
+
+  /**
+   * Deletes the replicas that URL purges match, or withdraws them if the purge is soft. `sweep` applies purges by
+   * surrogate key or prefix.
+   */
+  purged(purges: readonly PurgeNotice[]): CatalogueChange {
+    const draft = new Draft();
+    for (const purge of purges) {
+      const key16 = key16OfPurge(purge.body);
+      if (key16) for (const held of this.get(key16)) this.#applyPurges(held, draft);
+    }
+    return draft;
+  }
+
+  /** Applies purges and revocations to at most `count` replicas. `done` is true when the iterator is exhausted. */
+  sweep(replicas: Iterator<HeldReplica>, count: number): { change: CatalogueChange; done: boolean } {
+    const draft = new Draft();
+    const hashesMax = this.#purges.prefixHashes + SWEEP_HASHES;
+    for (let i = 0; i < count && this.#purges.prefixHashes < hashesMax; i += 1) {
+      const next = replicas.next();
+      if (next.done) return { change: draft, done: true };
+      this.#applyPurges(next.value, draft);
+    }
+    return { change: draft, done: false };
+  }
+
+  /** Applies purges to a replica that is only on disk, where sweeps do not reach. */
+  sweepStored(replica: Replica): CatalogueChange {
+    const draft = new Draft();
+    const held = this.describe(replica);
+    const validity = this.inventory.find(held.id) ? 'valid' : this.#purged(held);
+    if (validity !== 'valid') this.onPurged(held);
+    if (validity === 'gone') this.#delete(held.id, draft);
+    return draft;
+  }
+
+  #applyPurges(held: HeldReplica, draft: Draft): void {
+    if (this.inventory.find(held.id) !== held) return;
+    const validity = this.#purged(held);
+    if (validity === 'gone' || (validity === 'stale' && !held.withdrawn)) this.onPurged(held);
+    if (validity === 'gone') this.#delete(held.id, draft);
+    // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
+    else if ((validity === 'stale' || !this.isTrusted(held)) && !held.withdrawn) {
+      held.withdrawn = true;
+      draft.addAnnouncement(held.id);
+    }
+  }
+
+  /** Merges the versions that a peer reported. `early` lists the rows skipped for a timestamp too far in the future. */
+  learn(rows: readonly CatalogueRow[], now: Moment): { change: CatalogueChange; early: CatalogueRow[] } {
+    const draft = new Draft();
+    const early: CatalogueRow[] = [];
+    for (const row of rows) {
+      const { id, version } = row;
+      if (!version) continue;
+      if (this.#options.clock.tooFarAhead(version.stamp, now.real)) {
+        early.push(row);
+        continue;
+      }
+      this.#options.clock.observe(version.stamp, now.real);
+      this.#merge(id, version, draft);
+    }
+    this.#trim(2 * rows.length, draft);
+    return { change: draft, early };
+  }
+
+  /** Returns the peers whose replica of a resource is not known to be outdated or purged. */
+  holders(key16: Key16): readonly Holder[] {
+    return this.peers.holders(key16).filter(({ variant, content, fence }) => {
+      const id = variantId(key16, variant);
+      const newest = this.versions.get(id);
+      if (newest && newest.content !== content) return false;
+      const held = this.inventory.find(id);
+      const handle = held?.handle ?? { key: '' as ResourceKey, site: undefined, scopes: [key16] };
+      return this.#purges.covered(fence, handle);
+    });
+  }
+
+  metadataOf(key16: Key16): ResourceMetadata {
+    const held = this.get(key16).find((replica) => !replica.dropped && this.validity(replica) !== 'gone');
+    const newest = this.versions.get(held?.id ?? key16);
+    return {
+      key: held?.key,
+      site: held?.site,
+      status: held ? statusOf(held) : 'none',
+      updatedAt: held?.receivedAt,
+      version: newest?.stamp ?? held?.version,
+      content: held?.content ?? newest?.content,
+      size: (held && fileOfHead(held))?.size ?? held?.size ?? newest?.size,
+      labels: held?.tags ?? [],
+    };
+  }
+
+  restoreVersion(id: VariantId, version: Version): void {
+    this.versions.merge(id, version);
+    this.log.include(id);
+  }
+
+  /**
+   * Loads a stored replica into memory. Returns undefined if a hard purge matches it. If it `isForOneUse`, it does not
+   * displace a more valuable one, and is as if it had been unloaded at once.
+   */
+  restoreReplica(replica: Replica, demandNow: number, isForOneUse = false): HeldReplica | undefined {
+    const held = new HeldReplica(replica, this.#purges.handle(replica));
+    const known = this.inventory.find(held.id);
+    if (known) return known;
+    if (this.#purged(held) === 'gone') return undefined;
+    // There are too many small responses to track a version for each.
+    const newest = this.versions.get(held.id);
+    const isUnannounced = held.body !== undefined && !newest;
+    const isKnown = newest?.content === held.content && compareStamps(newest.stamp, held.version) >= 0;
+    const isNewer = !isUnannounced && !isKnown && this.versions.merge(held.id, versionOf(replica));
+    held.outdated = isOutdated(held, this.versions.get(held.id));
+    const announced = isUnannounced ? undefined : this.#row(held.id).held;
+    this.#load(held, demandNow, isForOneUse ? this.worth.of(held, demandNow) : undefined);
+    if (isUnannounced) return held;
+    this.log.include(held.id);
+    // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
+    const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.#isOffered(held);
+    // The row of a replica that has not stayed in memory would be another guess.
+    if (isNewer || (isMisstated && this.inventory.find(held.id))) this.log.append(held.id);
+    return held;
+  }
+
+  /** Returns the in-memory form of a replica without adding it to the inventory. */
+  describe(replica: Replica): HeldReplica {
+    const held = new HeldReplica(replica, this.#purges.handle(replica));
+    return this.inventory.find(held.id) ?? held;
+  }
+
+  /** Returns the least valuable replica in a random sample of those that have a blob and are not kept. */
+  leastBlob(demandNow: number): { readonly replica: BlobReference; readonly worth: number } | undefined {
+    const replica = this.references.leastWorth(
+      this.#options.random,
+      (one) => this.worth.of(one, demandNow),
+      ({ id }) => this.kept.has(id),
+    );
+    return replica && { replica, worth: this.worth.of(replica, demandNow) };
+  }
+
+  worthOfBlob(content: BlobHash, demandNow: number): number {
+    const key16 = this.references.resourceOf(content);
+    return key16 ? this.worth.of({ key16 }, demandNow) : 0;
+  }
+
+  evict(replica: BlobReference, demandNow: number): CatalogueChange {
+    const draft = new Draft();
+    this.#evict(replica, demandNow, draft);
+    return draft;
+  }
+
+  /** Drops all replicas of a damaged or missing blob. */
+  lost(content: BlobHash): CatalogueChange {
+    const draft = new Draft();
+    for (const { id } of this.references.to(content)) this.#delete(id, draft);
+    return draft;
+  }
+
+  #row(id: VariantId): CatalogueRow {
+    const held = this.inventory.find(id);
+    const version = this.versions.get(id);
+    return { id, ...this.#holding(id, held, version), ...(version && { version }) };
+  }
+
+  /** Returns the holding to announce. A replica that is only on disk is assumed to have the newest version. */
+  #holding(
+    id: VariantId,
+    held: HeldReplica | undefined,
+    version: Version | undefined,
+  ): Pick<CatalogueRow, 'held'> {
+    if (held) {
+      const { size, fence } = held;
+      // A whole file and the head of its slices are one version with two hashes. Peers compare with the version's.
+      const { content } = version && !held.outdated ? version : held;
+      return this.#isOffered(held) ? { held: { content, size, fence } } : {};
+    }
+    if (!version || this.#options.entries.countOf(key16OfVariant(id)) === 0) return {};
+    return { held: { content: version.content, size: version.size, fence: NO_FENCE } };
+  }
+
+  #isOffered(held: HeldReplica): boolean {
+    return this.#purged(held) === 'valid' && this.isTrusted(held);
+  }
+
+  #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {
+    const { noted, version } = this.versions.note(id, seen, () => this.#options.clock.next(now.real));
+    if (noted === 'first' || noted === 'new') this.#versionChanged(id, version, draft);
+    return version;
+  }
+
+  #merge(id: VariantId, version: Version, draft: Draft): void {
+    // Peers that know a version of the resource should also learn that this PoP stores it.
+    const known = this.versions.get(id);
+    const isFirst = !known && this.has(key16OfVariant(id));
+    const held = this.inventory.find(id);
+    const hasNewHash = held !== undefined && known?.content !== version.content && !isOutdated(held, version);
+    if (this.versions.merge(id, version)) this.#versionChanged(id, version, draft, isFirst || hasNewHash);
+  }
+
+  #versionChanged(id: VariantId, version: Version, draft: Draft, announce = true): void {
+    this.log.include(id);
+    draft.writes.push({ table: 'versions', key: id, value: version });
+    if (announce) draft.addAnnouncement(id);
+    const held = this.inventory.find(id);
+    if (held) held.outdated = isOutdated(held, version);
+    if (!held || held.outdated) this.onChange(key16OfVariant(id));
+  }
+
+  /** The caller has checked the replica against all purges and writes. */
+  #put(held: HeldReplica, demandNow: number, draft: Draft): void {
+    held.checkedAt = this.#purges.ordinal;
+    const previous = this.#release(held.id, draft);
+    // Requests in progress may keep using the old replica object, unless its blob has changed.
+    if (previous) previous.dropped = previous.content !== held.content;
+    const surplus = this.inventory.surplusVariant(held.key16);
+    if (surplus) this.#delete(surplus.id, draft);
+    held.outdated = isOutdated(held, this.versions.get(held.id));
+    this.#load(held, demandNow);
+    this.worth.stored(held, demandNow);
+    draft.reclaim(held.content);
+    draft.replica = held;
+    draft.writes.push({ table: 'replicas', key: held.id, value: held });
+    if (!this.versions.get(held.id)) return;
+    this.log.include(held.id);
+    draft.addAnnouncement(held.id);
+  }
+
+  #load(held: HeldReplica, demandNow: number, worth = Number.POSITIVE_INFINITY): void {
+    if (this.#freeMemory(demandNow, worth)) this.inventory.add(held);
+    if (!held.body) this.references.add(held);
+    if (!held.handle.slice) this.stems.add(held.key);
+  }
+
+  /** Releases the memory and the blob of a variant. Returns its replica if it was loaded. */
+  #release(id: VariantId, draft: Draft): HeldReplica | undefined {
+    const unused = this.references.remove(id);
+    if (unused) draft.unused.push(unused);
+    this.onChange(key16OfVariant(id));
+    return this.inventory.remove(id);
+  }
+
+  #delete(id: VariantId, draft: Draft): void {
+    const held = this.#release(id, draft);
+    if (held) held.dropped = true;
+    draft.writes.push({ table: 'replicas', key: id, value: undefined });
+    if (this.versions.get(id)) draft.addAnnouncement(id);
+    else this.log.exclude(id);
+  }
+
+  /** Evicts blobs until the blob of a response fits. Returns false if it exceeds the whole budget. */
+  #freeSpace(
+    { content, size, body }: Pick<Replica, 'content' | 'size' | 'body'>,
+    id: VariantId,
+    now: Moment,
+    draft: Draft,
+  ): boolean {
+    if (body) return true;
+    if (size > this.#options.budgetBytes) return false;
+    while (!this.#fits(id, content, size)) {
+      const least = this.leastBlob(now.demand);
+      if (!least) break;
+      this.#evict(least.replica, now.demand, draft);
+    }
+    return true;
+  }
+
+  /**
+   * Whether a large replica can be stored without evicting another one. Entries do not count, or a store that is full of
+   * them would evict every blob. Both have competed by worth in `ReplicaStore.freeSpace`, before the blob was written.
+   */
+  #fits(id: VariantId, content: BlobHash, size: number): boolean {
+    const { budgetBytes, entries } = this.#options;
+    const { references } = this;
+    if (references.size >= LARGE_ENTRIES_SHARE * entries.capacity) return false;
+    if (references.metadataBytes > LARGE_METADATA_SHARE * budgetBytes) return false;
+    if (references.count(content) > 0) return true;
+    const previous = references.get(id);
+    const replaced = previous && references.count(previous.content) === 1 ? previous.size : 0;
+    return references.blobBytes - replaced + size <= budgetBytes;
+  }
+
+  #evict(victim: BlobReference, demandNow: number, draft: Draft): void {
+    this.worth.evicted(tagOf(victim.key16), demandNow);
+    this.#delete(victim.id, draft);
+  }
+
+  /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `worth`. */
+  #freeMemory(demandNow: number, worth: number): boolean {
+    while (this.inventory.memoryBytes > this.#options.memoryBytes) {
+      const victim = this.inventory.displacedBy(worth, this.#options.random, (held) =>
+        this.worth.of(held, demandNow),
+      );
+      if (!victim) return false;
+      this.inventory.remove(victim.id);
+      if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
+      // The store had already evicted the entry, so this PoP no longer holds the replica at all.
+      else if (!this.has(victim.key16)) this.log.append(victim.id);
+    }
+    return true;
+  }
+
+  #trim(scan: number, draft: Draft): void {
+    for (const id of this.versions.trim(scan)) {
+      draft.writes.push({ table: 'versions', key: id, value: undefined });
+      this.log.exclude(id);
+    }
+  }
+}
+
+function statusOf({ source, uses }: HeldReplica): ReplicationStatus {
+  if (source === 'client' || uses > 0) return 'client';
+  return source === 'plan' ? 'mirrored' : 'speculative';
+}

@@ -1,0 +1,234 @@
+import * as v from 'valibot';
+import type { ResourceKey, SiteId } from '../../core/ids.ts';
+import { streamProtocol } from '../../core/ports/streams.ts';
+import { messageCodec } from '../../core/wire/codec.ts';
+import { within } from '../../core/wire/limits.ts';
+import { bytes, popId, regionId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
+import { STORED_KEY_MAX } from '../../sites/key.ts';
+import { HASH, type ListedFile, PAGE_FILES, RELEASE_ID, RELEASES_MAX, type Release } from './preload.ts';
+import { DETAIL_MAX, EXAMPLES_MAX, type Failure, isFailureReason, type Report } from './progress.ts';
+
+/** Maximum number of files of one site in a release. */
+export const FILES_MAX = 2 ** 24;
+/** Maximum size of an exchange, bytes. Only one for a single id has examples. */
+const EXCHANGE_BYTES = 1 << 20;
+
+const digest = (hex: string | undefined) => (hex === undefined ? null : Buffer.from(hex, 'hex'));
+const id = v.pipe(text(12), v.regex(RELEASE_ID, 'id of a release'));
+
+const releaseRow = v.pipe(
+  v.strictTuple([
+    v.strictTuple([id, siteId, v.pipe(uint(FILES_MAX), v.minValue(1)), uint(), v.nullable(regionId)]),
+    v.strictTuple([v.nullable(uint()), uint(), v.boolean()]),
+    v.strictTuple([uint(), popId, uint()]),
+  ]),
+  v.transform(
+    ([
+      [id, site, files, bytes, region],
+      [at, until, isCancelled],
+      [revision, issuer, forgetAt],
+    ]): Release => ({
+      id,
+      site,
+      files,
+      bytes,
+      region: region ?? undefined,
+      at: at ?? undefined,
+      until,
+      isCancelled,
+      revision,
+      issuer,
+      forgetAt,
+    }),
+  ),
+);
+
+const packRelease = (release: Release) => [
+  [release.id, release.site, release.files, release.bytes, release.region ?? null],
+  [release.at ?? null, release.until, release.isCancelled],
+  [release.revision, release.issuer, release.forgetAt],
+];
+
+/** A release on disk. */
+export const RELEASE = messageCodec('release', releaseRow, packRelease, (release) => release);
+
+/** A newer version of Presage may send a reason that this one does not know. */
+export const failureRow = v.pipe(
+  v.strictTuple([text(32), text(DETAIL_MAX)]),
+  v.transform(
+    ([reason, detail]): Failure => ({ reason: isFailureReason(reason) ? reason : 'status', detail }),
+  ),
+);
+export const packFailure = ({ reason, detail }: Failure): string[] => [reason, detail];
+
+const reportRow = v.pipe(
+  v.strictTuple([
+    v.strictTuple([uint(), uint(), uint(), uint(), uint()]),
+    v.nullable(sha256),
+    rows(v.strictTuple([uint(), failureRow]), EXAMPLES_MAX),
+  ]),
+  v.transform(
+    ([[pages, held, expiring, failed, bytes], proof, examples]): Report => ({
+      pages,
+      held,
+      expiring,
+      failed,
+      bytes,
+      proof: proof ?? undefined,
+      examples: examples.map(([index, failure]) => ({ ...failure, index })),
+    }),
+  ),
+);
+
+const packReport = ({ pages, held, expiring, failed, bytes, proof, examples }: Report) => [
+  [pages, held, expiring, failed, bytes],
+  digest(proof),
+  examples.map((example) => [example.index, packFailure(example)]),
+];
+
+export interface Exchange {
+  /** Limits the call and its reply to one id. */
+  readonly id: string | undefined;
+  readonly releases: readonly Release[];
+}
+
+/** The releases of a PoP, and what it can take on. */
+export interface PopReport {
+  /** See `KeptReplicas.room`. */
+  readonly room: { readonly bytes: number; readonly replicas: number };
+  /** Bytes that it has yet to copy for releases that are not in this report. */
+  readonly pendingBytes: number;
+  /** Its limit for copies. */
+  readonly bytesPerSecond: number;
+  readonly releases: readonly { readonly release: Release; readonly report: Report }[];
+}
+
+/** Exchanges the releases of the sites that allow both PoPs. */
+export const RELEASES_PROTOCOL = streamProtocol({
+  name: 'releases',
+  id: '/presage/releases/1',
+  concurrency: 8,
+  request: messageCodec(
+    'releases',
+    v.strictTuple([v.nullable(id), rows(releaseRow, RELEASES_MAX)]),
+    (call: Exchange) => [call.id ?? null, call.releases.map(packRelease)],
+    ([only, releases]): Exchange => ({ id: only ?? undefined, releases }),
+  ),
+  reply: messageCodec(
+    'reports on releases',
+    within(
+      EXCHANGE_BYTES,
+      v.strictTuple([
+        uint(),
+        uint(),
+        uint(),
+        uint(),
+        rows(v.strictTuple([releaseRow, reportRow]), RELEASES_MAX),
+      ]),
+    ),
+    ({ room, pendingBytes, bytesPerSecond, releases }: PopReport) => [
+      room.bytes,
+      room.replicas,
+      pendingBytes,
+      bytesPerSecond,
+      releases.map(({ release, report }) => [packRelease(release), packReport(report)]),
+    ],
+    ([bytes, replicas, pendingBytes, bytesPerSecond, releases]): PopReport => ({
+      room: { bytes, replicas },
+      pendingBytes,
+      bytesPerSecond,
+      releases: releases.map(([release, report]) => ({ release, report })),
+    }),
+  ),
+});
+
+/** Names a page or a file of a release by its number. */
+export interface Place {
+  readonly id: string;
+  readonly site: SiteId;
+  readonly index: number;
+  /** The revision that the caller has. */
+  readonly revision: number;
+}
+
+const PLACE = messageCodec(
+  'place in a release',
+  v.strictTuple([id, siteId, uint(FILES_MAX), uint()]),
+  (place: Place) => [place.id, place.site, place.index, place.revision],
+  ([id, site, index, revision]): Place => ({ id, site, index, revision }),
+);
+
+const fileHash = v.pipe(
+  bytes(64),
+  v.transform((hash) => Buffer.from(hash).toString('hex')),
+  v.regex(HASH, 'hash of a file'),
+);
+const field = v.nullable(v.pipe(text(512), v.regex(/^[ -~]*$/, 'value of a header')));
+
+/** A page of a list, as it is sent and stored. */
+export const PAGE = messageCodec(
+  'page of a release',
+  rows(v.strictTuple([text(STORED_KEY_MAX, 1), v.boolean(), v.nullable(fileHash), field, field]), PAGE_FILES),
+  (files: readonly ListedFile[]) =>
+    files.map((file) => [
+      file.key,
+      file.isHttps,
+      digest(file.hash),
+      file.accept ?? null,
+      file.acceptEncoding ?? null,
+    ]),
+  (files): readonly ListedFile[] =>
+    files.map(([key, isHttps, hash, accept, acceptEncoding]) => ({
+      key: key as ResourceKey,
+      isHttps,
+      hash: hash ?? undefined,
+      accept: accept ?? undefined,
+      acceptEncoding: acceptEncoding ?? undefined,
+    })),
+);
+
+/** Requests a page of the list. The reply is empty if the PoP does not have it. */
+export const RELEASE_PAGE_PROTOCOL = streamProtocol({
+  name: 'release-page',
+  id: '/presage/release-page/1',
+  concurrency: 8,
+  request: PLACE,
+  reply: PAGE,
+});
+
+export type FileReply =
+  /** The caller can copy this variant. `size` is that of the whole file. */
+  | { readonly kind: 'held'; readonly variant: string; readonly size: number }
+  /** Any PoP would fail in this way. */
+  | { readonly kind: 'failed'; readonly failure: Failure }
+  /** The caller asks again. */
+  | { readonly kind: 'pending' }
+  /** The caller asks another PoP. */
+  | { readonly kind: 'declined' };
+
+function packFileReply(reply: FileReply): unknown[] {
+  if (reply.kind === 'held') return [0, reply.variant, reply.size];
+  return reply.kind === 'failed' ? [1, packFailure(reply.failure)] : [2, reply.kind === 'pending'];
+}
+
+/** Asks a PoP to get a file of a release into its own store, if necessary from the origin. */
+export const RELEASE_FILE_PROTOCOL = streamProtocol({
+  name: 'release-file',
+  id: '/presage/release-file/1',
+  concurrency: 64,
+  request: PLACE,
+  reply: messageCodec(
+    'file of a release',
+    v.union([
+      v.strictTuple([v.literal(0), text(2_048), uint()]),
+      v.strictTuple([v.literal(1), failureRow]),
+      v.strictTuple([v.literal(2), v.boolean()]),
+    ]),
+    packFileReply,
+    (reply): FileReply => {
+      if (reply[0] === 0) return { kind: 'held', variant: reply[1], size: reply[2] };
+      if (reply[0] === 1) return { kind: 'failed', failure: reply[1] };
+      return reply[1] ? { kind: 'pending' } : { kind: 'declined' };
+    },
+  ),
+});

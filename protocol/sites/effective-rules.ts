@@ -1,0 +1,282 @@
+import { hash } from 'node:crypto';
+import type { Site } from '../cluster/charter/charter.ts';
+import { type Rule, SITE_RULE, settingsOf } from '../cluster/charter/rule.ts';
+import {
+  SETTING_NAMES,
+  SETTINGS,
+  type Setting,
+  type SettingName,
+  type Settings,
+} from '../cluster/charter/rule-settings.ts';
+import { BoundedMap } from '../core/bounded-map.ts';
+import { type Test, testsOf } from './conditions.ts';
+import {
+  capturesOf,
+  comparablePath,
+  covers,
+  listed,
+  patternOf,
+  urlPatternOf,
+  withCaptures,
+} from './patterns.ts';
+import { RuleIndex, type UrlConditions } from './rule-index.ts';
+import { candidateOf, isShadowKey } from './shadow-rules.ts';
+
+/** Number of combinations of rules for which a site remembers the result, besides one for each group. */
+const RULINGS_MAX = 256;
+/** Length of a recipe that is not empty, hex digits. */
+export const RECIPE_LENGTH = 16;
+
+/** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
+export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial'>;
+
+export interface CompiledRule extends UrlConditions {
+  readonly name: string;
+  readonly written: Rule;
+  readonly settings: Settings;
+  /** The request conditions. */
+  readonly tests: readonly Test[];
+}
+
+/** Where a setting, or some entries of a table, come from. */
+export interface Source {
+  readonly setting: SettingName;
+  /** The entries of a table that this rule decides. */
+  readonly entries?: readonly string[];
+  readonly rule: CompiledRule;
+}
+
+/** What the rules of a site decide for a host and path. */
+export interface Ruling {
+  /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limiterOf` `rate`. */
+  readonly settings: Settings;
+  readonly sources: readonly Source[];
+  /** Names of the rules that decide something for every request. */
+  readonly names: readonly string[];
+  /** The rules that may decide `respond`, `bypass` and `rate` for a request, in order. Mostly empty. */
+  readonly responders: readonly CompiledRule[];
+  readonly bypassers: readonly CompiledRule[];
+  readonly limiters: readonly CompiledRule[];
+  /**
+   * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
+   * response suits everyone, so credentials must not shape a shared one.
+   */
+  readonly overruledBy: CompiledRule | undefined;
+  /** The path for the origin, without a query, if `rewrite` applies. */
+  readonly rewritten: string | undefined;
+  /** Hash of the settings that shape the origin's response; empty if there are none. */
+  readonly recipe: string;
+}
+
+/** The ruling of a URL that no rule matches. */
+export const NO_RULING: Ruling = {
+  settings: {},
+  sources: [],
+  names: [],
+  responders: [],
+  bypassers: [],
+  limiters: [],
+  overruledBy: undefined,
+  rewritten: undefined,
+  recipe: '',
+};
+
+/** The rules that have the same conditions on the URL, each with its position. */
+interface Group extends UrlConditions {
+  readonly members: (readonly [position: number, rule: CompiledRule])[];
+}
+
+interface Compiled {
+  readonly groups: readonly Group[];
+  readonly index: RuleIndex;
+  /** Rulings by the positions of the matching groups. */
+  readonly rulings: BoundedMap<string, Ruling>;
+}
+
+const compiledSites = new WeakMap<RuledSite, Compiled>();
+
+/** Returns the rules of a site in the order in which they apply: its own, its settings, and those of its preset. */
+export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[] {
+  // These settings are older than rules, and have their own place in the charter.
+  const older = clientAddress === undefined ? {} : { clientAddress };
+  const onSite = { name: SITE_RULE, ...older, ...rules.find(({ name }) => name === SITE_RULE) };
+  return [
+    ...rules.filter(({ name }) => name !== SITE_RULE),
+    ...(Object.keys(onSite).length > 1 ? [onSite] : []),
+    ...(preset?.rules ?? []),
+  ];
+}
+
+function compiled(site: RuledSite): Compiled {
+  let known = compiledSites.get(site);
+  if (!known) {
+    const byUrl = Map.groupBy(rulesOf(site).entries(), ([, { host, path }]) => JSON.stringify([host, path]));
+    const groups = [...byUrl.values()].map(groupOf);
+    known = { groups, index: new RuleIndex(groups), rulings: new BoundedMap(RULINGS_MAX + groups.length) };
+    compiledSites.set(site, known);
+  }
+  return known;
+}
+
+function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
+  const first = rules[0]?.[1];
+  const host = first?.host && listed(first.host, patternOf);
+  const path = first?.path && listed(first.path, (text) => urlPatternOf(text.replace(/\/{2,}/g, '/')));
+  const members = rules.map(([position, written]) => {
+    const rule = {
+      name: written.name,
+      written,
+      settings: settingsOf(written),
+      host,
+      path,
+      tests: testsOf(written),
+    };
+    return [position, rule] as const;
+  });
+  return { host, path, members };
+}
+
+/**
+ * Applies the rules of a site to a URL. URLs that match the same rules share one result, unless they are rewritten.
+ *
+ * @param host canonical; the port does not count
+ * @param target canonical; the query does not count
+ */
+export function rulingOf(site: RuledSite, host: string, target: string): Ruling {
+  if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULING;
+  const { groups, index, rulings } = compiled(site);
+  const path = withoutQuery(target);
+  const comparable = comparablePath(path);
+  const name = host.includes(':') ? host.replace(/:\d+$/, '') : host;
+  const matching: Group[] = [];
+  let positions = '';
+  for (const position of index.candidates(name, comparable)) {
+    const group = groups[position];
+    if (
+      !group ||
+      (group.host && !covers(group.host, name)) ||
+      (group.path && !covers(group.path, comparable))
+    )
+      continue;
+    positions += String.fromCharCode(position);
+    matching.push(group);
+  }
+  let ruling = rulings.get(positions);
+  if (!ruling) {
+    const members = matching.flatMap((group) => group.members).sort(([a], [b]) => a - b);
+    ruling = combine(members.map(([, rule]) => rule));
+    rulings.set(positions, ruling);
+  }
+  return ruling.settings.rewrite === undefined ? ruling : withRewrite(ruling, path);
+}
+
+/** Like `rulingOf`, for the key of a resource or of one of its slices. Rules in trial apply only to a `shadowKey`. */
+export function rulingOfKey(site: RuledSite, key: string): Ruling {
+  const slash = key.indexOf('/');
+  return rulingOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
+}
+
+/** Removes the query, and the number of a slice. */
+export function withoutQuery(target: string): string {
+  const end = target.search(/[?#]/);
+  return end < 0 ? target : target.slice(0, end);
+}
+
+/** Returns the rule that decides a setting or its `entry`, or else the first one that contributes to its table. */
+export const deciderOf = (
+  { sources }: Pick<Ruling, 'sources'>,
+  name: SettingName,
+  entry?: string,
+): CompiledRule | undefined =>
+  sources.find(
+    ({ setting, entries }) => setting === name && (entry === undefined || entries?.includes(entry)),
+  )?.rule;
+
+function combine(matching: readonly CompiledRule[]): Ruling {
+  if (matching.length === 0) return NO_RULING;
+  const values: Record<string, unknown> = {};
+  const sources: Source[] = [];
+  for (const setting of SETTING_NAMES) {
+    const { isTable, isPerRequest, belongsTo } = SETTINGS[setting];
+    if (isPerRequest) continue;
+    const owner = belongsTo === undefined ? undefined : matching.find((rule) => belongsTo in rule.settings);
+    for (const rule of owner && owner.name !== SITE_RULE ? [owner] : matching) {
+      const value = rule.settings[setting];
+      if (value === undefined) continue;
+      if (!isTable) {
+        values[setting] = value;
+        sources.push({ setting, rule });
+        break;
+      }
+      const table = (values[setting] ?? {}) as object;
+      const entries = Object.keys(value).filter((entry) => !Object.hasOwn(table, entry));
+      if (entries.length === 0) continue;
+      values[setting] = { ...(value as object), ...table };
+      sources.push({ setting, entries, rule });
+    }
+  }
+  const settings: Settings = values;
+  const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
+  const overruledBy =
+    deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined);
+  const responders = candidates(matching, 'respond');
+  const bypassers = candidates(matching, 'bypass');
+  const isDecisive = (rule: CompiledRule) =>
+    sources.some((source) => source.rule === rule) ||
+    (rule.tests.length === 0 && (rule.settings.bypass === false || rule.settings.respond === false));
+  return {
+    settings,
+    sources,
+    names: matching.filter(isDecisive).map(({ name }) => name),
+    responders,
+    bypassers,
+    limiters: candidates(matching, 'rate'),
+    overruledBy,
+    rewritten: undefined,
+    recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
+  };
+}
+
+/** Returns the rules with a setting up to the first one that always holds, without those that could change nothing. */
+function candidates(
+  matching: readonly CompiledRule[],
+  setting: 'respond' | 'bypass' | 'rate',
+): CompiledRule[] {
+  const rules = matching.filter(({ settings }) => settings[setting] !== undefined);
+  const certain = rules.findIndex(({ tests }) => tests.length === 0);
+  const reachable = certain < 0 ? rules : rules.slice(0, certain + 1);
+  return reachable.slice(0, reachable.findLastIndex(({ settings }) => settings[setting] !== false) + 1);
+}
+
+/** A site that moves to other servers keeps its stored responses. */
+function withoutSiteOrigin(settings: Settings, sources: readonly Source[]): Settings {
+  const isMoved = ({ setting, rule }: Source) =>
+    (setting === 'origin' || setting === 'originHost') && rule.name === SITE_RULE;
+  const moved: string[] = sources.filter(isMoved).map(({ setting }) => setting);
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => !moved.includes(name)));
+}
+
+/** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
+function recipeOf(settings: Settings, isOverruled: boolean): string {
+  const parts = SETTING_NAMES.toSorted().flatMap((name) => {
+    const part =
+      settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).recipe?.(settings[name]);
+    return part === undefined ? [] : [[name, part]];
+  });
+  return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
+}
+
+const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, RECIPE_LENGTH);
+
+/** Returns a template with the texts that the stars of a rule's `path` match. */
+export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
+  withCaptures(template, capturesOf(rule.path?.wanted ?? [], path));
+
+function withRewrite(ruling: Ruling, path: string): Ruling {
+  const rule = deciderOf(ruling, 'rewrite')!;
+  const rewritten = filledIn(ruling.settings.rewrite!, rule, path).replace(/^\/*/, '/');
+  // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
+  if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
+    return { ...ruling, responders: [{ ...rule, settings: { respond: 400 } }] };
+  return { ...ruling, rewritten, recipe: digest([ruling.recipe, rewritten]) };
+}

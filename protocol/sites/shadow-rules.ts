@@ -1,0 +1,59 @@
+import type { Site } from '../cluster/charter/charter.ts';
+import type { Rule } from '../cluster/charter/rule.ts';
+import type { ResourceKey } from '../core/ids.ts';
+
+// Rules in trial are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
+
+/** No client can request a key with this ending, because keys have no fragment. */
+const SHADOW = '#trial';
+
+/** Returns the key under which the rules in trial store what they would share of a resource. */
+export const shadowKey = (key: ResourceKey): ResourceKey => (key + SHADOW) as ResourceKey;
+
+export const isShadowKey = (key: string): boolean => key.endsWith(SHADOW);
+
+/** The inverse of `shadowKey`. Returns any other key unchanged. */
+export const withoutShadow = (key: ResourceKey): ResourceKey =>
+  isShadowKey(key) ? (key.slice(0, -SHADOW.length) as ResourceKey) : key;
+
+type TriedSite = Pick<Site, 'rules' | 'trial'>;
+
+const candidates = new WeakMap<TriedSite, TriedSite>();
+
+/** Returns a site as it would be if its rules in trial were switched on. Memoized. */
+export function candidateOf<S extends TriedSite>(site: S): S {
+  if (!site.trial) return site;
+  let candidate = candidates.get(site);
+  if (!candidate) {
+    const { trial, ...live } = site;
+    const { rules: tried, positions, ...ofPreset } = trial;
+    const rules: Rule[] = [...(live.rules ?? [])];
+    for (const [at, rule] of tried.entries()) rules.splice(positions[at] ?? 0, 0, rule);
+    candidate = { ...live, ...ofPreset, ...(rules.length > 0 && { rules }) };
+    candidates.set(site, candidate);
+  }
+  return candidate as S;
+}
+
+/** Returns the rules of each trial of a site by its name, which is that of a rule or of the preset. */
+export function trialsOf({ trial }: Pick<Site, 'trial'>): Map<string, readonly Rule[]> {
+  const trials = new Map<string, readonly Rule[]>(trial?.rules.map((rule) => [rule.name, [rule]]));
+  const preset = trial?.preset;
+  return preset ? trials.set(preset.name, [...(trials.get(preset.name) ?? []), ...preset.rules]) : trials;
+}
+
+const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
+
+/** Returns the name of the trial to which a rule of the candidate belongs, if it is not live. */
+export function trialOfRule(site: Site, rule: Rule): string | undefined {
+  let known = owners.get(site);
+  if (!known) {
+    known = new Map([...trialsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const)));
+    owners.set(site, known);
+  }
+  return known.get(rule);
+}
+
+/** Returns rules of the candidate as an operator would write them: with `trial = true` unless they are live. */
+export const markedRules = (site: Site, rules: readonly Rule[]): Rule[] =>
+  rules.map((rule) => (trialOfRule(site, rule) === undefined ? rule : { ...rule, trial: true }));

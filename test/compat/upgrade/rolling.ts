@@ -1,0 +1,151 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { until } from '../../e2e/daemon.ts';
+import { CHECKOUT, Cluster, type Pop, statusOf } from './cluster.ts';
+import { bodyOf, Load, type Origin } from './load.ts';
+import type { Report } from './report.ts';
+
+const POPS = 5;
+const WAIT_MS = 40_000;
+/** Time under load with each mix of releases, ms. */
+const MIXED_MS = 4_000;
+/** Files that each PoP stores before the upgrade. Only that PoP's clients request them, and only twice. */
+const keptAt = ({ name }: Pop): string[] =>
+  Array.from({ length: 20 }, (_, index) => `/kept/${name}/${index < 3 ? 'large' : ''}${index}`);
+
+/** Upgrades five PoPs from the release in `old` to the checkout, one at a time. */
+export async function rollingUpgrade(old: string, directory: string, origin: Origin, report: Report) {
+  const cluster = new Cluster(directory, origin.url, POPS);
+  report.step('starting the cluster');
+  await cluster.found(old);
+  await cluster.start(Array(POPS).fill(old));
+  const { pops } = cluster;
+  const isHit = async (pop: Pop, path: string) => {
+    const { headers, text } = await cluster.get(pop, path);
+    return (
+      text === bodyOf(path, 1) &&
+      /; hit/.test(headers['cache-status'] ?? '') &&
+      !/storing/.test(headers['cache-status']!)
+    );
+  };
+  await decideTogether(pops);
+  report.step(`${POPS} PoPs of the old release decide together`);
+  await Promise.all(
+    pops.flatMap((pop) => keptAt(pop).map((path) => until(`${path} is stored`, () => isHit(pop, path)))),
+  );
+  report.step('each has stored its files');
+
+  const load = new Load(cluster, origin);
+  const lost: string[] = [];
+  const errors: string[] = [];
+  const collectErrors = async (pop: Pop) => {
+    const found = (await statusOf(pop)).errors.filter(({ code }) =>
+      /^(WIRE_|STORE_|PEER_INCOMPATIBLE)/.test(code),
+    );
+    errors.push(...found.map(({ code, count }) => `${pop.name}: ${count} × ${code}`));
+  };
+  try {
+    for (const pop of pops) {
+      await sleep(MIXED_MS);
+      if (pop === pops[1]) await signFeature(cluster, report);
+      if (pop === pops.at(-1)) await checkWithheld(pops, report);
+      await collectErrors(pop);
+      load.stopping.add(pop);
+      load.away.add(pop);
+      const code = await pop.daemon.stop();
+      if (code !== 0) errors.push(`${pop.name} exited with ${code}`);
+      const missed = [...load.purged];
+      pop.daemon = await cluster.launch(CHECKOUT, pop);
+      load.stopping.delete(pop);
+      await until(`${pop.name} is ready`, async () => (await statusOf(pop)).ready, WAIT_MS);
+      load.require(pop, missed);
+      for (const path of keptAt(pop)) if (!(await isHit(pop, path))) lost.push(path);
+      await decideTogether(pops);
+      load.away.delete(pop);
+      report.step(`${pop.name} runs ${(await statusOf(pop)).version}, and all decide the same`);
+    }
+    await report.eventually('the new key of the charter takes effect after the last upgrade', async () =>
+      (await Promise.all(pops.map(statusOf))).every(
+        ({ agreement, lacks }) =>
+          agreement?.charterVersion === 2 && !lacks.some((lack) => /charter/.test(lack)),
+      ),
+    );
+    await sleep(MIXED_MS);
+  } finally {
+    await load.stop();
+  }
+  for (const pop of pops) await collectErrors(pop);
+  await cluster.stop();
+
+  const { requests, atStoppingPop, purges } = load.counts;
+  const kept = POPS * keptAt(pops[0]!).length;
+  report.none(`failed requests of ${requests}, besides ${atStoppingPop} at a stopping PoP`, load.failed);
+  report.none(`stale responses after ${purges} purges`, load.stale);
+  report.none('purges that a running PoP did not acknowledge', load.unacknowledged);
+  report.none(`of ${kept} responses from the old release are no hits`, lost);
+  report.none('errors of messages, records or shutdowns', errors);
+}
+
+/** Waits until all PoPs vote in a new decision, and compute the same state for it. */
+async function decideTogether(pops: readonly Pop[]): Promise<void> {
+  const before = Math.max(
+    ...(await Promise.all(pops.map(statusOf))).map(({ agreement }) => agreement?.height ?? 0),
+  );
+  await until(
+    'all PoPs decide together',
+    async () => {
+      await sleep(200);
+      const all = await Promise.all(pops.map(statusOf));
+      const isAgreed = ({ mode, peers, agreement }: Result<'status'>) =>
+        mode === 'agreed' &&
+        peers.connected === POPS - 1 &&
+        agreement!.height > before &&
+        agreement!.included === POPS;
+      return all.every(isAgreed) && new Set(all.map(({ agreement }) => agreement!.stateHash)).size === 1;
+    },
+    WAIT_MS,
+  );
+}
+
+/** Gives the only upgraded PoP a charter that needs a feature. */
+async function signFeature(cluster: Cluster, report: Report): Promise<void> {
+  const [first, ...others] = cluster.pops as [Pop, ...Pop[]];
+  const signed = await cluster.sign(
+    CHECKOUT,
+    2,
+    { rules: [{ path: ['/unused/*'], harmlessHeaders: ['want-digest'] }] },
+    '--data-dir',
+    first.daemon.dataDir,
+  );
+  const named = String(JSON.parse(signed).unreadableBy);
+  const behind = await unableToRead(first);
+  report.check(
+    `keys charter names the PoPs that cannot read a new key: ${named || 'none'}`,
+    named === String(behind),
+  );
+  report.check(
+    'the upgraded PoP is not among them',
+    behind.every((name) => others.some((pop) => pop.name === name)),
+  );
+  cluster.installCharter(first);
+  first.daemon.process.kill('SIGHUP');
+}
+
+async function checkWithheld(pops: readonly Pop[], report: Report): Promise<void> {
+  const behind = await unableToRead(pops[0]!);
+  // Later releases read the key.
+  if (behind.length === 0) return;
+  const { agreement, lacks } = await statusOf(pops[0]!);
+  const reason = lacks.find((lack) => lack.includes(`${behind.join(', ')} cannot read`));
+  report.check(
+    `the charter waits for the last old PoP: ${reason}`,
+    agreement?.charterVersion === 1 && !!reason,
+  );
+}
+
+async function unableToRead({ daemon }: Pop): Promise<string[]> {
+  const { peers } = await daemon.rpc<Result<'peers'>>('peers');
+  return peers
+    .filter((peer) => !peer.charterFeatures?.includes('rules.harmlessHeaders'))
+    .map(({ name }) => name);
+}

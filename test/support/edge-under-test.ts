@@ -1,0 +1,156 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { PeerFill } from '../../node/http/cache/cluster.ts';
+import type { EdgeDependencies, EdgeOptions } from '../../node/http/cache/context.ts';
+import type { ServedRequest } from '../../node/http/cache/observation.ts';
+import { Edge } from '../../node/http/edge.ts';
+import { createOrigin, type OriginDeps } from '../../node/http/origins/client.ts';
+import type { OriginOptions } from '../../node/http/origins/options.ts';
+import { openBlobs } from '../../node/storage/blobs/store.ts';
+import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import type { RegionId, SiteId } from '../../protocol/core/ids.ts';
+import type { Blobs } from '../../protocol/core/ports/blobs.ts';
+import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
+import { MemoryIndex } from './memory-index.ts';
+import { CountingMetrics, silentLog } from './step-clock.ts';
+import { virtualMarkers } from './virtual-markers.ts';
+
+export const realClock: Clock = {
+  now: () => Date.now(),
+  monotonic: () => performance.now(),
+  after: (delayMs, fn) => {
+    const timer = setTimeout(fn, delayMs);
+    return () => clearTimeout(timer);
+  },
+};
+
+/** A demand clock that follows real time, and that a test can advance. */
+export class PushedDemand implements DemandClock {
+  readonly speed = 1;
+  #ahead = 0;
+  now(): number {
+    return this.at(Date.now());
+  }
+  at(realMs: number): number {
+    return realMs + this.#ahead;
+  }
+  push(ms: number): void {
+    this.#ahead += ms;
+  }
+}
+
+export interface EdgeUnderTest {
+  readonly edge: Edge;
+  readonly url: string;
+  readonly port: number;
+  readonly index: MemoryIndex;
+  readonly blobs: Blobs;
+  readonly demand: PushedDemand;
+  readonly metrics: CountingMetrics;
+  readonly observations: ServedRequest[];
+  /** Directory of the blob store. */
+  readonly directory: string;
+  readonly site: Site;
+  close(): Promise<void>;
+}
+
+export interface EdgeSetting {
+  readonly origin: string;
+  /** Number of HTTP threads. They do not follow `demand.push`. */
+  readonly threads?: number;
+  readonly site?: Partial<Site>;
+  readonly options?: Partial<EdgeOptions>;
+  readonly deps?: Partial<EdgeDependencies>;
+  readonly originOptions?: Partial<OriginOptions>;
+  readonly originDeps?: Partial<OriginDeps>;
+  readonly blobs?: { readonly budgetBytes?: number; readonly memoryBytes?: number };
+  readonly fill?: (under: { readonly index: MemoryIndex; readonly blobs: Blobs }) => PeerFill;
+}
+
+/** Starts a real edge on a loopback port, with a real blob store in a temporary directory. */
+export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
+  const directory = await mkdtemp(join(tmpdir(), 'presage-edge-'));
+  const maxObjectBytes = setting.options?.maxObjectBytes ?? 64 * 1024 * 1024;
+  const metrics = new CountingMetrics();
+  const blobs = await openBlobs(
+    {
+      directory,
+      budgetBytes: setting.blobs?.budgetBytes ?? 1024 ** 3,
+      memoryBytes: setting.blobs?.memoryBytes ?? 64 * 1024 * 1024,
+      maxObjectBytes,
+    },
+    { log: silentLog, metrics, random: seededRandom(Date.now()) },
+  );
+  const index = new MemoryIndex();
+  const demand = new PushedDemand();
+  const observations: ServedRequest[] = [];
+  const site: Site = {
+    id: 'test' as SiteId,
+    hosts: ['*'],
+    origin: setting.origin,
+    secret: new Uint8Array(32).fill(7),
+    normalise: { dropParameters: [], sortParameters: false, ignoreQuery: false },
+    allow: ['*'],
+    private: false,
+    shield: 'off',
+    prefetch: true,
+    cutOff: 'serve-stale',
+    ...setting.site,
+  };
+  const origin = createOrigin(setting.originOptions ?? {}, {
+    clock: realClock,
+    log: silentLog,
+    metrics,
+    ...setting.originDeps,
+  });
+  const edge = new Edge(
+    { name: 'pop-1', maxObjectBytes, staleIfErrorSeconds: 3600, ...setting.options },
+    {
+      index,
+      blobs,
+      site: (host) => (site.hosts.includes('*') || site.hosts.includes(host) ? site : undefined),
+      cluster: setting.fill && { hasPeers: () => true, peers: setting.fill({ index, blobs }) },
+      origin,
+      markers: virtualMarkers(),
+      fetchTimes: new FetchTimes(),
+      demand,
+      clock: realClock,
+      observe: (observation) => {
+        if (observations.length < 10_000) observations.push(observation);
+      },
+      prefetch: () => undefined,
+      regionOf: () => 'home' as RegionId,
+      log: silentLog,
+      metrics,
+      ...setting.deps,
+    },
+  );
+  if (setting.threads) {
+    const { HttpThreads } = await import('../../node/http/threads/threads.ts');
+    const options = { threads: setting.threads, keepsHeads: false, copyBytes: 1 << 20, unsentBytes: 1 << 20 };
+    edge.listeners = (await HttpThreads.start(options, edge.core, index)) ?? edge.listeners;
+  }
+  const { port } = await edge.listen('127.0.0.1', 0);
+  return {
+    edge,
+    url: `http://127.0.0.1:${port}`,
+    port,
+    index,
+    blobs,
+    demand,
+    metrics,
+    observations,
+    directory,
+    site,
+    close: async () => {
+      await edge.close();
+      await origin.close();
+      await blobs.close();
+      // A slice may still be written after its client has left.
+      await rm(directory, { recursive: true, force: true, maxRetries: 5 });
+    },
+  };
+}

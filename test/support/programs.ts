@@ -1,0 +1,33 @@
+import { existsSync } from 'node:fs';
+import { delimiter, join, resolve } from 'node:path';
+
+/** Where `.ci/install` puts the programs that do not come from Debian. */
+const OWN = resolve(import.meta.dirname, '../../.ci/programs');
+export const NPM_PACKAGES = join(OWN, 'node_modules');
+
+/** The search path for programs that tests run. */
+export const PATH = [join(NPM_PACKAGES, '.bin'), join(OWN, 'conda/bin'), process.env.PATH, '/usr/sbin'].join(
+  delimiter,
+);
+
+/** Returns the path of a program, if it is installed. An absolute path may name any file. */
+export const findProgram = (name: string): string | undefined =>
+  PATH.split(delimiter)
+    .map((directory) => resolve(directory, name))
+    .find(existsSync);
+
+/** Whether a test can run that needs `what`. In CI, it throws instead, so that no test is skipped unnoticed. */
+export function available(what: string, isThere: boolean): boolean {
+  if (isThere) return true;
+  const problem = `${what} is missing; .ci/install installs what the tests need`;
+  if (process.env.CI) throw new Error(problem);
+  console.warn(`skipped: ${problem}`);
+  return false;
+}
+
+/** Whether all these programs are installed; see `available`. */
+export const installed = (...names: readonly string[]): boolean =>
+  names.every((name) => available(name, findProgram(name) !== undefined));
+
+/** Whether the tests run that take too long for `.ci/run`. `.ci/install --long` installs their programs. */
+export const IS_LONG = process.env.TEST_LONG === '1';

@@ -1,0 +1,118 @@
+import { generateKeyPairSync } from 'node:crypto';
+import { describe, expect, it } from 'vitest';
+import { HOLD_MS, Trials } from '../../../../node/admin/canary/canary.ts';
+import { differencesOf } from '../../../../node/admin/canary/difference.ts';
+import { assess } from '../../../../node/admin/canary/risks.ts';
+import { charterFromToml } from '../../../../node/cluster/charter-toml.ts';
+import { standaloneGenesis } from '../../../../node/cluster/standalone.ts';
+import { effectOf } from '../../../../protocol/admin/canary/effect.ts';
+import { RequestSample } from '../../../../protocol/admin/canary/sample.ts';
+import { ResponseCounts } from '../../../../protocol/admin/monitoring/response-counts.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import type { Log } from '../../../../protocol/core/ports/log.ts';
+import { Sites } from '../../../../protocol/sites/sites.ts';
+
+const { privateKey } = generateKeyPairSync('ed25519');
+const charter = (more = '', hosts = '"www.test", "img.test"') =>
+  charterFromToml(
+    `version = 1\nregions = ["eu"]\n[[sites]]\nid = "www"\nhosts = [${hosts}]\norigin = "http://a.test"\n${more}`,
+    'test',
+    standaloneGenesis(privateKey),
+    privateKey,
+  );
+const BEFORE = charter();
+
+describe('The risks of a change', () => {
+  const request = { method: 'GET', host: 'www.test', target: '/a', secure: true, address: '', raw: [] };
+  const risksOf = ({ sites }: { sites: readonly Site[] }, weights = [100]) => {
+    const sample = weights.map((weight) => ({ ...request, status: 200, isCacheable: true, weight }));
+    const effect = effectOf(new Sites(BEFORE), new Sites({ sites }), sample);
+    return assess(BEFORE.sites, sites, { effect, unreachable: [] }).risks.join('\n');
+  };
+
+  it.each([
+    ['would get an error', charter('rules = [{ respond = 403 }]')],
+    ['in a loop', charter('rules = [{ path = ["/*"], respond = 301, location = "https://img.test/$1" }]')],
+    ['would bypass it', charter('bypass = true')],
+    ['the host img.test is removed', charter('', '"www.test"')],
+    ['no site remains', { sites: [] }],
+  ])('include "%s", with and without traffic', (words, after) => {
+    expect(risksOf(after)).toContain(words);
+    expect(risksOf(after, [])).toContain(words);
+  });
+
+  it('come with a warning for a rate, which no sample predicts', () => {
+    const { sites } = charter('rate = "1/m"');
+    const preview = { effect: effectOf(new Sites(BEFORE), new Sites({ sites }), []), unreachable: [] };
+    expect(assess(BEFORE.sites, sites, preview).warnings).toEqual([expect.stringContaining('429')]);
+    expect(assess(sites, sites, preview).warnings).toEqual([]);
+  });
+
+  it('are none for a redirect that ends', () => {
+    expect(risksOf(charter('rules = [{ path = ["/a"], respond = 301, location = "/b" }]'))).toBe('');
+  });
+});
+
+it('shows a difference without secrets', () => {
+  const after = charter(`secret = "${'ab'.repeat(32)}"\nrules = [{ requestHeaders = { X-Key = "abab" } }]`);
+  expect(differencesOf(BEFORE, after).map(({ key }) => key)).toEqual(['secret', '']);
+  expect(JSON.stringify(differencesOf(BEFORE, after))).not.toContain('abab');
+  expect(differencesOf(BEFORE, charter('warm = true'))).toEqual([]);
+});
+
+describe('A trial', () => {
+  const silent = () => undefined;
+  const log: Log = { debug: silent, info: silent, warn: silent, error: silent, child: () => log };
+
+  /** Starts a trial after a minute in which one of 20 responses was an error. */
+  async function start() {
+    const responses = new ResponseCounts();
+    const state = { now: 0, tick: silent as () => void, served: undefined as readonly Site[] | undefined };
+    const after = (_ms: number, tick: () => void) => {
+      state.tick = tick;
+      return silent;
+    };
+    const trials = new Trials({
+      clock: { now: () => state.now, monotonic: () => state.now, after },
+      log,
+      responses,
+      sample: new RequestSample(),
+      standing: () => BEFORE.sites,
+      serve: (sites) => Object.assign(state, { served: sites }),
+      waitingFor: () => [],
+      unreachable: async () => [],
+    });
+    const pass = (ms: number, good: number, bad: number) => {
+      responses.add('www', 200, true, 0, 0, good);
+      responses.add('www', 502, false, 0, 0, bad);
+      state.now += ms;
+      state.tick();
+    };
+    pass(60_000, 1_900, 100);
+    await trials.try('a', charter('lifetime = "1h"').sites, 5_000);
+    return { trials, state, pass };
+  }
+
+  it('passes with the usual errors, and keeps other runs out', async () => {
+    const { trials, pass } = await start();
+    pass(5_000, 185, 15);
+    expect(trials.hold('a')?.state).toBe('passed');
+    expect(() => trials.hold('b')).toThrow('another');
+  });
+
+  it('goes back as soon as errors rise, and cannot be confirmed then', async () => {
+    const { trials, state, pass } = await start();
+    pass(250, 10, 30);
+    expect(state.served).toBeUndefined();
+    expect(() => trials.checkHold('a')).toThrow('5xx for 30 of 40 requests');
+  });
+
+  it('goes back when the command falls silent', async () => {
+    const { trials, state, pass } = await start();
+    pass(HOLD_MS - 1, 100, 0);
+    expect(state.served).toBeDefined();
+    pass(1, 1, 0);
+    expect(state.served).toBeUndefined();
+    expect(trials.hold('b')).toBeNull();
+  });
+});

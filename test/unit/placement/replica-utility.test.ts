@@ -1,0 +1,147 @@
+import { describe, expect, it } from 'vitest';
+import type { BlobHash, Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import type { Observation } from '../../../protocol/demand/window.ts';
+import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { HeldReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
+import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
+
+const START = Date.UTC(2026, 0, 5);
+const MINUTE_MS = 60_000;
+const SITE = 'www' as SiteId;
+const OTHER = 'other' as PopId;
+const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
+const request = (n: number, at: number, client = 1): Observation => ({
+  key16: key(n),
+  site: SITE,
+  region: 'eu' as RegionId,
+  bytes: 1_000,
+  size: 1_000,
+  clientPrefix: client,
+  at,
+  shareable: true,
+});
+const replicaOf = (n: number) =>
+  new HeldReplica(
+    {
+      key: '',
+      key16: key(n),
+      variant: '',
+      headers: [],
+      tags: [],
+      content: String(n) as BlobHash,
+      size: 1_000,
+      site: SITE,
+    } as unknown as Replica,
+    { key: '' as ResourceKey, site: undefined, scopes: [] },
+  );
+
+function createWorth(trackedResources = 100, stored: readonly number[] = []) {
+  const keys = new Set(stored.map(key));
+  const has = (key16: Key16) => keys.has(key16);
+  const storage = { budgetBytes: 1e6, has, random: () => undefined };
+  return new ReplicaWorth('self' as PopId, storage, new PeerHoldings(), trackedResources);
+}
+
+/** Runs `save` to completion and returns the snapshot. */
+function saved(
+  worth: ReplicaWorth,
+  now: number,
+): ReturnType<ReturnType<ReplicaWorth['save']>['next']>['value'] {
+  const saving = worth.save(now);
+  for (let step = saving.next(); ; step = saving.next()) if (step.done) return step.value;
+}
+
+describe('ReplicaWorth', () => {
+  it('ranks early slices above late ones, and those of an old version last', () => {
+    const worth = createWorth();
+    worth.request([1, 2].map((n) => request(n, START)));
+    const of = (index: number, receivedAt = START) =>
+      worth.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
+    expect(of(0)).toBeGreaterThan(of(9));
+    expect(of(9)).toBeGreaterThan(of(0, START - 48 * 60 * MINUTE_MS));
+  });
+
+  it('restores worth after a restart, decayed by the elapsed time', () => {
+    const before = createWorth();
+    before.request([request(1, START), request(1, START), request(2, START)]);
+    const after = createWorth();
+    after.restore(saved(before, START + MINUTE_MS));
+    const later = START + 60 * MINUTE_MS;
+    for (const n of [1, 2])
+      expect(after.of(replicaOf(n), later)).toBeCloseTo(before.of(replicaOf(n), later), 8);
+    expect(after.of(replicaOf(1), later)).toBeGreaterThan(after.of(replicaOf(2), later));
+  });
+
+  it('restores companions after a restart', () => {
+    const before = createWorth(100, [1, 2]);
+    for (let client = 1; client < 6; client += 1)
+      before.request([request(1, START, client), request(2, START, client)]);
+    const after = createWorth(100, [1]);
+    after.restore(saved(before, START));
+    const copies = after.request([request(1, START + MINUTE_MS, 9)]);
+    expect(copies).toMatchObject([{ key16: key(2), kind: 'companions' }]);
+  });
+
+  it('restores the outcomes of copies, counting missing ones as evicted', () => {
+    const before = createWorth();
+    for (const n of [1, 2, 3]) {
+      before.burst({ key16: key(n), size: 1_000, reporter: OTHER, requests: 10 }, START);
+      before.copied(key(n), 1_000, START);
+    }
+    before.request([request(1, START)]);
+    const after = createWorth(100, [1, 2]);
+    after.restore(saved(before, START));
+    const burst = () => after.copies.find(({ kind }) => kind === 'burst');
+    expect(burst()).toMatchObject({ copies: 3, bytes: 3_000, usedBytes: 1_000, evictedBytes: 1_000 });
+    after.request([request(2, START)]);
+    expect(burst()?.usedBytes).toBe(2_000);
+  });
+
+  it('restores the most recently requested resources if its capacity was lowered', () => {
+    const before = createWorth();
+    for (let n = 0; n < 50; n += 1) before.request([request(n, START + n)]);
+    const after = createWorth(10);
+    after.restore(saved(before, START + MINUTE_MS));
+    expect(after.of(replicaOf(49), START + MINUTE_MS)).toBeGreaterThan(0);
+    expect(after.of(replicaOf(0), START + MINUTE_MS)).toBe(0);
+  });
+
+  it('rejects a damaged snapshot without changing its state', () => {
+    const before = createWorth();
+    before.request([request(1, START)]);
+    const snapshot = saved(before, START);
+    const after = createWorth();
+    for (const damaged of [
+      {},
+      7,
+      { ...snapshot, keys: new Uint8Array(5) },
+      { ...snapshot, stay: Number.NaN },
+    ])
+      expect(() => after.restore(damaged)).toThrow(expect.objectContaining({ code: 'STORE_CORRUPT' }));
+    expect(after.of(replicaOf(1), START)).toBe(0);
+  });
+
+  it('orders only one copy of a resource that two PoPs announced', () => {
+    const worth = createWorth();
+    const announced = [OTHER, 'third' as PopId].map((reporter) => ({
+      key16: key(1),
+      size: 0,
+      reporter,
+      requests: 10,
+      start: START,
+    }));
+    expect(worth.announce(announced, START)).toHaveLength(1);
+    expect(worth.announce(announced, START + MINUTE_MS)).toEqual([]);
+    worth.notCopied(key(1));
+    expect(worth.announce(announced, START + MINUTE_MS)).toHaveLength(1);
+  });
+
+  it('ranks by measured latency as soon as there is a measurement', () => {
+    const worth = createWorth();
+    worth.request([request(1, START)]);
+    const assumed = worth.of(replicaOf(1), START);
+    worth.fetchTimes.firstByte(SITE, 2_000);
+    expect(worth.of(replicaOf(1), START)).toBeGreaterThan(3 * assumed);
+  });
+});
