@@ -1,7 +1,7 @@
 import type { Issued, OpenOrder, SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
 import type { RenewalWindow } from '../../protocol/certificates/schedule.ts';
 
-export interface Order extends Pick<Wanted, 'acme' | 'names'> {
+export interface CertificateOrder extends Pick<Wanted, 'acme' | 'names'> {
   /** Chain of the certificate that this one replaces, if this PoP has ordered it from the same authority. */
   readonly replaces: string | undefined;
   /** Whether to use HTTP-01 even for names that could use DNS-01. Wildcards cannot. */
@@ -14,7 +14,7 @@ export interface Order extends Pick<Wanted, 'acme' | 'names'> {
 
 export type Placed = Pick<OpenOrder, 'url' | 'key' | 'csr'>;
 
-export type Obtained = Pick<SiteCertificate, 'directory' | 'certificate' | 'key'>;
+export type ObtainedCertificate = Pick<SiteCertificate, 'directory' | 'certificate' | 'key'>;
 
 export interface Advice {
   /** Undefined if the authority has no ARI. */
@@ -26,10 +26,10 @@ export interface Advice {
 /** Certificate authorities. Methods throw `ACME_*`, with `data.retryAfterMs` if the authority demands a delay. */
 export interface Authority {
   /** Creates a key, and obtains a certificate for it. */
-  order(order: Order): Promise<Pick<SiteCertificate, 'certificate' | 'key'>>;
-  advise(held: Obtained): Promise<Advice>;
+  order(order: CertificateOrder): Promise<Pick<SiteCertificate, 'certificate' | 'key'>>;
+  advise(held: ObtainedCertificate): Promise<Advice>;
   /** Succeeds also if the certificate has been revoked before. */
-  revoke(held: Obtained): Promise<void>;
+  revoke(held: ObtainedCertificate): Promise<void>;
 }
 
 /** Checks of certificate chains, which need Node's TLS. */

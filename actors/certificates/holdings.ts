@@ -6,7 +6,7 @@ import {
   wantedBy,
   widened,
 } from '../../protocol/certificates/certificate.ts';
-import type { Failure } from '../../protocol/certificates/schedule.ts';
+import type { OrderFailure } from '../../protocol/certificates/schedule.ts';
 import { covers } from '../../protocol/cluster/charter/acme.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
@@ -22,7 +22,7 @@ export interface Holding {
   readonly current: SiteCertificate | undefined;
   /** Replaced certificates, newest first. They must be revoked if their key is exposed before they expire. */
   readonly former: readonly SiteCertificate[];
-  readonly failure: Failure | undefined;
+  readonly failure: OrderFailure | undefined;
   readonly open: OpenOrder | undefined;
 }
 
@@ -134,7 +134,7 @@ export class Holdings {
     this.#notify();
   }
 
-  setFailure(site: SiteId, failure: Failure | undefined): void {
+  setFailure(site: SiteId, failure: OrderFailure | undefined): void {
     this.#change(site, { failure });
   }
 

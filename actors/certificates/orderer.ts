@@ -1,5 +1,5 @@
 import type { SiteCertificate, Wanted } from '../../protocol/certificates/certificate.ts';
-import { afterFailure, type Failure, isHopeless } from '../../protocol/certificates/schedule.ts';
+import { afterFailure, isHopeless, type OrderFailure } from '../../protocol/certificates/schedule.ts';
 import { orderedNames } from '../../protocol/cluster/charter/acme.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
@@ -18,7 +18,7 @@ export class Orderer {
   readonly #deps: OrdererDeps;
   readonly #context: ActorContext<never>;
   /** The failure before each order that the authority has not answered yet. */
-  readonly #unanswered = new Map<SiteId, Failure | undefined>();
+  readonly #unanswered = new Map<SiteId, OrderFailure | undefined>();
 
   constructor(deps: OrdererDeps, context: ActorContext<never>) {
     this.#deps = deps;

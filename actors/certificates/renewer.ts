@@ -1,7 +1,7 @@
 import { type Issued, isExposed, type Wanted } from '../../protocol/certificates/certificate.ts';
 import {
   type Fault,
-  type Reason,
+  type OrderReason,
   renewalTime,
   turnTime,
   whyDue,
@@ -9,7 +9,7 @@ import {
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { coded, type PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { Authority } from './authority.ts';
 import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
@@ -28,7 +28,7 @@ export type CertificatesMessage =
   /** The charter, the revocations or `isListening` may have changed. */
   | { readonly type: 'review' }
   /** Orders a certificate now, or joins the order in progress. Fails with `ACME_*`. */
-  | { readonly type: 'order'; readonly wanted: Wanted; readonly reply: Reply<void> };
+  | { readonly type: 'order'; readonly wanted: Wanted; readonly reply: ActorReply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
@@ -37,7 +37,7 @@ type Message =
   | { readonly type: 'advise' }
   | { readonly type: 'peer'; readonly peer: PopId; readonly isUp: boolean };
 
-export interface KeeperDeps extends Omit<ExchangeDeps, 'isOrdering' | 'appeared'> {
+export interface RenewerDeps extends Omit<ExchangeDeps, 'isOrdering' | 'appeared'> {
   /** Name of this PoP. */
   readonly name: string;
   /** Whether this PoP has been told of peers, although it may not know them yet. */
@@ -59,7 +59,7 @@ export interface CertificateState {
   readonly names: readonly string[];
   readonly held: (Issued & { readonly orderedBy: PopId; readonly renewAt: number }) | undefined;
   /** Why a new certificate is needed, and when this PoP will order it unless another one does. */
-  readonly due: { readonly reason: Reason; readonly turnAt: number } | undefined;
+  readonly due: { readonly reason: OrderReason; readonly turnAt: number } | undefined;
   /** The last failed order of this PoP or of a peer, while a certificate is due. */
   readonly fault: (Fault & { readonly pop: string }) | undefined;
   /** Why an exposed certificate could not be revoked. */
@@ -67,13 +67,13 @@ export interface CertificateState {
 }
 
 /** Keeps the automatic certificates of this PoP valid: takes them from peers, or orders them when it is its turn. */
-export const createKeeper =
-  (deps: KeeperDeps): CreateBehavior<Message> =>
+export const createRenewer =
+  (deps: RenewerDeps): CreateBehavior<Message> =>
   (context) =>
-    new CertificateKeeper(deps, context);
+    new CertificateRenewer(deps, context);
 
-class CertificateKeeper implements Behavior<Message> {
-  readonly #deps: KeeperDeps;
+class CertificateRenewer implements Behavior<Message> {
+  readonly #deps: RenewerDeps;
   readonly #context: ActorContext<Message>;
   readonly #halted = new AbortController();
   readonly #authority: Authority;
@@ -93,7 +93,7 @@ class CertificateKeeper implements Behavior<Message> {
   /** Empty until the keeper has started. */
   #unwatch: (() => void)[] = [];
 
-  constructor(deps: KeeperDeps, context: ActorContext<Message>) {
+  constructor(deps: RenewerDeps, context: ActorContext<Message>) {
     const { clock, log } = context;
     const name = 'the upkeep of certificates';
     this.#deps = deps;

@@ -2,10 +2,10 @@ import { type Genesis, genesis8 } from '../../protocol/cluster/membership/genesi
 import { type Channel, channelOf } from '../../protocol/consensus/agreement/channel.ts';
 import { quorumOf } from '../../protocol/consensus/agreement/quorum.ts';
 import type {
-  AgreementInput,
-  AgreementRecords,
-  AgreementTable,
-  AgreementWrite,
+  ConsensusInput,
+  ConsensusRecords,
+  ConsensusTable,
+  ConsensusWrite,
 } from '../../protocol/consensus/agreement/steps.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import type { MachineEffect, MachineVerdict } from '../../protocol/consensus/decision/participant.ts';
@@ -17,10 +17,10 @@ import {
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Database, TableSpec, TableWrite } from '../../protocol/core/ports/database.ts';
-import type { Gossip, Verdict } from '../../protocol/core/ports/gossip.ts';
+import type { Gossip, GossipVerdict } from '../../protocol/core/ports/gossip.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 import { MachineShell, type Performers } from '../kernel/machine.ts';
 
@@ -44,7 +44,7 @@ const RECORDS: TableSpec<Uint8Array> = {
   decode: (bytes) => new Uint8Array(bytes),
 };
 
-export type AgreementMessage =
+export type ConsensusActorMessage =
   /** Starts the agreement if the founders are known by now, and again if a later generation is. */
   | { readonly type: 'enter' }
   /** This PoP's next proposal is ready. */
@@ -52,32 +52,32 @@ export type AgreementMessage =
   /** An operation, such as a new charter, that this PoP proposes until it is decided. */
   | { readonly type: 'operation'; readonly operation: Uint8Array; readonly purpose: string }
   /** The join request with a renewed certificate. */
-  | Extract<AgreementInput, { type: 'joining' }>
+  | Extract<ConsensusInput, { type: 'joining' }>
   /** This PoP is shutting down. Replies when the other members no longer need it. */
-  | { readonly type: 'leave'; readonly reply: Reply<void> };
+  | { readonly type: 'leave'; readonly reply: ActorReply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  | AgreementMessage
-  | Extract<AgreementInput, { type: 'tick' | 'peer' }>
-  | { readonly type: 'left' | 'leave-timeout'; readonly reply: Reply<void> };
+  | ConsensusActorMessage
+  | Extract<ConsensusInput, { type: 'tick' | 'peer' }>
+  | { readonly type: 'left' | 'leave-timeout'; readonly reply: ActorReply<void> };
 
 /** The state machine, which may run in another thread. `now` is monotonic time and `at` Unix time, both real ms. */
-export interface AgreementMachine {
+export interface ConsensusMachine {
   /** Initializes the machine from the stored records. Called at every start of the actor. */
-  join(records: AgreementRecords): Promise<void>;
-  step(input: AgreementInput, now: number, at: number): Promise<readonly MachineEffect[]>;
+  join(records: ConsensusRecords): Promise<void>;
+  step(input: ConsensusInput, now: number, at: number): Promise<readonly MachineEffect[]>;
   receive(from: PopId, bytes: Uint8Array, now: number, at: number): Promise<MachineVerdict>;
 }
 
-export interface AgreementDeps {
+export interface ConsensusDeps {
   readonly self: PopId;
   readonly genesis: Genesis;
   /** Undefined for that of the founders. Records of another cluster or generation are dropped. */
   readonly generation?: LaterGeneration | undefined;
   /** The members before the first decision. */
   readonly founders: readonly PopId[];
-  readonly machine: AgreementMachine;
+  readonly machine: ConsensusMachine;
   readonly database: Database;
   readonly gossip: Gossip;
   readonly streams: Streams;
@@ -95,8 +95,8 @@ export interface AgreementDeps {
  * Runs the agreement on forecasts. `deps` returns undefined until the founders are known, and the actor stays idle
  * until then.
  */
-export const createAgreement =
-  (deps: () => AgreementDeps | undefined): CreateBehavior<Message> =>
+export const createConsensus =
+  (deps: () => ConsensusDeps | undefined): CreateBehavior<Message> =>
   async (context) => {
     const entry = new Entry(deps, context);
     await entry.enter();
@@ -104,11 +104,11 @@ export const createAgreement =
   };
 
 class Entry implements Behavior<Message> {
-  readonly #deps: () => AgreementDeps | undefined;
+  readonly #deps: () => ConsensusDeps | undefined;
   readonly #context: ActorContext<Message>;
-  #agreement: AgreementActor | undefined;
+  #agreement: ConsensusActor | undefined;
 
-  constructor(deps: () => AgreementDeps | undefined, context: ActorContext<Message>) {
+  constructor(deps: () => ConsensusDeps | undefined, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
   }
@@ -118,7 +118,7 @@ class Entry implements Behavior<Message> {
     if (!deps || chainIdOf(deps) === this.#agreement?.chainId) return;
     await this.#agreement?.end();
     await deps.machine.join(await readRecords(deps));
-    this.#agreement = new AgreementActor(deps, this.#context);
+    this.#agreement = new ConsensusActor(deps, this.#context);
   }
 
   receive(message: Message): void | Promise<void> {
@@ -137,9 +137,9 @@ class Entry implements Behavior<Message> {
   }
 }
 
-type Records = Record<AgreementTable, Map<string, Uint8Array>>;
+type Records = Record<ConsensusTable, Map<string, Uint8Array>>;
 
-async function readRecords(deps: AgreementDeps): Promise<Records> {
+async function readRecords(deps: ConsensusDeps): Promise<Records> {
   const records: Records = { own: new Map(), body: new Map(), header: new Map(), snapshot: new Map() };
   const table = deps.database.table(RECORDS);
   const foreign: string[] = [];
@@ -156,21 +156,21 @@ async function readRecords(deps: AgreementDeps): Promise<Records> {
 }
 
 /** The agreement of one generation. */
-class AgreementActor {
+class ConsensusActor {
   readonly chainId: Genesis;
   readonly #channel: Channel;
-  readonly #deps: AgreementDeps;
+  readonly #deps: ConsensusDeps;
   readonly #context: ActorContext<Message>;
   readonly #unwatch: () => void;
-  readonly #shell: MachineShell<AgreementInput, MachineEffect>;
+  readonly #shell: MachineShell<ConsensusInput, MachineEffect>;
   #decision: Decision | undefined;
   /** Set while this PoP waits for the decision on its leave request. */
-  #leaving: { readonly reply: Reply<void>; readonly lastHeight: number } | undefined;
+  #leaving: { readonly reply: ActorReply<void>; readonly lastHeight: number } | undefined;
   #cancelTimer: (() => void) | undefined;
   #isDegraded = false;
   #hasEnded = false;
 
-  constructor(deps: AgreementDeps, context: ActorContext<Message>) {
+  constructor(deps: ConsensusDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
     const { machine, gossip, streams, peers, generation } = deps;
@@ -195,7 +195,7 @@ class AgreementActor {
       pipe(result, ({ effects }) => this.#shell.perform(effects));
       return result.then(
         ({ verdict }) => verdict,
-        (): Verdict => ({ verdict: 'ignore', code: 'ACTOR_FAILED' }),
+        (): GossipVerdict => ({ verdict: 'ignore', code: 'ACTOR_FAILED' }),
       );
     });
     streams.handle(this.#channel.protocol, async (from, wrapped) => {
@@ -245,7 +245,7 @@ class AgreementActor {
    * Sends a leave request, unless this PoP is not a member, or the others could not decide without it even afterwards.
    * They could then not admit it again. If they need its vote for the request itself, it waits for the decision.
    */
-  #leave(reply: Reply<void>): void {
+  #leave(reply: ActorReply<void>): void {
     const { self, founders, peers } = this.#deps;
     const roster = this.#decision?.roster ?? founders;
     const others = peers.connected().filter((pop) => roster.includes(pop)).length;
@@ -270,7 +270,7 @@ class AgreementActor {
       this.#context.send({ type: 'left', reply: leaving.reply });
   }
 
-  #performers(): Performers<AgreementInput, MachineEffect> {
+  #performers(): Performers<ConsensusInput, MachineEffect> {
     const { metrics, log, clock } = this.#context;
     return {
       publish: ({ bytes }) => {
@@ -325,7 +325,7 @@ class AgreementActor {
     }
   }
 
-  async #write(token: number, writes: readonly AgreementWrite[]): Promise<AgreementInput> {
+  async #write(token: number, writes: readonly ConsensusWrite[]): Promise<ConsensusInput> {
     const batch = writes.map(({ table, key, value }): TableWrite<Uint8Array> => {
       const path = `${genesis8(this.chainId)}/${table}/${key}`;
       return value ? { type: 'put', key: path, value } : { type: 'del', key: path };

@@ -2,14 +2,14 @@ import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import type {
   EpochForecast,
   Explanation,
-  Member,
   PlanList,
+  PlannerMember,
   PlannerStatus,
   PlanSummary,
 } from '../../forecasting/planner/messages.ts';
 import type { PlannerHandle, PlannerThread } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
-import type { Signal } from '../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../forecasting/signals/signals.ts';
 import type { Trending } from '../../forecasting/signals/trends.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
@@ -22,7 +22,7 @@ import type { Events } from '../../protocol/core/ports/events.ts';
 import type { ReplicaSource } from '../../protocol/core/replica.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { DemandArchive } from './archive.ts';
 
 export type ForecasterMessage =
@@ -34,22 +34,22 @@ export type ForecasterMessage =
   /** A charter has taken effect. `hash` is the hash of its document. */
   | { readonly type: 'charter'; readonly charter: Charter; readonly hash: string }
   | { readonly type: 'mirrored'; readonly size: number; readonly source: ReplicaSource }
-  | { readonly type: 'signals'; readonly signals: readonly Signal[] }
-  | { readonly type: 'status'; readonly reply: Reply<ForecasterStatus> }
-  | { readonly type: 'explain'; readonly key16: Key16; readonly reply: Reply<ForecastExplanation> }
+  | { readonly type: 'signals'; readonly signals: readonly DemandSignal[] }
+  | { readonly type: 'status'; readonly reply: ActorReply<ForecasterStatus> }
+  | { readonly type: 'explain'; readonly key16: Key16; readonly reply: ActorReply<ForecastExplanation> }
   /** The resources with the most expected requests; with `pop`, a name or id, only those expected there. */
   | {
       readonly type: 'list-plan';
       readonly limit: number;
       readonly pop: string | undefined;
-      readonly reply: Reply<ListedPlan>;
+      readonly reply: ActorReply<ListedPlan>;
     }
-  | { readonly type: 'training-series'; readonly reply: Reply<readonly Series[]> }
+  | { readonly type: 'training-series'; readonly reply: ActorReply<readonly Series[]> }
   | {
       readonly type: 'trending';
       readonly limit: number;
       readonly region: RegionId | undefined;
-      readonly reply: Reply<Trending>;
+      readonly reply: ActorReply<Trending>;
     };
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -113,7 +113,7 @@ export interface ForecasterDeps {
   /** Parameters of the neural network that assists forecasts, if one has been trained. */
   readonly neuralNetwork: () => Float64Array | undefined;
   /** Returns the PoPs with a valid certificate. */
-  readonly members: () => readonly Member[];
+  readonly members: () => readonly PlannerMember[];
   readonly demand: DemandClock;
   readonly events: Events;
   readonly history: Table<HistoryRow[1]>;
@@ -255,7 +255,7 @@ class Forecaster implements Behavior<Message> {
   }
 
   /** Replies when the planner has, without blocking the mailbox. */
-  #answer<A, B>(reply: Reply<B>, asked: Promise<A>, shape: (answer: A) => B): void {
+  #answer<A, B>(reply: ActorReply<B>, asked: Promise<A>, shape: (answer: A) => B): void {
     const answered = asked.then(
       (answer) => ({ answer }),
       (error: unknown) => reply.fail(coded(error, 'WORKER_FAILED')),

@@ -1,6 +1,6 @@
 import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
-import type { Gossip, Verdict } from '../../protocol/core/ports/gossip.ts';
+import type { Gossip, GossipVerdict } from '../../protocol/core/ports/gossip.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import {
@@ -157,7 +157,7 @@ class Observer implements Behavior<Message> {
     this.#deps.closed(epoch);
   }
 
-  #received(author: PopId, summary: Summary): Verdict {
+  #received(author: PopId, summary: Summary): GossipVerdict {
     const { demand } = this.#deps;
     const broken = validateSummary(summary, author, this.#newest.get(author), demand.now(), demand.speed);
     // A late or early summary suggests a wrong clock rather than an attack, so its sender is not penalized.

@@ -30,7 +30,7 @@ export interface SentinelDeps {
   held(key16: Key16): Replica | undefined;
   /** Called with each burst that another PoP reports. */
   burst(burst: ReportedDemand): void;
-  /** See `ReplicaWorth.takeRisen`. */
+  /** See `ReplicaUtility.takeRisen`. */
   takeRisen(): Key16[];
   /** Called with each resource that has begun to rise at another PoP. */
   rising(rising: Omit<ReportedDemand, 'requests'>): void;

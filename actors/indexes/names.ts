@@ -32,7 +32,7 @@ export const markOf = (hex: string | undefined): number =>
  * The files of one version of an index. If their names are too large for a version, it has only their ids. It then
  * still tells which files are new or replaced, but not which ones came before them.
  */
-export class Names {
+export class IndexNames {
   /** The mark of each file, by id. */
   readonly #marks = new Map<number, number>();
   readonly #removed = new Map<number, number>();
@@ -42,8 +42,8 @@ export class Names {
   #length = 0;
 
   /** Yields between short steps. Damaged bytes count as no version. */
-  static *unpack(packed: Uint8Array): Generator<void, Names | undefined> {
-    const names = new Names();
+  static *unpack(packed: Uint8Array): Generator<void, IndexNames | undefined> {
+    const names = new IndexNames();
     const { files } = partsOf(packed);
     try {
       yield* files[0] === RECORDS ? names.#readRecords(files) : names.#readText(files);
@@ -110,7 +110,7 @@ export class Names {
   }
 
   /** Takes over what must be remembered of the version before. Returns the ids of the files that have gone. */
-  *follow(earlier: Names): Generator<void, number[]> {
+  *follow(earlier: IndexNames): Generator<void, number[]> {
     // An index that is being rebuilt may be nearly empty for a while. Its files are not new when they return.
     const isRebuilt = this.size < earlier.size / 2 && this.size + earlier.size <= FILES_MAX;
     const gone: number[] = [];

@@ -22,12 +22,12 @@ import {
   WATCH_INTERVAL_MS,
   watchingOf,
 } from '../../protocol/sites/watching.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { IndexVersions } from './versions.ts';
 
 /** Number of PoPs that keep the versions of an index: its home PoP, and the next ones to take over. */
-const KEEPERS = 3;
+const OWNERS = 3;
 /** Maximum number of watched indexes per site, and of host names per path. Clients can invent both. */
 const INDEXES_MAX = 1_024;
 const HOSTS_MAX = 8;
@@ -56,7 +56,7 @@ export type WatcherMessage =
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
   /** The charter has changed. */
   | { readonly type: 'review' }
-  | { readonly type: 'list'; readonly reply: Reply<WatchState[]> };
+  | { readonly type: 'list'; readonly reply: ActorReply<WatchState[]> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
@@ -81,7 +81,7 @@ export interface CheckOutcome {
 }
 
 /** How a PoP reads indexes, and where it keeps them. */
-export interface Watching {
+export interface WatcherPort {
   readonly table: Table<Watch>;
   readonly versions: IndexVersions;
   /** Compares an index at the origin with its last version, and publishes its new files. Never rejects. */
@@ -113,7 +113,7 @@ export interface WatchState {
 interface Entry {
   watch: Watch;
   site: Site;
-  keepers: readonly PopId[];
+  owners: readonly PopId[];
   /** The keepers that know all that this PoP does. */
   told: Set<PopId>;
   /** Monotonic ms. */
@@ -133,7 +133,7 @@ const UNCHECKED: Checked = { checkedAt: 0, failure: undefined, published: 0 };
  *
  * A restart reads the indexes from disk, and checks them at once. That covers the purges and uploads before it.
  */
-export function createWatcher(deps: WatcherDeps, watching: Watching | undefined): CreateBehavior<Message> {
+export function createWatcher(deps: WatcherDeps, watching: WatcherPort | undefined): CreateBehavior<Message> {
   if (!watching) return () => passiveWatcher(deps);
   // These are for the operator, who expects them to count from the start of the PoP.
   const checked = new Map<ResourceKey, Checked>();
@@ -157,7 +157,7 @@ function passiveWatcher({ streams }: WatcherDeps): Behavior<Message> {
 }
 
 class Watcher implements Behavior<Message> {
-  readonly #deps: WatcherDeps & Watching;
+  readonly #deps: WatcherDeps & WatcherPort;
   readonly #context: ActorContext<Message>;
   readonly #versions: IndexVersions;
   readonly #limit: Limit;
@@ -178,7 +178,7 @@ class Watcher implements Behavior<Message> {
   #cancelTimer: (() => void) | undefined;
 
   constructor(
-    deps: WatcherDeps & Watching,
+    deps: WatcherDeps & WatcherPort,
     context: ActorContext<Message>,
     stored: readonly Watch[],
     checked: Map<ResourceKey, Checked>,
@@ -252,10 +252,10 @@ class Watcher implements Behavior<Message> {
   }
 
   #list(): WatchState[] {
-    return [...this.#entries.values()].map(({ watch, site, keepers }) => ({
+    return [...this.#entries.values()].map(({ watch, site, owners }) => ({
       watch,
       site: site.id,
-      home: keepers[0],
+      home: owners[0],
       readAt: this.#versions.readAt(watch.key),
       ...(this.#checked.get(watch.key) ?? UNCHECKED),
     }));
@@ -307,7 +307,7 @@ class Watcher implements Behavior<Message> {
     return isWanted ? site : undefined;
   }
 
-  #keepersOf(key: ResourceKey, site: Site): PopId[] {
+  #ownersOf(key: ResourceKey, site: Site): PopId[] {
     const { peers, streams, audience } = this.#deps;
     const able = peers
       .connected()
@@ -315,27 +315,27 @@ class Watcher implements Behavior<Message> {
         (pop) =>
           audience.allows(site, pop) && streams.speaks(pop, WATCH_PROTOCOL) && !this.#unwilling.has(pop),
       );
-    return rendezvous(key16Of(key, site.secret), [peers.self, ...able]).slice(0, KEEPERS);
+    return rendezvous(key16Of(key, site.secret), [peers.self, ...able]).slice(0, OWNERS);
   }
 
   #assign(entry: Entry, site: Site): void {
     const wasHome = this.#isHome(entry);
     entry.site = site;
-    entry.keepers = this.#keepersOf(entry.watch.key, site);
+    entry.owners = this.#ownersOf(entry.watch.key, site);
     // A PoP that is no longer a keeper deletes its versions.
-    for (const pop of entry.told) if (!entry.keepers.includes(pop)) entry.told.delete(pop);
+    for (const pop of entry.told) if (!entry.owners.includes(pop)) entry.told.delete(pop);
     if (!wasHome && this.#isHome(entry)) entry.notBefore = this.#context.clock.monotonic() + SETTLE_MS;
   }
 
-  #isHome({ keepers }: Entry): boolean {
-    return keepers[0] === this.#deps.peers.self;
+  #isHome({ owners }: Entry): boolean {
+    return owners[0] === this.#deps.peers.self;
   }
 
   #entryOf(watch: Watch, site: Site): Entry {
     return {
       watch,
       site,
-      keepers: this.#keepersOf(watch.key, site),
+      owners: this.#ownersOf(watch.key, site),
       told: new Set(),
       dueAt: this.#context.clock.monotonic(),
       notBefore: this.#settledAt,
@@ -410,7 +410,7 @@ class Watcher implements Behavior<Message> {
     );
     for (const entry of entries) {
       const { id } = entry.site;
-      for (const pop of entry.keepers) {
+      for (const pop of entry.owners) {
         if (pop === peers.self || entry.told.has(pop) || this.#handovers.has(pop)) continue;
         if (isDue(this.#retryAt.get(pop) ?? 0)) this.#startHandover(pop);
       }
@@ -493,7 +493,7 @@ class Watcher implements Behavior<Message> {
     const options = { deadlineMs: CALL_MS, signal: this.#closing.signal };
     for (const entry of [...this.#entries.values()]) {
       const { watch, told } = entry;
-      if (told.has(pop) || !entry.keepers.includes(pop)) continue;
+      if (told.has(pop) || !entry.owners.includes(pop)) continue;
       try {
         const handover = { watch, readAt: this.#versions.readAt(watch.key) };
         const readAt = yield* wait(streams.call(pop, WATCH_PROTOCOL, handover, options));
@@ -511,8 +511,8 @@ class Watcher implements Behavior<Message> {
         // A peer whose charter is behind refuses some indexes, but takes others.
         if (codeOf(error) !== 'PEER_REFUSED') return;
       }
-      const { keepers } = entry;
-      const isPassedOn = !keepers.includes(peers.self) && keepers.every((keeper) => entry.told.has(keeper));
+      const { owners } = entry;
+      const isPassedOn = !owners.includes(peers.self) && owners.every((owner) => entry.told.has(owner));
       if (isPassedOn) this.#write(this.#versions.prune(watch.key));
     }
   }

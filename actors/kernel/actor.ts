@@ -4,7 +4,7 @@ import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 
 /** The reply that an `ask` waits for. Only the first call of `ok` or `fail` has an effect. */
-export interface Reply<R> {
+export interface ActorReply<R> {
   ok(value: R): void;
   fail(error: PresageError): void;
 }
@@ -20,7 +20,7 @@ export interface ActorRef<M> {
    * Queues a message and waits for the reply. Throws `ASK_TIMEOUT` after `deadlineMs` (real ms), `MAILBOX_FULL`,
    * `ACTOR_STOPPED` if the actor stops or restarts before it replies, or the error that it replied with.
    */
-  ask<R>(message: (reply: Reply<R>) => M, deadlineMs: number): Promise<R>;
+  ask<R>(message: (reply: ActorReply<R>) => M, deadlineMs: number): Promise<R>;
 }
 
 /** Handles the messages of an actor, one after the other. A promise delays the next message until it resolves. */

@@ -2,7 +2,7 @@ import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
-import type { ActorContext, ActorRef, Behavior, CreateBehavior, MailboxPolicy, Reply } from './actor.ts';
+import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior, MailboxPolicy } from './actor.ts';
 import { type Envelope, Mailbox } from './mailbox.ts';
 
 /** Services that the kernel uses. `yieldTurn` lets the event loop handle I/O between batches of messages. */
@@ -26,7 +26,7 @@ export class Cell<M> implements ActorRef<M> {
   readonly #labels: { readonly actor: string };
   readonly #timers = new Set<() => void>();
   /** The replies that the current behavior has received and not given yet. */
-  readonly #owed = new Set<Pick<Reply<never>, 'fail'>>();
+  readonly #owed = new Set<Pick<ActorReply<never>, 'fail'>>();
   #create: CreateBehavior<M> | undefined;
   #behavior: Behavior<M> | undefined;
   #state: State = 'new';
@@ -61,7 +61,7 @@ export class Cell<M> implements ActorRef<M> {
     this.#enqueue({ isOwn: true, deliver: () => this.#behavior?.receive(message) });
   }
 
-  ask<R>(build: (reply: Reply<R>) => M, deadlineMs: number): Promise<R> {
+  ask<R>(build: (reply: ActorReply<R>) => M, deadlineMs: number): Promise<R> {
     return new Promise<R>((resolve, reject) => {
       let settled = false;
       const settle = (finish: () => void) => {
@@ -76,7 +76,7 @@ export class Cell<M> implements ActorRef<M> {
           reject(new PresageError('ASK_TIMEOUT', `${this.name} did not reply within ${deadlineMs} ms`)),
         ),
       );
-      const reply: Reply<R> = {
+      const reply: ActorReply<R> = {
         ok: (value) => settle(() => resolve(value)),
         fail: (error) => settle(() => reject(error)),
       };

@@ -11,7 +11,7 @@ import {
 import type { ReportedDemand } from '../../protocol/placement/replica-utility.ts';
 import { ANNOUNCED_S } from '../../protocol/placement/utility.ts';
 import type { Name, Names } from '../../protocol/sites/resources.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 
 /** An announcement made on this PoP, with the name that other PoPs need to fetch the resource. */
@@ -22,9 +22,9 @@ export interface OwnAnnouncement {
 
 export type AnnouncerMessage =
   /** An operator's announcement; answered when it is durable. */
-  | { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: Reply<void> }
+  | { readonly type: 'announce'; readonly own: OwnAnnouncement; readonly reply: ActorReply<void> }
   /** The open announcements of all PoPs. */
-  | { readonly type: 'list'; readonly reply: Reply<readonly Announcement[]> };
+  | { readonly type: 'list'; readonly reply: ActorReply<readonly Announcement[]> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = AnnouncerMessage | { readonly type: 'tick' };
@@ -93,7 +93,7 @@ class Announcer implements Behavior<Message> {
     return this.#announcements.get(this.#deps.self) ?? [];
   }
 
-  async #announce(announced: OwnAnnouncement, reply: Reply<void>): Promise<void> {
+  async #announce(announced: OwnAnnouncement, reply: ActorReply<void>): Promise<void> {
     const { announcement, name } = announced;
     const others = this.#own.filter(({ key16 }) => key16 !== announcement.key16);
     if (others.length >= ANNOUNCEMENTS_MAX) {

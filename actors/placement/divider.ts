@@ -17,7 +17,7 @@ import {
   USES_PER_CALL,
   type Whereabouts,
 } from '../../protocol/placement/location-messages.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 
@@ -33,7 +33,7 @@ type Message =
 
 export interface DividerDeps {
   readonly location: Location;
-  readonly worth: Pick<ReplicaWorth, 'onStored' | 'requestedAtSibling'>;
+  readonly utility: Pick<ReplicaUtility, 'onStored' | 'requestedAtSibling'>;
   readonly peers: Peers;
   readonly streams: Streams;
   readonly demand: DemandClock;
@@ -83,7 +83,7 @@ class Divider implements Behavior<Message> {
   readonly #unwatch: (() => void) | undefined;
 
   constructor(deps: DividerDeps, context: ActorContext<Message>) {
-    const { location, streams, peers, worth } = deps;
+    const { location, streams, peers, utility } = deps;
     this.#deps = deps;
     this.#context = context;
     this.#own = { location: location.name ?? '', storageMiB: location.self.storageMiB };
@@ -92,7 +92,7 @@ class Divider implements Behavior<Message> {
     );
     if (location.name === undefined) return;
     location.retained.clear();
-    worth.onStored = (replica) => {
+    utility.onStored = (replica) => {
       if (replica.source === 'client') context.send({ type: 'stored', replica });
     };
     this.#unwatch = peers.watch((peer, up) => context.send({ type: 'peer', peer, up }));
@@ -119,7 +119,7 @@ class Divider implements Behavior<Message> {
 
   release(): void {
     this.#unwatch?.();
-    this.#deps.worth.onStored = () => undefined;
+    this.#deps.utility.onStored = () => undefined;
     this.#deps.location.siblings = [];
   }
 
@@ -150,31 +150,31 @@ class Divider implements Behavior<Message> {
 
   #requested({ key16, site, size, count = 1, shareable }: Observation): void {
     const { location, isStored } = this.#deps;
-    const keeper = shareable ? location.otherKeeperOf(tagOf(key16), site) : undefined;
-    if (!keeper || location.retained.get(key16) === 'unwanted') return;
-    this.#report(keeper, { key16, site, size, requests: count, holding: isStored(key16) ? 'held' : 'none' });
+    const owner = shareable ? location.otherOwnerOf(tagOf(key16), site) : undefined;
+    if (!owner || location.retained.get(key16) === 'unwanted') return;
+    this.#report(owner, { key16, site, size, requests: count, holding: isStored(key16) ? 'held' : 'none' });
   }
 
   #stored(replica: Replica): void {
     const { location, isShareable, isHeldBy } = this.#deps;
     const { key16, site, size, provenance } = replica;
-    const keeper = location.otherKeeperOf(tagOf(key16), site);
+    const owner = location.otherOwnerOf(tagOf(key16), site);
     location.retained.delete(key16);
     const isFromPeer = provenance?.signature !== undefined;
-    if (!keeper || (isFromPeer && isHeldBy(key16, keeper))) return;
+    if (!owner || (isFromPeer && isHeldBy(key16, owner))) return;
     if (!isShareable(replica)) {
       // A slice lacks some fields of its file. The requests for it tell whether it is shareable.
       if (!sliceOf(replica.key)) location.retained.set(key16, 'unwanted');
       return;
     }
-    this.#report(keeper, { key16, site, size, requests: 0, holding: isFromPeer ? 'held' : 'new' });
-    this.#callIfDue(keeper);
+    this.#report(owner, { key16, site, size, requests: 0, holding: isFromPeer ? 'held' : 'new' });
+    this.#callIfDue(owner);
   }
 
-  #report(keeper: PopId, use: FileUse): void {
+  #report(owner: PopId, use: FileUse): void {
     const { location, isHeldBy } = this.#deps;
     const { key16 } = use;
-    const queue = this.#neighbors.get(keeper)?.queue;
+    const queue = this.#neighbors.get(owner)?.queue;
     const earlier = queue?.get(key16);
     if (!queue || (!earlier && queue.size >= QUEUE_MAX)) return;
     const isSurer = earlier && HOLDINGS.indexOf(earlier.holding) > HOLDINGS.indexOf(use.holding);
@@ -182,7 +182,7 @@ class Divider implements Behavior<Message> {
       ...(isSurer ? earlier : use),
       requests: Math.min(REQUESTS_MAX, Math.ceil(use.requests + (earlier?.requests ?? 0))),
     });
-    if (use.holding === 'new' || (use.holding === 'held' && !isHeldBy(key16, keeper)))
+    if (use.holding === 'new' || (use.holding === 'held' && !isHeldBy(key16, owner)))
       location.retained.set(key16, 'offered');
   }
 
@@ -234,11 +234,11 @@ class Divider implements Behavior<Message> {
     { uses, ...whereabouts }: LocationCall,
     signal: AbortSignal,
   ): Promise<LocationReply> {
-    const { location, worth, demand, isStored } = this.#deps;
+    const { location, utility, demand, isStored } = this.#deps;
     if (!this.#neighbors.get(from)?.whereabouts) this.#introduced(from, whereabouts);
     const isSibling = whereabouts.location === location.name;
     const accepted = uses.filter(({ site }) => isSibling && location.divides(site, from));
-    worth.requestedAtSibling(accepted, demand.now());
+    utility.requestedAtSibling(accepted, demand.now());
     const lacking = accepted.filter(
       ({ key16, holding }) => holding === 'new' || (holding === 'held' && !isStored(key16)),
     );

@@ -12,9 +12,9 @@ import {
   copyFromPeers,
   holdersOf,
   NO_PROGRESS,
-  type Progress,
   sleep,
   type WarmingDeps,
+  type WarmingProgress,
   withChosen,
   withDone,
 } from './warming.ts';
@@ -41,7 +41,7 @@ export interface ClientHold {
 
 type Context = Pick<ActorContext<never>, 'clock' | 'log' | 'pipe'>;
 
-export interface JoinProgress extends Progress {
+export interface JoinProgress extends WarmingProgress {
   readonly state: 'learning' | 'copying' | 'done';
   readonly clientsAt: number | undefined;
 }
@@ -83,7 +83,7 @@ export class JoinWarming {
   *#warm(connected: Promise<void>): Steps {
     const { demand, peers } = this.#deps;
     const { clock, log } = this.#context;
-    const { warming } = this.#deps.worth;
+    const { warming } = this.#deps.utility;
     yield* wait(connected);
     // The peers of a new cluster know no demand, and those of an older release cannot tell it.
     const first = yield* this.#ask();
@@ -154,6 +154,6 @@ export class JoinWarming {
   }
 
   #dequeue(key16: Key16): void {
-    if (this.#queued.delete(key16)) this.#deps.worth.warming.queued.delete(key16);
+    if (this.#queued.delete(key16)) this.#deps.utility.warming.queued.delete(key16);
   }
 }

@@ -13,7 +13,7 @@ import {
 } from '../../protocol/demand/publication.ts';
 import { type Families, NEW_FILES_MAX, NEW_S, type NewFile } from '../../protocol/placement/families.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 
 /** A new file on disk. Only the PoP that found it passes it on. */
 export interface StoredListing {
@@ -25,7 +25,7 @@ export interface StoredListing {
 export interface NewFilesMessage {
   readonly type: 'publish';
   readonly publication: Publication;
-  readonly reply: Reply<void>;
+  readonly reply: ActorReply<void>;
 }
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -121,7 +121,7 @@ class NewFiles implements Behavior<Message> {
     this.#unwatch();
   }
 
-  #publish({ index, files }: Publication, reply: Reply<void>): Promise<void> {
+  #publish({ index, files }: Publication, reply: ActorReply<void>): Promise<void> {
     const { demand, peers, table } = this.#deps;
     const at = Math.floor(demand.now());
     const listings = files.slice(-NEW_FILES_MAX).map((file) => ({ ...file, index, at }));

@@ -55,7 +55,7 @@ export class PurgeWarming {
     const losses: Loss[] = [];
     catalogue.onPurged = (replica) => {
       if (isShadowKey(replica.key)) return;
-      const isKnown = deps.worth.warming.purged(replica.key16, deps.demand.now());
+      const isKnown = deps.utility.warming.purged(replica.key16, deps.demand.now());
       const loss = isKnown && losses.length < WAITING_MAX && lossOf(deps, replica);
       if (loss && losses.push(loss) === 1) context.send({ type: 'lost', losses });
     };
@@ -74,7 +74,7 @@ export class PurgeWarming {
       const ofSite = bySite.get(this.#hashOf(site));
       if (!ofSite) continue;
       for (const key16 of ofSite.map(({ body }) => key16OfPurge(body))) {
-        if (!key16) this.#deps.worth.warming.purgedMany(site.id, demand.now());
+        if (!key16) this.#deps.utility.warming.purgedMany(site.id, demand.now());
         if (!warmedSite(site.id) || this.#suspects === 'all') continue;
         this.#suspects = key16 && this.#suspects.size < WAITING_MAX ? this.#suspects.add(key16) : 'all';
       }
@@ -105,7 +105,7 @@ export class PurgeWarming {
     const { demand, replicas } = this.#deps;
     const { clock, log } = this.#context;
     const { catalogue } = replicas;
-    const { warming } = this.#deps.worth;
+    const { warming } = this.#deps.utility;
     this.#isSearching = true;
     while (this.#suspects === 'all' || this.#suspects.size > 0) {
       const startedAt = clock.monotonic();
@@ -127,7 +127,7 @@ export class PurgeWarming {
   }
 
   #lost(loss: Loss): void {
-    const { queued } = this.#deps.worth.warming;
+    const { queued } = this.#deps.utility.warming;
     const { key16 } = loss;
     const earlier = this.#losses.get(key16);
     if (this.#losses.size >= WAITING_MAX || (!earlier && queued.has(key16))) return;
@@ -140,13 +140,13 @@ export class PurgeWarming {
   #takeLosses(): Map<Key16, Loss> {
     const losses = this.#losses;
     this.#losses = new Map();
-    for (const key16 of losses.keys()) this.#deps.worth.warming.queued.delete(key16);
+    for (const key16 of losses.keys()) this.#deps.utility.warming.queued.delete(key16);
     return losses;
   }
 
   #choose(): void {
     const { demand } = this.#deps;
-    const { warming } = this.#deps.worth;
+    const { warming } = this.#deps.utility;
     const losses = this.#takeLosses();
     const candidates = [...losses.values()].map((loss) => [loss.key16, this.#extentOf(loss)] as const);
     const chosen = warming
@@ -167,7 +167,7 @@ export class PurgeWarming {
     const site = file && warmedSite(id);
     if (!file || !site) return 0;
     const isLikely = (index: number) =>
-      this.#deps.worth.warming.isLikely(key16Of(sliceKey({ file, index }), site.secret), demand.now());
+      this.#deps.utility.warming.isLikely(key16Of(sliceKey({ file, index }), site.secret), demand.now());
     let slices = 0;
     while (slices < sliceCount(file) && isLikely(slices)) slices += 1;
     return Math.max(STORED_HEAD_BYTES, slices * SLICE_BYTES);
@@ -175,16 +175,19 @@ export class PurgeWarming {
 }
 
 /** Returns undefined if a purged replica is left to the clients. */
-function lossOf({ demand, worth, copying, warmedSite }: WarmingDeps, replica: Replica): Loss | undefined {
+function lossOf(
+  { demand, utility, replication, warmedSite }: WarmingDeps,
+  replica: Replica,
+): Loss | undefined {
   const { key, key16, variant, status } = replica;
   const site = warmedSite(replica.site);
   // The slices of the next version have other keys. They come with their head.
   if (!site || sliceOf(key)) return undefined;
   const file = fileOfHead(replica);
-  const lifetimeMs = status === 200 || file ? copying.repeatableMs(site, replica) : 0;
+  const lifetimeMs = status === 200 || file ? replication.repeatableMs(site, replica) : 0;
   if (lifetimeMs === 0) return undefined;
   const isWorthIt =
-    lifetimeMs >= SHORT_LIFETIME_MS || worth.isExpectedWithin(key16, lifetimeMs, demand.now());
-  const clientHeaders = copying.clientHeadersOf(replica);
+    lifetimeMs >= SHORT_LIFETIME_MS || utility.isExpectedWithin(key16, lifetimeMs, demand.now());
+  const clientHeaders = replication.clientHeadersOf(replica);
   return isWorthIt ? { key, key16, site: site.id, variants: [variant], file, clientHeaders } : undefined;
 }

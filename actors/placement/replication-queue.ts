@@ -6,14 +6,14 @@ import type { Events } from '../../protocol/core/ports/events.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
-import type { CopyRequest, Part } from '../../protocol/placement/replica-utility.ts';
+import type { Part, ReplicationRequest } from '../../protocol/placement/replica-utility.ts';
 import { Bandwidth } from '../../protocol/replication/bandwidth.ts';
 import { INLINE_BYTES } from '../../protocol/replication/messages.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 
 /** How a copy ended, as `explain` and `mirror_outcomes_total` show it. */
-export type CopyResult =
+export type ReplicationResult =
   | 'mirrored'
   /** A client requested the resource before the copy began. */
   | 'left-to-client'
@@ -22,17 +22,17 @@ export type CopyResult =
   | 'failed';
 
 /** Resolves when `bytes` more may be received. */
-export type Pace = (bytes: number) => Promise<void>;
-export type Fetch = (pace: Pace) => Promise<Replica | CopyResult>;
+export type ReplicationPace = (bytes: number) => Promise<void>;
+export type Fetch = (pace: ReplicationPace) => Promise<Replica | ReplicationResult>;
 
-export interface CopyQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
+export interface ReplicationQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly events: Events;
   /** Bandwidth limit for copies. */
   readonly bytesPerSecond: number;
   /** Whether a copy of this kind has nothing left to fetch. */
-  isStored(key16: Key16, kind: CopyRequest['kind']): boolean;
+  isStored(key16: Key16, kind: ReplicationRequest['kind']): boolean;
   /** Looks up the name of a resource, at other PoPs if necessary. */
   nameOf(key16: Key16): Promise<Name | undefined>;
   /** Fetches a resource into the store, as for a client. Awaits `pace` before it receives more. */
@@ -40,11 +40,11 @@ export interface CopyQueueDeps extends Pick<ActorContext<never>, 'pipe'> {
     key16: Key16,
     name: Name & Partial<Pick<Part, 'isLocal'>>,
     source: ReplicaSource,
-    pace: Pace,
-    request: CopyRequest,
+    pace: ReplicationPace,
+    request: ReplicationRequest,
   ): Promise<Replica | undefined>;
   /** Called once for each request that was added; without a replica if no copy was made. */
-  finished(request: CopyRequest, replica: Replica | undefined): void;
+  finished(request: ReplicationRequest, replica: Replica | undefined): void;
 }
 
 /** Maximum concurrent copies: enough to hide round trips, few enough to leave the event loop to clients. */
@@ -59,20 +59,20 @@ const RETRY_NOT_STORABLE_MS = 3_600_000;
 const RESULTS_MAX = 20_000;
 
 /** Returns the source that is recorded in the replica of a copy. */
-export const sourceOf = ({ kind }: Pick<CopyRequest, 'kind'>): 'plan' | 'speculative' =>
+export const sourceOf = ({ kind }: Pick<ReplicationRequest, 'kind'>): 'plan' | 'speculative' =>
   kind === 'burst' ? 'speculative' : 'plan';
 
 /** Makes the copies that were requested, the most valuable first, within the bandwidth that clients leave. */
-export class CopyQueue {
-  readonly #deps: CopyQueueDeps;
+export class ReplicationQueue {
+  readonly #deps: ReplicationQueueDeps;
   /** The fetches in progress use it without a message, because they must outlive a restart of the copier. */
   readonly #bandwidth: Bandwidth;
-  readonly #waiting = new Map<Key16, CopyRequest>();
+  readonly #waiting = new Map<Key16, ReplicationRequest>();
   readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
-  readonly #results = new BoundedMap<Key16, CopyResult>(RESULTS_MAX);
+  readonly #results = new BoundedMap<Key16, ReplicationResult>(RESULTS_MAX);
   #active = 0;
 
-  constructor(deps: CopyQueueDeps) {
+  constructor(deps: ReplicationQueueDeps) {
     this.#deps = deps;
     this.#bandwidth = new Bandwidth({ bytesPerSecond: deps.bytesPerSecond }, deps.clock.monotonic());
   }
@@ -82,7 +82,7 @@ export class CopyQueue {
   }
 
   /** How the last copy of a resource ended. */
-  resultOf(key16: Key16): CopyResult | undefined {
+  resultOf(key16: Key16): ReplicationResult | undefined {
     return this.#results.get(key16);
   }
 
@@ -91,7 +91,7 @@ export class CopyQueue {
     return (this.#retryAt.get(key16) ?? 0) > this.#deps.clock.monotonic();
   }
 
-  add(requests: readonly CopyRequest[]): void {
+  add(requests: readonly ReplicationRequest[]): void {
     for (const request of requests) {
       // A trail brings the name that an earlier copy has lacked.
       const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
@@ -125,15 +125,15 @@ export class CopyQueue {
   }
 
   /** Makes a copy at once, for callers that have a queue of their own. It shares the bandwidth and the records. */
-  run(request: CopyRequest, fetch: Fetch, ended?: (result: CopyResult) => void): void {
+  run(request: ReplicationRequest, fetch: Fetch, ended?: (result: ReplicationResult) => void): void {
     const { metrics, pipe } = this.#deps;
     this.#active += 1;
-    const copying = fetch((bytes) => this.#pace(bytes)).catch((error: unknown): CopyResult => {
+    const replication = fetch((bytes) => this.#pace(bytes)).catch((error: unknown): ReplicationResult => {
       if (codeOf(error) === 'CONTENT_UNCACHEABLE') return 'not-storable';
       metrics.count('pull_failures_total', { code: codeOf(error) });
       return 'failed';
     });
-    pipe(copying, (copied) => {
+    pipe(replication, (copied) => {
       this.#active -= 1;
       const result = this.#record(request, copied);
       ended?.(result);
@@ -152,13 +152,13 @@ export class CopyQueue {
   }
 
   /** Scans instead of sorting, because thousands may be queued and usually only one can start. */
-  #mostValuable(): CopyRequest | undefined {
-    let best: CopyRequest | undefined;
+  #mostValuable(): ReplicationRequest | undefined {
+    let best: ReplicationRequest | undefined;
     for (const request of this.#waiting.values()) if (!best || request.value > best.value) best = request;
     return best;
   }
 
-  #record(request: CopyRequest, copied: Replica | CopyResult): CopyResult {
+  #record(request: ReplicationRequest, copied: Replica | ReplicationResult): ReplicationResult {
     const { clock, metrics, events, finished } = this.#deps;
     const { key16 } = request;
     const source = sourceOf(request);
@@ -173,7 +173,7 @@ export class CopyQueue {
     return outcome;
   }
 
-  async #fetch(request: CopyRequest, pace: Pace): Promise<Replica | CopyResult> {
+  async #fetch(request: ReplicationRequest, pace: ReplicationPace): Promise<Replica | ReplicationResult> {
     const { isStored, nameOf, fetch } = this.#deps;
     const { key16 } = request;
     if (isStored(key16, request.kind)) return 'left-to-client';

@@ -8,19 +8,24 @@ import { fileOfHead } from '../../protocol/core/slices.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Observation } from '../../protocol/demand/window.ts';
 import type {
-  CopyRequest,
   Forecast,
   Part,
-  ReplicaWorth,
+  ReplicationRequest,
+  ReplicaUtility,
   ReportedDemand,
-  TrailFile,
+  SequenceFile,
 } from '../../protocol/placement/replica-utility.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PartBudgets } from '../../protocol/replication/part-budgets.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
-import { CopyQueue, type CopyQueueDeps, type CopyResult, type Fetch } from './replication-queue.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import {
+  type Fetch,
+  ReplicationQueue,
+  type ReplicationQueueDeps,
+  type ReplicationResult,
+} from './replication-queue.ts';
 
-export type CopierMessage =
+export type ReplicatorMessage =
   /** Requests of clients at this PoP. */
   | { readonly type: 'requested'; readonly requests: readonly Observation[] }
   /** The summary of a PoP, this one included. */
@@ -32,7 +37,7 @@ export type CopierMessage =
       readonly type: 'announced';
       readonly announced: readonly (ReportedDemand & { readonly start: number })[];
     }
-  /** Indexes have listed new files; they are in `worth.families`. */
+  /** Indexes have listed new files; they are in `utility.families`. */
   | { readonly type: 'published' }
   /** Another PoP reports a burst. */
   | { readonly type: 'burst'; readonly burst: ReportedDemand }
@@ -41,37 +46,42 @@ export type CopierMessage =
   /** A client received content that refers to these resources. */
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
   /** A client repeats an earlier visit, in which these files came next. */
-  | { readonly type: 'trail'; readonly files: readonly TrailFile[] }
+  | { readonly type: 'sequence'; readonly files: readonly SequenceFile[] }
   /** Makes a copy that the warmer has chosen. When `ended` is called, the same resource can be ordered again. */
   | {
       readonly type: 'warm';
       readonly order: WarmOrder;
       readonly fetch: Fetch;
-      ended(result: CopyResult): void;
+      ended(result: ReplicationResult): void;
     }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
   /** Takes bandwidth for a release. The reply is 0, or the ms to wait before the next attempt. */
-  | { readonly type: 'take'; readonly bytes: number; readonly reply: Reply<number> }
+  | { readonly type: 'take'; readonly bytes: number; readonly reply: ActorReply<number> }
   /** The copies in progress, and how the last copy of `key16` ended. */
-  | { readonly type: 'status'; readonly key16: Key16 | undefined; readonly reply: Reply<CopierStatus> };
+  | {
+      readonly type: 'status';
+      readonly key16: Key16 | undefined;
+      readonly reply: ActorReply<ReplicatorStatus>;
+    };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  CopierMessage | { readonly type: 'save' } | { readonly type: 'report' } | { readonly type: 'tariff' };
+  ReplicatorMessage | { readonly type: 'save' } | { readonly type: 'report' } | { readonly type: 'tariff' };
 
-export interface CopierStatus {
+export interface ReplicatorStatus {
   readonly active: number;
-  readonly result: CopyResult | undefined;
+  readonly result: ReplicationResult | undefined;
 }
 
-export interface CopierDeps extends Omit<CopyQueueDeps, 'clock' | 'metrics' | 'pipe' | 'finished'> {
-  readonly worth: ReplicaWorth;
+export interface ReplicatorDeps
+  extends Omit<ReplicationQueueDeps, 'clock' | 'metrics' | 'pipe' | 'finished'> {
+  readonly utility: ReplicaUtility;
   readonly peers: Peers;
   readonly demand: DemandClock;
   /** Saves the worth of replicas. */
   save(): Promise<void>;
-  copied(request: CopyRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
+  copied(request: ReplicationRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
   /** Returns the current tariff of this PoP's region. */
   tariff(): Tariff;
 }
@@ -84,25 +94,25 @@ const REPORT_MS = 10_000;
 const TARIFF_MS = 10_000;
 
 /** Decides which resources this PoP copies before its clients request them, and copies them. */
-export const createCopier =
-  (deps: CopierDeps): CreateBehavior<Message> =>
+export const createReplicator =
+  (deps: ReplicatorDeps): CreateBehavior<Message> =>
   (context) =>
-    new Copier(deps, context);
+    new Replicator(deps, context);
 
-class Copier implements Behavior<Message> {
-  readonly #deps: CopierDeps;
-  readonly #queue: CopyQueue;
+class Replicator implements Behavior<Message> {
+  readonly #deps: ReplicatorDeps;
+  readonly #queue: ReplicationQueue;
   readonly #metrics: Metrics;
   readonly #clock: Clock;
   readonly #partBudgets = new PartBudgets();
 
-  constructor(deps: CopierDeps, { clock, metrics, every, pipe }: ActorContext<Message>) {
+  constructor(deps: ReplicatorDeps, { clock, metrics, every, pipe }: ActorContext<Message>) {
     this.#deps = deps;
     this.#metrics = metrics;
     this.#clock = clock;
     // The queue does not survive a restart, so earlier orders would stay open forever.
-    deps.worth.cancelOrders();
-    this.#queue = new CopyQueue({
+    deps.utility.cancelOrders();
+    this.#queue = new ReplicationQueue({
       ...deps,
       clock,
       metrics,
@@ -116,25 +126,25 @@ class Copier implements Behavior<Message> {
   }
 
   receive(message: Message): void | Promise<void> {
-    const { worth, peers, demand } = this.#deps;
+    const { utility, peers, demand } = this.#deps;
     switch (message.type) {
       case 'requested':
-        this.#queue.add(worth.request(message.requests));
+        this.#queue.add(utility.request(message.requests));
         return;
       case 'summary':
-        this.#queue.add(worth.fold(message.summary, peers.connected().length + 1));
+        this.#queue.add(utility.fold(message.summary, peers.connected().length + 1));
         return;
       case 'forecast':
-        this.#queue.add(worth.expect(message.forecasts, demand.now()));
+        this.#queue.add(utility.expect(message.forecasts, demand.now()));
         return;
       case 'announced':
-        this.#queue.add(worth.announce(message.announced, demand.now()));
+        this.#queue.add(utility.announce(message.announced, demand.now()));
         return;
       case 'published':
-        this.#queue.add(worth.published('added', demand.now()));
+        this.#queue.add(utility.published('added', demand.now()));
         return;
       case 'burst': {
-        const requests = worth.burst(message.burst, demand.now());
+        const requests = utility.burst(message.burst, demand.now());
         this.#metrics.count('rising_verdicts_total', {
           verdict: requests.length > 0 ? 'pull' : 'declined',
         });
@@ -142,16 +152,16 @@ class Copier implements Behavior<Message> {
         return;
       }
       case 'rising':
-        this.#queue.add(worth.rising(message.rising, demand.now()));
+        this.#queue.add(utility.rising(message.rising, demand.now()));
         return;
       case 'parts':
         this.#queue.add(message.parts.flatMap((part) => this.#orderPart(part)));
         return;
-      case 'trail':
-        this.#queue.add(message.files.flatMap((file) => worth.onTrail(file, demand.now())));
+      case 'sequence':
+        this.#queue.add(message.files.flatMap((file) => utility.inSequence(file, demand.now())));
         return;
       case 'warm': {
-        const request = worth.warm(message.order, demand.now());
+        const request = utility.warm(message.order, demand.now());
         if (request) this.#queue.run(request, message.fetch, message.ended);
         else message.ended('left-to-client');
         return;
@@ -179,7 +189,7 @@ class Copier implements Behavior<Message> {
 
   async stop(): Promise<void> {
     this.release();
-    this.#deps.worth.cancelOrders();
+    this.#deps.utility.cancelOrders();
     await this.#deps.save();
   }
 
@@ -189,26 +199,26 @@ class Copier implements Behavior<Message> {
 
   #applyTariff(): void {
     const { isOffPeak, budget } = this.#deps.tariff();
-    this.#deps.worth.setOffPeak(isOffPeak);
+    this.#deps.utility.setOffPeak(isOffPeak);
     this.#queue.limitTo(budget);
     this.#metrics.gauge('off_peak', Number(isOffPeak));
   }
 
-  #orderPart(part: Part): CopyRequest[] {
-    const { worth, demand, isStored } = this.#deps;
+  #orderPart(part: Part): ReplicationRequest[] {
+    const { utility, demand, isStored } = this.#deps;
     if (
       isStored(part.key16, part.kind) ||
-      worth.isOrdered(part.key16) ||
+      utility.isOrdered(part.key16) ||
       this.#queue.isBackingOff(part.key16)
     )
       return [];
-    if (this.#partBudgets.take(part, this.#clock.monotonic())) return worth.part(part, demand.now());
+    if (this.#partBudgets.take(part, this.#clock.monotonic())) return utility.part(part, demand.now());
     this.#metrics.count('prefetches_limited_total');
     return [];
   }
 
   #report(): void {
-    for (const { kind, copies, bytes, usedBytes, evictedBytes, trust } of this.#deps.worth.copies) {
+    for (const { kind, copies, bytes, usedBytes, evictedBytes, trust } of this.#deps.utility.copies) {
       this.#metrics.gauge('copies', copies, { kind });
       this.#metrics.gauge('copied_bytes', usedBytes, { kind, state: 'used' });
       this.#metrics.gauge('copied_bytes', evictedBytes, { kind, state: 'evicted' });
@@ -217,13 +227,16 @@ class Copier implements Behavior<Message> {
     }
   }
 
-  #finished(request: CopyRequest, replica: Replica | undefined): void {
-    const { worth, demand, copied } = this.#deps;
+  #finished(request: ReplicationRequest, replica: Replica | undefined): void {
+    const { utility, demand, copied } = this.#deps;
     if (replica) {
-      const size = Math.max(replica.size, Math.min(fileOfHead(replica)?.size ?? 0, worth.extentOf(request)));
-      worth.copied(request.key16, replica.size, demand.now(), size);
+      const size = Math.max(
+        replica.size,
+        Math.min(fileOfHead(replica)?.size ?? 0, utility.extentOf(request)),
+      );
+      utility.copied(request.key16, replica.size, demand.now(), size);
       if (request.part) this.#partBudgets.charge(request.part, size, this.#clock.monotonic());
       copied(request, { ...replica, size });
-    } else worth.notCopied(request.key16);
+    } else utility.notCopied(request.key16);
   }
 }

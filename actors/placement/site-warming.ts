@@ -9,14 +9,14 @@ import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
-import type { CopyResult, Pace } from './replication-queue.ts';
+import type { ReplicationPace, ReplicationResult } from './replication-queue.ts';
 import {
   copyFromPeers,
   holdersOf,
   NO_PROGRESS,
   type OriginReply,
-  type Progress,
   type WarmingDeps,
+  type WarmingProgress,
   withChosen,
   withDone,
 } from './warming.ts';
@@ -24,7 +24,7 @@ import {
 /** Maximum requests for a resource to an origin in distress. */
 const ATTEMPTS_MAX = 3;
 /** Time after which a resource is left to the clients, real ms. */
-const PATIENCE_MS = 3_600_000;
+const MAX_WAIT_MS = 3_600_000;
 
 /** What a purge has taken from a resource. */
 export interface Loss extends Pick<Replica, 'key' | 'key16' | 'site' | 'clientHeaders'> {
@@ -49,7 +49,7 @@ export type SiteWarmingMessage =
 
 type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedule' | 'send'>;
 
-export interface SiteProgress extends Progress {
+export interface SiteProgress extends WarmingProgress {
   readonly site: SiteId;
   /** Time for which warming still spares the origin, ms. */
   readonly pausedMs: number;
@@ -72,7 +72,7 @@ export class SiteWarming {
     this.#context = context;
     this.#site = site;
     this.#deps = deps;
-    this.#pace = new OriginPace(deps.worth.fetchTimes.origin(site).firstByteMs);
+    this.#pace = new OriginPace(deps.utility.fetchTimes.origin(site).firstByteMs);
   }
 
   get isDone(): boolean {
@@ -86,8 +86,8 @@ export class SiteWarming {
 
   /** Adds orders, the most valuable first. They go before those of earlier purges, of which only the tail is left. */
   add(chosen: readonly (readonly [WarmOrder, Loss])[]): void {
-    const until = this.#context.clock.monotonic() + PATIENCE_MS;
-    const { queued } = this.#deps.worth.warming;
+    const until = this.#context.clock.monotonic() + MAX_WAIT_MS;
+    const { queued } = this.#deps.utility.warming;
     for (const [order, loss] of chosen.toReversed()) {
       const mayPull = loss.variants.length === 1 && !loss.file;
       this.#jobs.push({ ...loss, order, until, attempts: 0, mayPull });
@@ -110,7 +110,7 @@ export class SiteWarming {
 
   /** Drops the waiting jobs. Those in progress continue. */
   close(): void {
-    for (const { key16 } of this.#jobs) this.#deps.worth.warming.queued.delete(key16);
+    for (const { key16 } of this.#jobs) this.#deps.utility.warming.queued.delete(key16);
     this.#jobs = [];
   }
 
@@ -126,7 +126,7 @@ export class SiteWarming {
         job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
       if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
       this.#jobs.pop();
-      this.#deps.worth.warming.queued.delete(job.key16);
+      this.#deps.utility.warming.queued.delete(job.key16);
       if (isDropped) this.#finish(job);
       else void begin(this.#context, isPulled ? this.#pull(job) : this.#request(job, site));
     }
@@ -160,7 +160,10 @@ export class SiteWarming {
       isInDistress ||= !reply || isDistress(reply.status);
       this.#context.send({ type: 'origin', site: this.#site, reply });
     };
-    const fetch = async (variants: readonly string[], pace: Pace): Promise<Replica | CopyResult> => {
+    const fetch = async (
+      variants: readonly string[],
+      pace: ReplicationPace,
+    ): Promise<Replica | ReplicationResult> => {
       let replica: Replica | undefined;
       for (const variant of variants) {
         const options = {
@@ -172,7 +175,7 @@ export class SiteWarming {
           clientHeaders: job.clientHeaders,
           responded,
         } as const;
-        replica = await this.#deps.copying.copy(site, job, options).catch((error: unknown) => {
+        replica = await this.#deps.replication.copy(site, job, options).catch((error: unknown) => {
           if (!/^(CONTENT|STORE)_/.test(codeOf(error))) responded(undefined);
           throw error;
         });
@@ -203,7 +206,7 @@ export class SiteWarming {
     if (again === 'next') this.#jobs.push(job);
     else if (again === 'last') this.#jobs.unshift(job);
     else this.#finish(job);
-    if (again) this.#deps.worth.warming.queued.add(job.key16);
+    if (again) this.#deps.utility.warming.queued.add(job.key16);
     this.#advance();
   }
 

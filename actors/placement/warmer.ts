@@ -2,7 +2,7 @@ import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import { DEMAND_PROTOCOL, type LearnedDemand } from '../../protocol/placement/demand-transfer.ts';
 import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
 import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';
 import type { SiteProgress } from './site-warming.ts';
@@ -13,7 +13,7 @@ export type WarmerMessage =
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
   /** This PoP has started for the first time. */
   | { readonly type: 'joined'; readonly hold: ClientHold }
-  | { readonly type: 'status'; readonly reply: Reply<WarmerStatus> };
+  | { readonly type: 'status'; readonly reply: ActorReply<WarmerStatus> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = WarmerMessage | PurgeWarmingMessage;
@@ -75,6 +75,6 @@ class Warmer implements Behavior<Message> {
     const now = this.#context.clock.monotonic();
     if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
     this.#nextDemandAt.set(pop, now + DEMAND_MS);
-    return this.#deps.worth.warming.demand((site) => audience.allows(site, pop), demand.now());
+    return this.#deps.utility.warming.demand((site) => audience.allows(site, pop), demand.now());
   }
 }

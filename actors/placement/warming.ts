@@ -5,12 +5,12 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { sleep as delay } from '../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
-import type { CopyResult, Fetch, Pace } from './replication-queue.ts';
+import type { Fetch, ReplicationPace, ReplicationResult } from './replication-queue.ts';
 
 /** How the origin has responded to a copy. */
 export interface OriginReply {
@@ -28,7 +28,7 @@ export interface WarmingSources {
     name: Pick<Replica, 'key' | 'key16'>,
     options: {
       source: 'plan';
-      pace: Pace;
+      pace: ReplicationPace;
       bytes: number;
       variant: string;
       clientHeaders: Replica['clientHeaders'];
@@ -37,7 +37,7 @@ export interface WarmingSources {
   ): Promise<Replica | undefined>;
   /** Copies a replica from its holders into the store, and never asks the origin. */
   pull(
-    request: { key16: Key16; source: Replica['source']; pace?: Pace; variant?: string },
+    request: { key16: Key16; source: Replica['source']; pace?: ReplicationPace; variant?: string },
     holders: readonly PopId[],
   ): Promise<Replica | undefined>;
   /** Returns the lifetime of a response, ms, or 0 if only a client may request it again. */
@@ -53,10 +53,10 @@ export interface WarmingDeps {
   readonly audience: Audience;
   readonly streams: Streams;
   readonly replicas: ReplicaStore;
-  readonly worth: ReplicaWorth;
+  readonly utility: ReplicaUtility;
   /** Lets the copier make the copy of an order with `fetch`, unless another copy of the resource is on its way. */
-  copyWith(order: WarmOrder, fetch: Fetch): Promise<CopyResult>;
-  readonly copying: WarmingSources;
+  copyWith(order: WarmOrder, fetch: Fetch): Promise<ReplicationResult>;
+  readonly replication: WarmingSources;
   sites(): readonly Site[];
   /** Returns a site, unless it has switched warming off or this PoP gets none of its clients. */
   warmedSite(id: SiteId): Site | undefined;
@@ -65,7 +65,7 @@ export interface WarmingDeps {
 }
 
 /** The progress of a warming. */
-export interface Progress {
+export interface WarmingProgress {
   /** Resources that were chosen, and those of them whose turn is over. */
   readonly files: number;
   readonly doneFiles: number;
@@ -73,15 +73,15 @@ export interface Progress {
   readonly doneBytes: number;
 }
 
-export const NO_PROGRESS: Progress = { files: 0, doneFiles: 0, bytes: 0, doneBytes: 0 };
+export const NO_PROGRESS: WarmingProgress = { files: 0, doneFiles: 0, bytes: 0, doneBytes: 0 };
 
-export const withChosen = (progress: Progress, orders: readonly WarmOrder[]): Progress => ({
+export const withChosen = (progress: WarmingProgress, orders: readonly WarmOrder[]): WarmingProgress => ({
   ...progress,
   files: progress.files + orders.length,
   bytes: orders.reduce((sum, { size }) => sum + size, progress.bytes),
 });
 
-export const withDone = (progress: Progress, { size }: WarmOrder): Progress => ({
+export const withDone = (progress: WarmingProgress, { size }: WarmOrder): WarmingProgress => ({
   ...progress,
   doneFiles: progress.doneFiles + 1,
   doneBytes: progress.doneBytes + size,
@@ -91,11 +91,15 @@ export const holdersOf = ({ replicas, peers }: WarmingDeps, key16: Key16) =>
   replicas.holders(key16, peers.connected());
 
 /** Copies a resource from the PoPs that store it, and never from the origin. */
-export const copyFromPeers = (deps: WarmingDeps, order: WarmOrder, variant?: string): Promise<CopyResult> =>
+export const copyFromPeers = (
+  deps: WarmingDeps,
+  order: WarmOrder,
+  variant?: string,
+): Promise<ReplicationResult> =>
   deps.copyWith(order, async (pace) => {
     const { key16 } = order;
     const pull = { key16, source: 'plan', pace, ...(variant !== undefined && { variant }) } as const;
-    return (await deps.copying.pull(pull, holdersOf(deps, key16))) ?? 'failed';
+    return (await deps.replication.pull(pull, holdersOf(deps, key16))) ?? 'failed';
   });
 
 export const sleep = (clock: Clock, ms: number): Steps => wait(delay(clock, ms));

@@ -11,16 +11,16 @@ import {
   type ListedFile,
   nameOf,
   PAGE_FILES,
+  type Preload,
   pageCount,
-  type Release,
   urlOf,
 } from '../../protocol/replication/preload/preload.ts';
 import { EXAMPLES_MAX, failure, type Report } from '../../protocol/replication/preload/progress.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { Routine, type Steps, wait } from '../kernel/steps.ts';
 import type { FileList } from './list.ts';
-import type { Downloads, FileOfSite, Outcome, ReleasesDeps } from './parts.ts';
-import { type Finding, pageKey, pageOfKey, pagesOf } from './tables.ts';
+import type { Downloads, FileOfSite, PreloadOutcome, PreloadsDeps } from './parts.ts';
+import { type PreloadFinding, pageKey, pageOfKey, pagesOf } from './tables.ts';
 
 /** Interval at which a page is checked without a cause, real ms. It finds files that a newer version has outdated. */
 const CHECK_MS = 10 * 60_000;
@@ -34,18 +34,18 @@ const RETRY_BEFORE_DEADLINE_MS = 60_000;
 const PAUSE_MS = 500;
 
 /** The other PoPs, as one release needs them. */
-export interface ReleasePeers {
+export interface PreloadPeers {
   /** Whether this PoP knows enough about them not to fetch what they have. */
   isInformed(site: Site): boolean;
   /** Returns the connected PoPs that may know the list. */
-  sources(release: Release): readonly PopId[];
+  sources(preload: Preload): readonly PopId[];
   /** Returns the connected target PoPs, with the number of pages that each has been through. */
-  targets(release: Release): readonly { readonly pop: PopId; readonly pages: number }[];
+  targets(preload: Preload): readonly { readonly pop: PopId; readonly pages: number }[];
 }
 
-export interface CheckerDeps extends ReleasesDeps {
+export interface CheckerDeps extends PreloadsDeps {
   readonly context: ActorContext<CheckMessage>;
-  readonly others: ReleasePeers;
+  readonly others: PreloadPeers;
 }
 
 /** A round of the release with this name is due. */
@@ -72,9 +72,9 @@ class PageCheck {
 const shortScope = (scope: string): number => Number.parseInt(scope.slice(0, 8), 16) | 0;
 
 /** Holds the files of one revision of an active release on this PoP: checks page after page, and again when one is due. */
-export class ReleaseChecker {
+export class PreloadChecker {
   readonly #deps: CheckerDeps;
-  readonly #release: Release;
+  readonly #preload: Preload;
   readonly #list: FileList;
   readonly #stopped = new AbortController();
   readonly #downloads: Downloads;
@@ -86,14 +86,14 @@ export class ReleaseChecker {
   #listed = 0;
   #visited = 0;
 
-  constructor(deps: CheckerDeps, release: Release, list: FileList) {
+  constructor(deps: CheckerDeps, preload: Preload, list: FileList) {
     this.#deps = deps;
-    this.#release = release;
+    this.#preload = preload;
     this.#list = list;
-    this.#downloads = deps.downloads(release, this.#stopped.signal);
+    this.#downloads = deps.downloads(preload, this.#stopped.signal);
     this.#rounds = new Routine(deps.context, {
       name: 'a release',
-      message: { type: 'check', name: nameOf(release) },
+      message: { type: 'check', name: nameOf(preload) },
       round: () => this.#round(),
     });
   }
@@ -101,10 +101,10 @@ export class ReleaseChecker {
   /** Protects the files that an earlier process or revision held, and starts to check. */
   async start(): Promise<void> {
     const { kept } = this.#deps;
-    for await (const [key, findings] of this.#deps.tables.findings.entries(pagesOf(this.#release))) {
+    for await (const [key, findings] of this.#deps.tables.findings.entries(pagesOf(this.#preload))) {
       if (pageOfKey(key) === this.#visited) this.#visited += 1;
       for (const [id, size] of findings.flatMap((finding) => finding.kept))
-        kept.add(nameOf(this.#release), id, size);
+        kept.add(nameOf(this.#preload), id, size);
     }
     this.#rounds.wake();
   }
@@ -130,23 +130,23 @@ export class ReleaseChecker {
       held: sum('held'),
       expiring: sum('expiring'),
       failed: sum('failed'),
-      bytes: kept.bytesOf(nameOf(this.#release)),
-      proof: proofs.length === pageCount(this.#release) ? hash('sha256', proofs.join('')) : undefined,
+      bytes: kept.bytesOf(nameOf(this.#preload)),
+      proof: proofs.length === pageCount(this.#preload) ? hash('sha256', proofs.join('')) : undefined,
       examples: checks.flatMap(({ examples }) => examples).slice(0, EXAMPLES_MAX),
     };
   }
 
   /** Bytes that are expected, and not kept yet. 0 once each file has been tried. */
   get pendingBytes(): number {
-    if (!this.#site || this.#visited === pageCount(this.#release)) return 0;
+    if (!this.#site || this.#visited === pageCount(this.#preload)) return 0;
     const { kept } = this.#deps;
-    return Math.max(0, this.#release.bytes - kept.bytesOf(nameOf(this.#release)));
+    return Math.max(0, this.#preload.bytes - kept.bytesOf(nameOf(this.#preload)));
   }
 
   /** Answers a PoP that has left a file to this one. */
   async serve(index: number): Promise<FileReply> {
     const site = this.#site;
-    if (!site || index >= this.#release.files) return { kind: 'declined' };
+    if (!site || index >= this.#preload.files) return { kind: 'declined' };
     const file = await this.#list.file(index);
     if (!file || !this.#deps.others.isInformed(site)) return { kind: 'pending' };
     return this.#downloads.serve({ ...file, site }, index);
@@ -176,23 +176,23 @@ export class ReleaseChecker {
   /** The site, if this PoP is a target. */
   get #site(): Site | undefined {
     const { sites, self } = this.#deps;
-    const site = sites.ofId(this.#release.site);
-    return site && isTarget(this.#release, site, self) ? site : undefined;
+    const site = sites.ofId(this.#preload.site);
+    return site && isTarget(this.#preload, site, self) ? site : undefined;
   }
 
   /** Returns the pause until the next round, real ms. */
   *#round(): Steps<number> {
     const { context, others, kept } = this.#deps;
     const { clock } = context;
-    const pages = pageCount(this.#release);
-    const obtain = (page: number) => wait(this.#list.obtain(page, () => others.sources(this.#release)));
+    const pages = pageCount(this.#preload);
+    const obtain = (page: number) => wait(this.#list.obtain(page, () => others.sources(this.#preload)));
     // The whole list comes first, so that the release soon survives the loss of its issuer.
     for (; this.#listed < pages; this.#listed += 1) if (!(yield* obtain(this.#listed))) return RETRY_MS;
     let dueAt = clock.now() + CHECK_MS;
     for (let page = 0; page < pages; page += 1) {
       const site = this.#site;
       if (!site) {
-        kept.clear(nameOf(this.#release));
+        kept.clear(nameOf(this.#preload));
         break;
       }
       if ((this.#checks.get(page)?.dueAt ?? 0) <= clock.now()) {
@@ -214,7 +214,7 @@ export class ReleaseChecker {
 
   *#checkPage(site: Site, page: number, files: readonly ListedFile[]): Steps {
     const { context, tables } = this.#deps;
-    const key = pageKey(this.#release, page);
+    const key = pageKey(this.#preload, page);
     const previous = this.#checks.get(page);
     const check = new PageCheck();
     // A routine check leaves the last result in force until it has its own.
@@ -242,8 +242,8 @@ export class ReleaseChecker {
     check: PageCheck,
     file: FileOfSite,
     index: number,
-    before: Finding | undefined,
-  ): Steps<Finding> {
+    before: PreloadFinding | undefined,
+  ): Steps<PreloadFinding> {
     const fetchers = () => this.#fetchersOf(Math.floor(index / PAGE_FILES));
     const outcome = yield* wait(this.#downloads.hold(file, index, before, fetchers).catch(unavailable));
     this.#count(check, file, index, outcome);
@@ -252,22 +252,22 @@ export class ReleaseChecker {
 
   /** Prefers PoPs that have finished this page, or this PoP would fetch their files from the origin again. */
   #fetchersOf(page: number): PopId[] {
-    const targets = this.#deps.others.targets(this.#release);
+    const targets = this.#deps.others.targets(this.#preload);
     const ahead = page < this.#visited ? [] : targets.filter(({ pages }) => pages > page);
     if (ahead.length > 0) return ahead.map(({ pop }) => pop);
     return [this.#deps.self.pop, ...targets.map(({ pop }) => pop)];
   }
 
   /** Stops keeping the replicas of an earlier version. While the origin is away, they are the best that there is. */
-  #replace(before: Finding | undefined, { kept, held, failure }: Outcome): Finding {
+  #replace(before: PreloadFinding | undefined, { kept, held, failure }: PreloadOutcome): PreloadFinding {
     if (failure?.reason === 'unavailable') return { kept: before?.kept ?? [], held, failure };
     const ids = new Set(kept.map(([id]) => id));
     for (const [id] of before?.kept ?? [])
-      if (!ids.has(id)) this.#deps.kept.remove(nameOf(this.#release), id);
+      if (!ids.has(id)) this.#deps.kept.remove(nameOf(this.#preload), id);
     return { kept, held, failure };
   }
 
-  #count(check: PageCheck, file: FileOfSite, index: number, outcome: Outcome): void {
+  #count(check: PageCheck, file: FileOfSite, index: number, outcome: PreloadOutcome): void {
     const { context, demand } = this.#deps;
     const { clock } = context;
     const { scopes = [key16Of(file.key, file.site.secret)], renewal, failure } = outcome;
@@ -286,13 +286,13 @@ export class ReleaseChecker {
 
   #scheduleRetry(check: PageCheck, retries: number): void {
     const now = this.#deps.context.clock.now();
-    const longestMs = now < (this.#release.at ?? 0) ? RETRY_BEFORE_DEADLINE_MS : CHECK_MS;
+    const longestMs = now < (this.#preload.at ?? 0) ? RETRY_BEFORE_DEADLINE_MS : CHECK_MS;
     check.retries = retries + 1;
     check.dueAt = Math.min(check.dueAt, now + Math.min(longestMs, RETRY_MS * 2 ** retries));
   }
 }
 
-const unavailable = (error: unknown): Outcome => ({
+const unavailable = (error: unknown): PreloadOutcome => ({
   kept: [],
   held: undefined,
   failure: failure('unavailable', coded(error).message),
@@ -301,5 +301,5 @@ const unavailable = (error: unknown): Outcome => ({
 const matches = (purges: readonly PurgeTarget[], { scopes }: PageCheck): boolean =>
   purges.some(({ kind, scope }) => kind === 'prefix' || scopes.has(shortScope(scope)));
 
-const proofOf = (files: readonly ListedFile[], findings: readonly Finding[]): string =>
+const proofOf = (files: readonly ListedFile[], findings: readonly PreloadFinding[]): string =>
   hash('sha256', files.map((file, offset) => `${findings[offset]?.held?.sha256}  ${urlOf(file)}\n`).join(''));

@@ -1,11 +1,11 @@
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
-import { type PopReport, RELEASES_PROTOCOL } from '../../protocol/replication/preload/messages.ts';
-import { isTarget, nameOf, type Release } from '../../protocol/replication/preload/preload.ts';
+import { PRELOADS_PROTOCOL, type PreloadPopReport } from '../../protocol/replication/preload/messages.ts';
+import { isTarget, nameOf, type Preload } from '../../protocol/replication/preload/preload.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, Routine, type Steps, wait } from '../kernel/steps.ts';
-import type { ReleasePeers } from './checker.ts';
-import type { Member, ReleasesDeps } from './parts.ts';
+import type { PreloadPeers } from './checker.ts';
+import type { PreloadPop, PreloadsDeps } from './parts.ts';
 
 export const CALL_MS = 5_000;
 /** Pause after a call that failed, real ms. */
@@ -21,17 +21,17 @@ export type ExchangeMessage =
 
 /** The releases of this PoP. */
 export interface Own {
-  all(): readonly Release[];
+  all(): readonly Preload[];
   /** Takes over the releases that are new or newer, and resolves when they are on disk. */
-  learn(releases: readonly Release[]): Promise<void>;
+  learn(preloads: readonly Preload[]): Promise<void>;
 }
 
 /**
  * Compares releases with each PoP that connects, and collects reports. Notices cannot carry a release: they hold 1 KiB,
  * reach PoPs that the site does not allow, and an older PoP refuses a kind that it does not know.
  */
-export class ReleaseExchange implements ReleasePeers {
-  readonly #deps: ReleasesDeps;
+export class PreloadExchange implements PreloadPeers {
+  readonly #deps: PreloadsDeps;
   readonly #context: ActorContext<ExchangeMessage>;
   readonly #own: Own;
   readonly #startedAt: number;
@@ -43,7 +43,7 @@ export class ReleaseExchange implements ReleasePeers {
   /** `Report.pages` by PoP and name of the release. */
   readonly #pages = new Map<PopId, Map<string, number>>();
 
-  constructor(deps: ReleasesDeps, context: ActorContext<ExchangeMessage>, own: Own) {
+  constructor(deps: PreloadsDeps, context: ActorContext<ExchangeMessage>, own: Own) {
     this.#deps = deps;
     this.#context = context;
     this.#own = own;
@@ -72,7 +72,7 @@ export class ReleaseExchange implements ReleasePeers {
   }
 
   /** Sends the releases with this id to all connected PoPs. Returns the reports of those that reply. */
-  *collect(id: string): Steps<Map<PopId, PopReport>> {
+  *collect(id: string): Steps<Map<PopId, PreloadPopReport>> {
     const pops = this.#connected().map(({ pop }) => pop);
     const reports = yield* this.#compareWith(pops, id);
     if (this.#due.size > 0) this.#rounds.wake();
@@ -80,8 +80,8 @@ export class ReleaseExchange implements ReleasePeers {
   }
 
   /** Returns a test for the releases that this PoP exchanges with another one: all, or those with an id. */
-  sharedWith(pop: PopId, id?: string): (release: Release) => boolean {
-    return (release) => release.id === (id ?? release.id) && this.#deps.audience.allows(release.site, pop);
+  sharedWith(pop: PopId, id?: string): (preload: Preload) => boolean {
+    return (preload) => preload.id === (id ?? preload.id) && this.#deps.audience.allows(preload.site, pop);
   }
 
   isInformed(site: Site): boolean {
@@ -91,26 +91,26 @@ export class ReleaseExchange implements ReleasePeers {
     return site.cutOff !== 'revalidate' && this.#context.clock.monotonic() - this.#startedAt > CONNECT_MS;
   }
 
-  sources(release: Release): PopId[] {
-    const allowed = this.#connected().filter(({ pop }) => this.#deps.audience.allows(release.site, pop));
-    const isIssuer = ({ pop }: Member) => Number(pop === release.issuer);
+  sources(preload: Preload): PopId[] {
+    const allowed = this.#connected().filter(({ pop }) => this.#deps.audience.allows(preload.site, pop));
+    const isIssuer = ({ pop }: PreloadPop) => Number(pop === preload.issuer);
     return allowed.sort((a, b) => isIssuer(b) - isIssuer(a)).map(({ pop }) => pop);
   }
 
-  targets(release: Release): ReturnType<ReleasePeers['targets']> {
+  targets(preload: Preload): ReturnType<PreloadPeers['targets']> {
     const { sites, audience, member } = this.#deps;
-    const site = sites.ofId(release.site);
+    const site = sites.ofId(preload.site);
     return audience
-      .peers(release.site, RELEASES_PROTOCOL)
+      .peers(preload.site, PRELOADS_PROTOCOL)
       .flatMap((pop) => member(pop) ?? [])
-      .filter((peer) => site && isTarget(release, site, peer))
-      .map(({ pop }) => ({ pop, pages: this.#pages.get(pop)?.get(nameOf(release)) ?? 0 }));
+      .filter((peer) => site && isTarget(preload, site, peer))
+      .map(({ pop }) => ({ pop, pages: this.#pages.get(pop)?.get(nameOf(preload)) ?? 0 }));
   }
 
   /** Returns the connected PoPs whose version of Presage knows releases. */
-  #connected(): Member[] {
+  #connected(): PreloadPop[] {
     const { peers, streams, member } = this.#deps;
-    return peers.connected().flatMap((pop) => (streams.speaks(pop, RELEASES_PROTOCOL) && member(pop)) || []);
+    return peers.connected().flatMap((pop) => (streams.speaks(pop, PRELOADS_PROTOCOL) && member(pop)) || []);
   }
 
   #changed(pop: PopId, isUp: boolean): void {
@@ -124,8 +124,8 @@ export class ReleaseExchange implements ReleasePeers {
 
   *#round(): Steps<number> {
     const connected = this.#connected().map(({ pop }) => pop);
-    const hasReleases = () => this.#own.all().length > 0;
-    if (this.#due.size === 0 && hasReleases()) {
+    const hasPreloads = () => this.#own.all().length > 0;
+    if (this.#due.size === 0 && hasPreloads()) {
       const chosen = connected[Math.floor(this.#deps.random.float() * connected.length)];
       if (chosen) this.#due.add(chosen);
     }
@@ -134,26 +134,28 @@ export class ReleaseExchange implements ReleasePeers {
     this.#due.clear();
     yield* this.#compareWith(due, undefined);
     if (this.#due.size > 0) return RETRY_MS;
-    return hasReleases() ? REPAIR_MS : IDLE_MS;
+    return hasPreloads() ? REPAIR_MS : IDLE_MS;
   }
 
   /** Returns the reports of the PoPs that reply. The others become due. */
-  *#compareWith(pops: readonly PopId[], id: string | undefined): Steps<Map<PopId, PopReport>> {
+  *#compareWith(pops: readonly PopId[], id: string | undefined): Steps<Map<PopId, PreloadPopReport>> {
     const replies = yield* wait(Promise.all(pops.map((pop) => begin(this.#context, this.#compare(pop, id)))));
     return new Map(replies.filter((reply) => reply !== undefined));
   }
 
-  *#compare(pop: PopId, id: string | undefined): Steps<[PopId, PopReport] | undefined> {
+  *#compare(pop: PopId, id: string | undefined): Steps<[PopId, PreloadPopReport] | undefined> {
     const request = { id, releases: this.#own.all().filter(this.sharedWith(pop, id)) };
     try {
       const reply = yield* wait(
-        this.#deps.streams.call(pop, RELEASES_PROTOCOL, request, { deadlineMs: CALL_MS }),
+        this.#deps.streams.call(pop, PRELOADS_PROTOCOL, request, { deadlineMs: CALL_MS }),
       );
       const pages = (id !== undefined && this.#pages.get(pop)) || new Map<string, number>();
-      for (const { release, report } of reply.releases)
-        if (release.id === (id ?? release.id)) pages.set(nameOf(release), report.pages);
+      for (const { release: preload, report } of reply.releases)
+        if (preload.id === (id ?? preload.id)) pages.set(nameOf(preload), report.pages);
       this.#pages.set(pop, pages);
-      yield* wait(this.#own.learn(reply.releases.map(({ release }) => release).filter(this.sharedWith(pop))));
+      yield* wait(
+        this.#own.learn(reply.releases.map(({ release: preload }) => preload).filter(this.sharedWith(pop))),
+      );
       return [pop, reply];
     } catch {
       this.#due.add(pop);

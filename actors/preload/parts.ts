@@ -5,13 +5,13 @@ import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { KeptReplicas } from '../../protocol/replication/catalogue/kept.ts';
 import type { FileReply } from '../../protocol/replication/preload/messages.ts';
-import type { ListedFile, Release } from '../../protocol/replication/preload/preload.ts';
-import type { Renewal } from '../../protocol/replication/preload/schedule.ts';
+import type { ListedFile, Preload } from '../../protocol/replication/preload/preload.ts';
+import type { PreloadRenewal } from '../../protocol/replication/preload/schedule.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { Finding, ReleaseTables } from './tables.ts';
+import type { PreloadFinding, PreloadTables } from './tables.ts';
 
-export interface Member {
+export interface PreloadPop {
   readonly pop: PopId;
   readonly name: string;
   readonly region: RegionId;
@@ -20,10 +20,10 @@ export interface Member {
 export type FileOfSite = ListedFile & { readonly site: Site };
 
 /** The result of an attempt to hold a file. */
-export interface Outcome extends Finding {
+export interface PreloadOutcome extends PreloadFinding {
   /** The scopes by which a purge can match the stored response. Set if the file is held. */
   readonly scopes?: readonly string[];
-  readonly renewal?: Renewal | undefined;
+  readonly renewal?: PreloadRenewal | undefined;
 }
 
 /** Gets the files of one revision of a release into the store, and keeps them there. `index` is a position in the list. */
@@ -35,28 +35,28 @@ export interface Downloads {
   hold(
     file: FileOfSite,
     index: number,
-    before: Finding | undefined,
+    before: PreloadFinding | undefined,
     fetchers: () => readonly PopId[],
-  ): Promise<Outcome>;
+  ): Promise<PreloadOutcome>;
   /** Gets a file for another PoP. */
   serve(file: FileOfSite, index: number): Promise<FileReply>;
   /** Lets the origin be asked again for all files, because it may have changed. */
   forgetFailures(): void;
 }
 
-export interface ReleasesDeps extends Pick<World, 'demand' | 'random'> {
-  readonly self: Member;
+export interface PreloadsDeps extends Pick<World, 'demand' | 'random'> {
+  readonly self: PreloadPop;
   readonly sites: Sites;
   readonly streams: Streams;
   readonly peers: Peers;
   readonly audience: Audience;
   readonly kept: KeptReplicas;
-  readonly tables: ReleaseTables;
+  readonly tables: PreloadTables;
   readonly bytesPerSecond: number;
   /** The downloads keep nothing once `signal` has aborted. */
-  downloads(release: Release, signal: AbortSignal): Downloads;
+  downloads(preload: Preload, signal: AbortSignal): Downloads;
   /** Returns another PoP if it has a valid certificate. */
-  member(pop: PopId): Member | undefined;
+  member(pop: PopId): PreloadPop | undefined;
   /** Whether this PoP has compared its purges with its peers. */
   isReconciled(): boolean;
 }

@@ -4,30 +4,30 @@ import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
 import {
   type FileReply,
   type Place,
-  type PopReport,
-  RELEASE_FILE_PROTOCOL,
-  RELEASE_PAGE_PROTOCOL,
-  RELEASES_PROTOCOL,
+  PRELOAD_FILE_PROTOCOL,
+  PRELOAD_PAGE_PROTOCOL,
+  PRELOADS_PROTOCOL,
+  type PreloadPopReport,
 } from '../../protocol/replication/preload/messages.ts';
 import {
   isActive,
   type ListedFile,
   nameOf,
   PAGE_FILES,
+  PRELOADS_MAX,
+  type Preload,
+  type PreloadTerms,
   pageCount,
-  RELEASES_MAX,
-  type Release,
   revise,
   supersedes,
-  type Terms,
 } from '../../protocol/replication/preload/preload.ts';
 import type { Report } from '../../protocol/replication/preload/progress.ts';
-import type { ActorContext, ActorRef, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorRef, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps } from '../kernel/steps.ts';
-import { type CheckMessage, ReleaseChecker } from './checker.ts';
-import { CALL_MS, type ExchangeMessage, ReleaseExchange } from './exchange.ts';
+import { type CheckMessage, PreloadChecker } from './checker.ts';
+import { CALL_MS, type ExchangeMessage, PreloadExchange } from './exchange.ts';
 import { FileList } from './list.ts';
-import type { ReleasesDeps } from './parts.ts';
+import type { PreloadsDeps } from './parts.ts';
 import { pageKey } from './tables.ts';
 
 /** Longest pause between two looks for releases that have ended, real ms. The clock may jump. */
@@ -47,24 +47,28 @@ const NO_REPORT: Report = {
 
 /** The files of one site in a release that the operator starts. */
 export interface DraftedList {
-  readonly terms: Terms;
+  readonly terms: PreloadTerms;
   readonly files: readonly ListedFile[];
 }
 
-export type ReleasesMessage =
+export type PreloadsMessage =
   /** Starts a release, or changes the one with the same id; answered when it is on disk. */
-  | { readonly type: 'start'; readonly lists: readonly DraftedList[]; readonly reply: Reply<void> }
-  | { readonly type: 'cancel'; readonly id: string; readonly reply: Reply<void> }
-  | { readonly type: 'list'; readonly reply: Reply<Release[]> }
+  | { readonly type: 'start'; readonly lists: readonly DraftedList[]; readonly reply: ActorReply<void> }
+  | { readonly type: 'cancel'; readonly id: string; readonly reply: ActorReply<void> }
+  | { readonly type: 'list'; readonly reply: ActorReply<Preload[]> }
   /** Sends the releases with this id to all connected PoPs; answered with their reports, and that of this PoP. */
-  | { readonly type: 'collect'; readonly id: string; readonly reply: Reply<ReadonlyMap<PopId, PopReport>> }
+  | {
+      readonly type: 'collect';
+      readonly id: string;
+      readonly reply: ActorReply<ReadonlyMap<PopId, PreloadPopReport>>;
+    }
   /** A peer has sent its releases, all or those with an id; answered when the news among them is on disk. */
   | {
       readonly type: 'compare';
       readonly from: PopId;
       readonly id: string | undefined;
-      readonly releases: readonly Release[];
-      readonly reply: Reply<PopReport>;
+      readonly releases: readonly Preload[];
+      readonly reply: ActorReply<PreloadPopReport>;
     }
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
   /** Rules, trust or the allowed PoPs may have changed. */
@@ -72,60 +76,60 @@ export type ReleasesMessage =
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =
-  | ReleasesMessage
+  | PreloadsMessage
   | ExchangeMessage
   | CheckMessage
-  | { readonly type: 'learn'; readonly releases: readonly Release[]; readonly reply: Reply<void> }
+  | { readonly type: 'learn'; readonly releases: readonly Preload[]; readonly reply: ActorReply<void> }
   | { readonly type: 'sweep' };
 
 interface Entry {
-  readonly release: Release;
+  readonly release: Preload;
   readonly list: FileList;
   /** Undefined once the release has ended. */
-  readonly checker: ReleaseChecker | undefined;
+  readonly checker: PreloadChecker | undefined;
 }
 
 /**
  * Keeps the releases that this PoP knows. Each PoP that a site allows stores them with their lists, and passes them on.
  * Once the actor has started, the files of the stored releases are safe from eviction.
  */
-export const createReleases =
-  (actor: ActorRef<ReleasesMessage>, deps: ReleasesDeps): CreateBehavior<Message> =>
+export const createPreloads =
+  (actor: ActorRef<PreloadsMessage>, deps: PreloadsDeps): CreateBehavior<Message> =>
   async (context) => {
-    const releases = new Releases(deps, context);
+    const preloads = new Preloads(deps, context);
     const { streams } = deps;
-    streams.handle(RELEASES_PROTOCOL, (from, request) =>
+    streams.handle(PRELOADS_PROTOCOL, (from, request) =>
       actor.ask(
         (reply) => ({ type: 'compare', from, id: request.id, releases: request.releases, reply }),
         CALL_MS,
       ),
     );
-    streams.handle(RELEASE_PAGE_PROTOCOL, (from, place) => context.serve(() => releases.page(from, place)));
-    streams.handle(RELEASE_FILE_PROTOCOL, (from, place) => context.serve(() => releases.file(from, place)));
-    await releases.restore();
-    return releases;
+    streams.handle(PRELOAD_PAGE_PROTOCOL, (from, place) => context.serve(() => preloads.page(from, place)));
+    streams.handle(PRELOAD_FILE_PROTOCOL, (from, place) => context.serve(() => preloads.file(from, place)));
+    await preloads.restore();
+    return preloads;
   };
 
 /** A message that changes a release holds up the mailbox until that is on disk, so that memory and disk agree. */
-class Releases implements Behavior<Message> {
-  readonly #deps: ReleasesDeps;
+class Preloads implements Behavior<Message> {
+  readonly #deps: PreloadsDeps;
   readonly #context: ActorContext<Message>;
   readonly #entries = new Map<string, Entry>();
-  readonly #exchange: ReleaseExchange;
+  readonly #exchange: PreloadExchange;
   #cancelSweep: (() => void) | undefined;
 
-  constructor(deps: ReleasesDeps, context: ActorContext<Message>) {
+  constructor(deps: PreloadsDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
-    this.#exchange = new ReleaseExchange(deps, context, {
+    this.#exchange = new PreloadExchange(deps, context, {
       all: () => this.#all(),
-      learn: (releases) =>
-        new Promise((ok, fail) => context.send({ type: 'learn', releases, reply: { ok, fail } })),
+      learn: (preloads) =>
+        new Promise((ok, fail) => context.send({ type: 'learn', releases: preloads, reply: { ok, fail } })),
     });
   }
 
   async restore(): Promise<void> {
-    for await (const [, release] of this.#deps.tables.releases.entries()) await this.#apply(release);
+    for await (const [, preload] of this.#deps.tables.releases.entries()) await this.#apply(preload);
   }
 
   receive(message: Message): void | Promise<void> {
@@ -177,18 +181,18 @@ class Releases implements Behavior<Message> {
     return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
   }
 
-  #all(): Release[] {
-    return [...this.#entries.values()].map(({ release }) => release);
+  #all(): Preload[] {
+    return [...this.#entries.values()].map(({ release: preload }) => preload);
   }
 
-  #checkers(): ReleaseChecker[] {
+  #checkers(): PreloadChecker[] {
     return [...this.#entries.values()].flatMap(({ checker }) => checker ?? []);
   }
 
   async #start(lists: readonly DraftedList[]): Promise<void> {
     const added = lists.filter(({ terms }) => !this.#entries.has(nameOf(terms)));
-    if (this.#entries.size + added.length > RELEASES_MAX)
-      throw new PresageError('MAILBOX_FULL', `this PoP knows ${RELEASES_MAX} releases already`, {
+    if (this.#entries.size + added.length > PRELOADS_MAX)
+      throw new PresageError('MAILBOX_FULL', `this PoP knows ${PRELOADS_MAX} releases already`, {
         remedy: 'Put more files into one list. A release counts until a day after the end of `--keep`.',
       });
     for (const { terms, files } of lists)
@@ -202,20 +206,24 @@ class Releases implements Behavior<Message> {
 
   #cancel(id: string): Promise<void> {
     const now = this.#context.clock.now();
-    const active = this.#all().filter((release) => release.id === id && isActive(release, now));
+    const active = this.#all().filter((preload) => preload.id === id && isActive(preload, now));
     return this.#revise(
       active.map((one) => ({ ...one, isCancelled: true, until: now, issuer: this.#deps.self.pop })),
     );
   }
 
-  *#collect(id: string, reply: Reply<ReadonlyMap<PopId, PopReport>>): Steps {
+  *#collect(id: string, reply: ActorReply<ReadonlyMap<PopId, PreloadPopReport>>): Steps {
     const reports = yield* this.#exchange.collect(id);
-    const own = this.#report((release) => release.id === id, true);
+    const own = this.#report((preload) => preload.id === id, true);
     reply.ok(reports.set(this.#deps.self.pop, own));
   }
 
-  async #compare(from: PopId, id: string | undefined, releases: readonly Release[]): Promise<PopReport> {
-    await this.#learn(releases.filter(this.#exchange.sharedWith(from)));
+  async #compare(
+    from: PopId,
+    id: string | undefined,
+    preloads: readonly Preload[],
+  ): Promise<PreloadPopReport> {
+    await this.#learn(preloads.filter(this.#exchange.sharedWith(from)));
     return this.#report(this.#exchange.sharedWith(from, id), id !== undefined);
   }
 
@@ -223,63 +231,63 @@ class Releases implements Behavior<Message> {
     return this.#deps.audience.allows(place.site, from) ? this.#entries.get(nameOf(place)) : undefined;
   }
 
-  #report(includes: (release: Release) => boolean, hasExamples: boolean): PopReport {
+  #report(includes: (preload: Preload) => boolean, hasExamples: boolean): PreloadPopReport {
     const { kept, bytesPerSecond } = this.#deps;
-    const releases = [...this.#entries.values()]
-      .filter(({ release }) => includes(release))
-      .map(({ release, checker }) => {
+    const preloads = [...this.#entries.values()]
+      .filter(({ release: preload }) => includes(preload))
+      .map(({ release: preload, checker }) => {
         const report = checker?.report() ?? NO_REPORT;
-        return { release, report: hasExamples ? report : { ...report, examples: [] } };
+        return { release: preload, report: hasExamples ? report : { ...report, examples: [] } };
       });
     const pendingBytes = [...this.#entries.values()]
-      .filter(({ release }) => !includes(release))
+      .filter(({ release: preload }) => !includes(preload))
       .reduce((sum, { checker }) => sum + (checker?.pendingBytes ?? 0), 0);
     return {
       room: kept.room,
       pendingBytes,
       bytesPerSecond: Math.floor(bytesPerSecond),
-      releases,
+      releases: preloads,
     };
   }
 
-  #revise(changed: readonly Terms[]): Promise<void> {
+  #revise(changed: readonly PreloadTerms[]): Promise<void> {
     const now = this.#context.clock.now();
     return this.#write(changed.map((terms) => revise(this.#entries.get(nameOf(terms))?.release, terms, now)));
   }
 
-  async #learn(heard: readonly Release[]): Promise<void> {
+  async #learn(heard: readonly Preload[]): Promise<void> {
     const { sites, audience } = this.#deps;
     const { clock } = this.#context;
-    for (const release of heard) {
-      const site = sites.ofId(release.site);
-      const known = this.#entries.get(nameOf(release))?.release;
-      if (!site || !audience.allowsSelf(site) || (!known && this.#entries.size >= RELEASES_MAX)) continue;
-      if (supersedes(release, known, clock.now())) await this.#write([release]);
+    for (const preload of heard) {
+      const site = sites.ofId(preload.site);
+      const known = this.#entries.get(nameOf(preload))?.release;
+      if (!site || !audience.allowsSelf(site) || (!known && this.#entries.size >= PRELOADS_MAX)) continue;
+      if (supersedes(preload, known, clock.now())) await this.#write([preload]);
     }
   }
 
-  async #write(releases: readonly Release[]): Promise<void> {
-    const puts = releases.map((value) => ({ type: 'put' as const, key: nameOf(value), value }));
+  async #write(preloads: readonly Preload[]): Promise<void> {
+    const puts = preloads.map((value) => ({ type: 'put' as const, key: nameOf(value), value }));
     await this.#deps.tables.releases.batch(puts, { sync: true });
-    for (const release of releases) await this.#apply(release);
+    for (const preload of preloads) await this.#apply(preload);
   }
 
   /** Puts a revision into effect, or ends it if its time has passed. */
-  async #apply(release: Release): Promise<void> {
+  async #apply(preload: Preload): Promise<void> {
     const { tables, kept } = this.#deps;
     const context = this.#context;
-    const name = nameOf(release);
+    const name = nameOf(preload);
     this.#entries.get(name)?.checker?.stop();
-    const list = new FileList(this.#deps, tables, release);
-    const checker = isActive(release, context.clock.now())
-      ? new ReleaseChecker({ ...this.#deps, context, others: this.#exchange }, release, list)
+    const list = new FileList(this.#deps, tables, preload);
+    const checker = isActive(preload, context.clock.now())
+      ? new PreloadChecker({ ...this.#deps, context, others: this.#exchange }, preload, list)
       : undefined;
-    this.#entries.set(name, { release, list, checker });
+    this.#entries.set(name, { release: preload, list, checker });
     this.#sweepIn(0);
     this.#exchange.wake();
     if (checker) return checker.start();
     kept.clear(name);
-    await tables.clear(release);
+    await tables.clear(preload);
   }
 
   #sweepIn(delayMs: number): void {
@@ -293,13 +301,13 @@ class Releases implements Behavior<Message> {
     const now = this.#context.clock.now();
     let dueAt = now + SWEEP_MS;
     try {
-      for (const [name, { release, checker }] of this.#entries) {
-        if (checker && !isActive(release, now)) await this.#apply(release);
-        if (now >= release.forgetAt && !checker) {
-          await tables.clear(release);
+      for (const [name, { release: preload, checker }] of this.#entries) {
+        if (checker && !isActive(preload, now)) await this.#apply(preload);
+        if (now >= preload.forgetAt && !checker) {
+          await tables.clear(preload);
           await tables.releases.del(name);
           this.#entries.delete(name);
-        } else dueAt = Math.min(dueAt, checker ? release.until : release.forgetAt);
+        } else dueAt = Math.min(dueAt, checker ? preload.until : preload.forgetAt);
       }
     } catch (error) {
       this.#context.log.error('the end of releases failed', { error });
@@ -310,5 +318,5 @@ class Releases implements Behavior<Message> {
 }
 
 /** Replies with the result of `work`. A full or failing disk is an error of the command, not of the actor. */
-const answer = <R>(reply: Reply<R>, work: Promise<R>): Promise<void> =>
+const answer = <R>(reply: ActorReply<R>, work: Promise<R>): Promise<void> =>
   work.then(reply.ok, (error: unknown) => reply.fail(coded(error)));

@@ -5,7 +5,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import { Hysteresis } from '../../protocol/routing/health.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 
 /** The fields of a PoP's certificate that routing needs. */
 export type PopAddresses = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
@@ -20,7 +20,7 @@ export type RouterMessage =
   /** A drain has begun or ended. */
   | { readonly type: 'drains' }
   /** The reply follows the new table. */
-  | { readonly type: 'rebuild'; readonly reply?: Reply<void> };
+  | { readonly type: 'rebuild'; readonly reply?: ActorReply<void> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message =

@@ -26,7 +26,7 @@ import { NOTICES_TICK_MS, Notices } from '../../protocol/purge/notices/notices.t
 import { LedgerRepair } from '../../protocol/purge/notices/repair.ts';
 import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/purge/notices/steps.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 import { MachineShell, type Performers } from '../kernel/machine.ts';
 import type { NoticeStore } from './notice-store.ts';
@@ -40,9 +40,9 @@ const LONELY_TICKS = 10;
 
 export type NoticesMessage =
   /** Answered when the notices are on disk and, with `wait`, every connected peer has answered or the wait is over. */
-  | { readonly type: 'issue'; readonly request: NoticeRequest; readonly reply: Reply<Acknowledged> }
+  | { readonly type: 'issue'; readonly request: NoticeRequest; readonly reply: ActorReply<Acknowledged> }
   | Extract<NoticesInput, { type: 'alone' }>
-  | { readonly type: 'status'; readonly reply: Reply<NoticesStatus> };
+  | { readonly type: 'status'; readonly reply: ActorReply<NoticesStatus> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
 type Message = NoticesMessage | Extract<NoticesInput, { type: 'tick' | 'peer' }>;
@@ -84,7 +84,7 @@ class NoticesActor implements Behavior<Message> {
   readonly #deps: NoticesDeps;
   readonly #context: ActorContext<Message>;
   readonly #machine: Notices;
-  readonly #issues = new Map<number, Reply<Acknowledged>>();
+  readonly #issues = new Map<number, ActorReply<Acknowledged>>();
   readonly #requests = new Map<number, PromiseWithResolvers<NoticesReply>>();
   readonly #unwatch: () => void;
   readonly #shell: MachineShell<NoticesInput, NoticesEffect>;
@@ -168,7 +168,7 @@ class NoticesActor implements Behavior<Message> {
     for (const { reject } of this.#requests.values()) reject(new PresageError('ACTOR_STOPPED'));
   }
 
-  #issue(request: NoticeRequest, reply: Reply<Acknowledged>): void {
+  #issue(request: NoticeRequest, reply: ActorReply<Acknowledged>): void {
     const token = ++this.#token;
     const { texts } = this.#deps;
     this.#issues.set(token, {

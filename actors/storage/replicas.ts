@@ -13,7 +13,7 @@ import type {
   ReplicaIndex,
   Validity,
 } from '../../protocol/core/replica.ts';
-import type { Estimates, SitePolicy, WorthExplanation } from '../../protocol/placement/replica-utility.ts';
+import type { Estimates, SitePolicy, UtilityExplanation } from '../../protocol/placement/replica-utility.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { Catalogue } from '../../protocol/replication/catalogue/catalogue.ts';
 import type { CatalogueChange, Moment } from '../../protocol/replication/catalogue/change.ts';
@@ -23,7 +23,7 @@ import type { Trust } from '../../protocol/replication/provenance/trust.ts';
 import { nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
 import { CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
-import { WorthArchive } from './utility-archive.ts';
+import { UtilityArchive } from './utility-archive.ts';
 
 /** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
 const UNUSED_MS = 30_000;
@@ -78,7 +78,7 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #world: StoreWorld;
   readonly #entries: Entries;
   readonly #tables: CatalogueTables;
-  readonly #worth: WorthArchive;
+  readonly #utility: UtilityArchive;
   readonly #loads = new BriefMap<Key16, Promise<readonly HeldReplica[]>>();
   /** Blobs to be deleted, by the real time when they are due. */
   readonly #unused = new Map<BlobHash, number>();
@@ -104,7 +104,7 @@ export class ReplicaStore implements ReplicaIndex {
     this.#world = world;
     this.#entries = entries;
     this.#tables = new CatalogueTables(deps.database);
-    this.#worth = new WorthArchive({ learned, yieldTurn, log, metrics });
+    this.#utility = new UtilityArchive({ learned, yieldTurn, log, metrics });
     this.catalogue = new Catalogue({
       self,
       purges,
@@ -146,16 +146,16 @@ export class ReplicaStore implements ReplicaIndex {
     const { blobs, hybrid } = deps;
     const { clock, demand } = world;
     const entries = await deps.openEntries({
-      worthOf: (entry) =>
+      utilityOf: (entry) =>
         index?.catalogue.kept.hasTag(entry.tag)
           ? Number.POSITIVE_INFINITY
-          : (index?.catalogue.worth.ofEntry(entry, demand.now()) ?? 0),
+          : (index?.catalogue.utility.ofEntry(entry, demand.now()) ?? 0),
       isKept: (key) => index?.catalogue.kept.has(key) ?? false,
       removed: ({ tag }, reason) => {
         if (index) index.#removed(tag, reason);
       },
       usedElsewhere: () => blobs.usage().diskBytes,
-      evictElsewhere: async (worth) => (await index?.evictBlob(worth)) ?? false,
+      evictElsewhere: async (utility) => (await index?.evictBlob(utility)) ?? false,
     });
     const incarnation = await nextIncarnation(deps.database, clock.now());
     index = new ReplicaStore(options, deps, world, entries, incarnation);
@@ -164,12 +164,12 @@ export class ReplicaStore implements ReplicaIndex {
       catalogue.restoreVersion(id, version);
       if (!hybrid.tooFarAhead(version.stamp, clock.now())) hybrid.observe(version.stamp, clock.now());
     }
-    await index.#worth.restore(catalogue.worth);
+    await index.#utility.restore(catalogue.utility);
     return index;
   }
 
   #removed(tag: number, reason: 'evicted' | 'damaged'): void {
-    if (reason === 'evicted') this.catalogue.worth.evicted(tag, this.#world.demand.now());
+    if (reason === 'evicted') this.catalogue.utility.evicted(tag, this.#world.demand.now());
     this.catalogue.removed(tag);
     this.onAnnounce();
   }
@@ -280,8 +280,8 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.isTrusted(replica);
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket {
-    return this.catalogue.begin(key, key16, site, recipe);
+  begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket {
+    return this.catalogue.begin(key, key16, site, configHash);
   }
 
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {
@@ -350,12 +350,12 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   /** Saves the demand for replicas. No request may be counted until the promise resolves. */
-  saveWorth(): Promise<void> {
-    return this.#worth.save(this.catalogue.worth, this.#world.demand.now());
+  saveUtility(): Promise<void> {
+    return this.#utility.save(this.catalogue.utility, this.#world.demand.now());
   }
 
-  explainWorth(key16: Key16): WorthExplanation | undefined {
-    return this.catalogue.worth.explain(key16, this.#world.demand.now());
+  explainUtility(key16: Key16): UtilityExplanation | undefined {
+    return this.catalogue.utility.explain(key16, this.#world.demand.now());
   }
 
   /** The connected PoPs that store the newest known version, which no known purge covers. */
@@ -376,16 +376,16 @@ export class ReplicaStore implements ReplicaIndex {
     await this.deleteUnused(Number.POSITIVE_INFINITY);
     while (before - used() < bytes) {
       const least = this.catalogue.leastBlob(this.#world.demand.now());
-      if (await this.#entries.evictBelow(least?.worth ?? Number.POSITIVE_INFINITY)) continue;
+      if (await this.#entries.evictBelow(least?.utility ?? Number.POSITIVE_INFINITY)) continue;
       if (!(await this.evictBlob(Number.POSITIVE_INFINITY))) return;
     }
   }
 
-  /** Evicts a blob that is worth less than `worth`. Returns false if the sample contains none. */
-  async evictBlob(worth: number): Promise<boolean> {
+  /** Evicts a blob that is worth less than `utility`. Returns false if the sample contains none. */
+  async evictBlob(utility: number): Promise<boolean> {
     const now = this.#world.demand.now();
     const least = this.catalogue.leastBlob(now);
-    if (!least || least.worth >= worth) return false;
+    if (!least || least.utility >= utility) return false;
     // A full disk cannot record the eviction. A record without its blob is dropped when it is read.
     await this.commit(this.catalogue.evict(least.replica, now)).catch(() => undefined);
     await this.deleteUnused(Number.POSITIVE_INFINITY);

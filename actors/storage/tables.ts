@@ -22,7 +22,7 @@ import {
   SOURCES_MAX,
   signatureSchema,
 } from '../../protocol/replication/provenance/signature.ts';
-import { RECIPE_LENGTH } from '../../protocol/sites/effective-rules.ts';
+import { CONFIG_HASH_LENGTH } from '../../protocol/sites/effective-rules.ts';
 
 const MAX_FENCE = 4_096;
 
@@ -72,7 +72,7 @@ const REPLICA = v.strictTuple([
   uint(),
   v.nullable(PROVENANCE),
   // A release that does not know one of these fields drops the records that have it.
-  v.nullish(text(RECIPE_LENGTH, RECIPE_LENGTH)),
+  v.nullish(text(CONFIG_HASH_LENGTH, CONFIG_HASH_LENGTH)),
   v.optional(packedHeaders),
 ]);
 /** The positions of the fields that `REPLICA` converts. */
@@ -118,7 +118,11 @@ export const REPLICA_RECORD = {
       r.group,
       r.rules,
       r.provenance ? packProvenance(r.provenance) : null,
-      ...(r.clientHeaders === undefined ? (r.recipe ? [r.recipe] : []) : [r.recipe ?? null, r.clientHeaders]),
+      ...(r.clientHeaders === undefined
+        ? r.configHash
+          ? [r.configHash]
+          : []
+        : [r.configHash ?? null, r.clientHeaders]),
     ]),
   /** Throws `WIRE_*` if the record is damaged. */
   decode: (data: Uint8Array): Replica => replicaFrom(decode(data, REPLICA_SPEC)),
@@ -136,7 +140,7 @@ export const REPLICA_RECORD = {
 
 function replicaFrom(fields: v.InferOutput<typeof REPLICA>): Replica {
   const [, key, id, site, variant, status, headers, content, size, requestedAt, receivedAt, ...rest] = fields;
-  const [covered, tags, version, source, group, rules, provenance, recipe, clientHeaders] = rest;
+  const [covered, tags, version, source, group, rules, provenance, configHash, clientHeaders] = rest;
   return {
     key: key as ResourceKey,
     key16: id,
@@ -156,7 +160,7 @@ function replicaFrom(fields: v.InferOutput<typeof REPLICA>): Replica {
     version: unpackStamp(version),
     source: SOURCES[source],
     provenance: provenance ?? undefined,
-    recipe: recipe ?? undefined,
+    configHash: configHash ?? undefined,
     clientHeaders,
   };
 }

@@ -10,14 +10,14 @@ import {
   type TokensCall,
   type TokensReply,
 } from '../../protocol/purge/invalidation/tokens.ts';
-import type { ActorContext, Behavior, CreateBehavior, Reply } from '../kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 
 /** Sends tokens or revocations to the connected PoPs. The reply lists those that have stored them. */
 export interface TokenExchangeMessage {
   readonly type: 'spread';
   readonly tokens: readonly PurgeToken[];
-  readonly reply: Reply<PopId[]>;
+  readonly reply: ActorReply<PopId[]>;
 }
 
 type Message =

@@ -2,11 +2,11 @@ import { codeOf } from '../../protocol/core/errors.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 
 const KEY = 'worth';
 
-export interface WorthArchiveDeps {
+export interface UtilityArchiveDeps {
   readonly learned: Table<unknown>;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -15,20 +15,20 @@ export interface WorthArchiveDeps {
 }
 
 /** Saves the worth of replicas. Without it, eviction would be random after a restart. */
-export class WorthArchive {
-  readonly #deps: WorthArchiveDeps;
+export class UtilityArchive {
+  readonly #deps: UtilityArchiveDeps;
 
-  constructor(deps: WorthArchiveDeps) {
+  constructor(deps: UtilityArchiveDeps) {
     this.#deps = deps;
   }
 
   /** Restores the last snapshot. Counts and ignores a damaged one. */
-  async restore(worth: ReplicaWorth): Promise<void> {
+  async restore(utility: ReplicaUtility): Promise<void> {
     const { learned, log, metrics } = this.#deps;
     const saved = await learned.get(KEY);
     if (saved === undefined) return;
     try {
-      worth.restore(saved);
+      utility.restore(saved);
     } catch (error) {
       metrics.count('errors_total', { code: codeOf(error) });
       log.warn('the saved demand is damaged; all replicas are worth the same until clients return', {
@@ -37,11 +37,11 @@ export class WorthArchive {
     }
   }
 
-  /** Saves a snapshot taken at demand time `now`, ms. `worth` must not change meanwhile. Never rejects. */
-  async save(worth: ReplicaWorth, now: number): Promise<void> {
+  /** Saves a snapshot taken at demand time `now`, ms. `utility` must not change meanwhile. Never rejects. */
+  async save(utility: ReplicaUtility, now: number): Promise<void> {
     const { learned, log, metrics, yieldTurn } = this.#deps;
     try {
-      const saving = worth.save(now);
+      const saving = utility.save(now);
       let step = saving.next();
       for (; !step.done; step = saving.next()) await yieldTurn();
       await learned.put(KEY, step.value);

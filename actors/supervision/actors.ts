@@ -3,20 +3,20 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
-import { keeperOf } from './certificates.ts';
+import { ownerOf } from './certificates.ts';
 import { superviseDemand } from './demand.ts';
 import { watcherOf } from './indexes.ts';
 import { INTENSITY } from './intensity.ts';
 import { dividerOf } from './location.ts';
 import { newFilesOf } from './new-files.ts';
 import { membersOf, type PopParts } from './parts.ts';
-import { releasesOf } from './preloads.ts';
-import { createReferences, type References } from './references.ts';
+import { preloadsOf } from './preloads.ts';
+import { type ActorReferences, createReferences } from './references.ts';
 import { trackerOf } from './sequences.ts';
 import { superviseStorage } from './storage.ts';
 
 /** The running actors. */
-export interface Actors extends References {
+export interface Actors extends ActorReferences {
   readonly system: ActorSystem;
   stop(): Promise<void>;
 }
@@ -40,9 +40,9 @@ export async function startActors(
     system.run(actors.announcer, announcerOf(actors, parts, world)),
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
     system.run(actors.watcher, watcherOf(parts)),
-    system.run(actors.certificates, keeperOf(parts)),
+    system.run(actors.certificates, ownerOf(parts)),
     // Releases start last, because their downloads reach the other actors through the edge.
-    system.run(actors.releases, releasesOf(actors, parts, world)),
+    system.run(actors.releases, preloadsOf(actors, parts, world)),
   ]);
   await system.start(tree, failed);
   return { ...actors, system, stop: () => system.stop(STOP_DEADLINE_MS) };
@@ -65,7 +65,7 @@ function routerOf(parts: PopParts) {
   });
 }
 
-function announcerOf({ copier }: References, parts: PopParts, { demand }: World) {
+function announcerOf({ replicator }: ActorReferences, parts: PopParts, { demand }: World) {
   const { self, network, storage, resources } = parts;
   return createAnnouncer({
     self: self.pop,
@@ -77,6 +77,6 @@ function announcerOf({ copier }: References, parts: PopParts, { demand }: World)
       if (region !== undefined && region !== self.region) return 0;
       return membersOf(parts).filter((member) => region === undefined || member.region === region).length;
     },
-    announced: (announced) => void copier.tell({ type: 'announced', announced }),
+    announced: (announced) => void replicator.tell({ type: 'announced', announced }),
   });
 }

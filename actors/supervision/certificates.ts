@@ -1,9 +1,9 @@
-import { createKeeper } from '../certificates/renewer.ts';
+import { createRenewer } from '../certificates/renewer.ts';
 import type { PopParts } from './parts.ts';
 
 /** Connects the keeper of certificates to the other parts of its PoP. */
-export const keeperOf = ({ self, charter, network, certifying }: PopParts) =>
-  createKeeper({
+export const ownerOf = ({ self, charter, network, certifying }: PopParts) =>
+  createRenewer({
     ...certifying,
     name: self.name,
     streams: network.streams,

@@ -3,17 +3,17 @@ import { BurstDetector, FAST_BURSTS } from '../../forecasting/signals/bursts.ts'
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { newestReplica } from '../../protocol/core/replica.ts';
-import { type AgreementMachine, createAgreement } from '../demand/consensus.ts';
+import { type ConsensusMachine, createConsensus } from '../demand/consensus.ts';
 import { createForecaster } from '../demand/forecaster.ts';
 import { createObserver } from '../demand/observer.ts';
 import { createSentinel } from '../demand/sentinel.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
-import { createCopier } from '../placement/replicator.ts';
+import { createReplicator } from '../placement/replicator.ts';
 import { preferredKey } from '../routing/router.ts';
 import { INTENSITY } from './intensity.ts';
-import { type AgreementMembership, membersOf, type PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import { type ConsensusMembership, membersOf, type PopParts } from './parts.ts';
+import type { ActorReferences } from './references.ts';
 import { copierDeps } from './replication.ts';
 import { warmerOf } from './warming.ts';
 
@@ -23,21 +23,21 @@ import { warmerOf } from './warming.ts';
  */
 export function superviseDemand(
   system: ActorSystem,
-  actors: References,
+  actors: ActorReferences,
   parts: PopParts,
   world: World,
 ): Supervisor {
-  const { copier, warmer, forecaster, agreement, sentinel, observer } = actors;
+  const { replicator, warmer, forecaster, agreement, sentinel, observer } = actors;
   const planner = new CurrentPlanner(parts);
-  system.run(copier, createCopier(copierDeps(actors, parts, world)));
+  system.run(replicator, createReplicator(copierDeps(actors, parts, world)));
   system.run(warmer, warmerOf(actors, parts, world));
   system.run(forecaster, forecasterOf(planner, actors, parts, world));
-  system.run(agreement, agreementOf(planner, actors, parts, world));
+  system.run(agreement, consensusOf(planner, actors, parts, world));
   system.run(sentinel, sentinelOf(actors, parts, world));
   system.run(observer, observerOf(actors, parts, world));
   return system.group('demand', 'rest-for-one', INTENSITY, [
     // The warmer would wait forever for the copies of a copier that has failed.
-    system.group('copies', 'rest-for-one', INTENSITY, [copier, warmer]),
+    system.group('copies', 'rest-for-one', INTENSITY, [replicator, warmer]),
     forecaster,
     agreement,
     sentinel,
@@ -76,7 +76,7 @@ class CurrentPlanner {
 
 function forecasterOf(
   planner: CurrentPlanner,
-  { agreement, copier, router }: References,
+  { agreement, replicator, router }: ActorReferences,
   parts: PopParts,
   { demand, events }: World,
 ) {
@@ -95,7 +95,7 @@ function forecasterOf(
     epochMs: charter.current().epochMs,
     ready: () => agreement.notify({ type: 'propose' }),
     planned: ({ forecasts, preferred }) => {
-      copier.tell({ type: 'forecast', forecasts });
+      replicator.tell({ type: 'forecast', forecasts });
       router.tell({
         type: 'preferred',
         preferred: new Map(preferred.map(([site, region, pop]) => [preferredKey(site, region), pop])),
@@ -104,19 +104,19 @@ function forecasterOf(
   });
 }
 
-function agreementOf(
+function consensusOf(
   planner: CurrentPlanner,
-  { forecaster }: References,
+  { forecaster }: ActorReferences,
   { self, network, storage, planning }: PopParts,
   { events }: World,
 ) {
   const { gossip, streams, peers } = network;
-  const machineOf = ({ setup }: AgreementMembership): AgreementMachine => ({
+  const machineOf = ({ setup }: ConsensusMembership): ConsensusMachine => ({
     join: (records) => planner.remote.join({ ...setup, records }),
     step: (input, now, at) => planner.remote.step(input, now, at),
     receive: (from, bytes, now, at) => planner.remote.receive(from, bytes, now, at),
   });
-  return createAgreement(() => {
+  return createConsensus(() => {
     const membership = planning.membership();
     return (
       membership && {
@@ -141,7 +141,11 @@ function agreementOf(
   });
 }
 
-function sentinelOf({ copier }: References, { network, storage }: PopParts, { demand, events }: World) {
+function sentinelOf(
+  { replicator }: ActorReferences,
+  { network, storage }: PopParts,
+  { demand, events }: World,
+) {
   const { gossip, peers } = network;
   const { replicas } = storage;
   return createSentinel({
@@ -151,14 +155,14 @@ function sentinelOf({ copier }: References, { network, storage }: PopParts, { de
     events,
     demand,
     held: (key16) => newestReplica(replicas, replicas.get(key16), undefined),
-    burst: (burst) => void copier.tell({ type: 'burst', burst }),
-    takeRisen: () => storage.worth.takeRisen(),
-    rising: (rising) => void copier.tell({ type: 'rising', rising }),
+    burst: (burst) => void replicator.tell({ type: 'burst', burst }),
+    takeRisen: () => storage.utility.takeRisen(),
+    rising: (rising) => void replicator.tell({ type: 'rising', rising }),
   });
 }
 
 function observerOf(
-  { copier, divider, forecaster, router, sentinel, tracker }: References,
+  { replicator, divider, forecaster, router, sentinel, tracker }: ActorReferences,
   { location, charter, observations, network, storage, capacities }: PopParts,
   { clock, demand }: World,
 ) {
@@ -172,19 +176,19 @@ function observerOf(
     epochMs: charter.current().epochMs,
     // The clock gives a number above all earlier ones, even if the disk was lost.
     sequence: Math.floor(clock.now() / 1_000),
-    rateSums: () => storage.worth.rateSums,
+    rateSums: () => storage.utility.rateSums,
     seen: (batch) => {
       sentinel.tell({ type: 'seen', batch });
-      copier.tell({ type: 'requested', requests: batch });
+      replicator.tell({ type: 'requested', requests: batch });
       tracker.tell({ type: 'requested', requests: batch });
       if (location.siblings.length > 0) divider.tell({ type: 'requested', requests: batch });
     },
     shared: (summary) => {
       forecaster.tell({
         type: 'summary',
-        summary: storage.worth.families.counted(summary),
+        summary: storage.utility.families.counted(summary),
       });
-      copier.tell({ type: 'summary', summary });
+      replicator.tell({ type: 'summary', summary });
       router.tell({ type: 'capacities', pop: summary.pop, capacities: summary.capacities });
     },
     closed: (epoch) => forecaster.notify({ type: 'closed', epoch }),

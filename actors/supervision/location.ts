@@ -6,9 +6,12 @@ import type { PopParts } from './parts.ts';
 const ROUND_TRIP_MAX_MS = 50;
 
 /** Connects the divider to the other parts of its PoP. */
-export function dividerOf({ location, network, storage, resources, copying }: PopParts, { demand }: World) {
+export function dividerOf(
+  { location, network, storage, resources, replication }: PopParts,
+  { demand }: World,
+) {
   const { peers, streams, audience } = network;
-  const { replicas, worth } = storage;
+  const { replicas, utility } = storage;
   location.divides = (id, pop) => {
     const site = resources.sites.ofId(id);
     // With `verify`, each file from a sibling would need the origin or a second witness.
@@ -17,7 +20,7 @@ export function dividerOf({ location, network, storage, resources, copying }: Po
   };
   return createDivider({
     location,
-    worth,
+    utility,
     peers,
     streams,
     demand,
@@ -27,7 +30,7 @@ export function dividerOf({ location, network, storage, resources, copying }: Po
       (peers.roundTripMs(pop, 'without-stalls') ?? 0) <= ROUND_TRIP_MAX_MS,
     isStored: (key16) => replicas.catalogue.has(key16),
     isHeldBy: (key16, pop) => replicas.holders(key16, [pop]).length > 0,
-    isShareable: copying.isShareable,
-    pull: (key16, holder) => copying.pull({ key16, source: 'client' }, [holder]),
+    isShareable: replication.isShareable,
+    pull: (key16, holder) => replication.pull({ key16, source: 'client' }, [holder]),
   });
 }

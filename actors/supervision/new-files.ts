@@ -6,11 +6,11 @@ import type { NewFile } from '../../protocol/placement/families.ts';
 import { STORED_KEY_MAX } from '../../protocol/sites/key.ts';
 import { createNewFiles } from '../placement/new-files.ts';
 import type { PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ActorReferences } from './references.ts';
 import { learnName } from './replication.ts';
 
 /** Connects the actor for new files to the other parts of its PoP. */
-export function newFilesOf({ copier }: References, parts: PopParts, { demand }: World) {
+export function newFilesOf({ replicator }: ActorReferences, parts: PopParts, { demand }: World) {
   const { network, storage } = parts;
   return createNewFiles({
     demand,
@@ -18,10 +18,10 @@ export function newFilesOf({ copier }: References, parts: PopParts, { demand }: 
     peers: network.peers,
     table: storage.newFiles,
     learned: storage.learned,
-    families: storage.worth.families,
+    families: storage.utility.families,
     resolve: (listing) => newFileOf(parts, listing),
     audience: network.audience,
-    added: () => copier.notify({ type: 'published' }),
+    added: () => replicator.notify({ type: 'published' }),
   });
 }
 

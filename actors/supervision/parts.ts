@@ -1,11 +1,11 @@
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
-import type { Member } from '../../forecasting/planner/messages.ts';
+import type { PlannerMember } from '../../forecasting/planner/messages.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import type { Charter, Site } from '../../protocol/cluster/charter/charter.ts';
 import type { CharterTerms } from '../../protocol/cluster/charter/terms.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
-import type { AgreementSetup } from '../../protocol/consensus/decision/participant.ts';
+import type { ConsensusSetup } from '../../protocol/consensus/decision/participant.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
@@ -15,7 +15,7 @@ import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Location } from '../../protocol/placement/location.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/purge/notices/notice.ts';
@@ -24,13 +24,13 @@ import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
-import type { KeeperDeps } from '../certificates/renewer.ts';
+import type { RenewerDeps } from '../certificates/renewer.ts';
 import type { ObservationBuffer } from '../demand/observer.ts';
-import type { Watching } from '../indexes/watcher.ts';
+import type { WatcherPort } from '../indexes/watcher.ts';
 import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { StoredListing } from '../placement/new-files.ts';
 import type { OriginReply, WarmingSources } from '../placement/warming.ts';
-import type { ReleasesDeps } from '../preload/parts.ts';
+import type { PreloadsDeps } from '../preload/parts.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
@@ -39,15 +39,15 @@ import type { ReplicaStore } from '../storage/replicas.ts';
 export interface PopParts {
   /** This PoP, as its certificate describes it. */
   readonly self: PopAddresses;
-  readonly charter: ActiveCharter;
+  readonly charter: CharterSource;
   readonly network: PopNetwork;
   readonly storage: PopStorage;
   readonly resources: { readonly sites: Sites; readonly names: Names };
   readonly location: Location;
   readonly planning: Planning;
-  readonly copying: Copying;
+  readonly replication: ReplicationPort;
   /** Undefined if this PoP makes no requests of its own. */
-  readonly watching: Watching | undefined;
+  readonly watching: WatcherPort | undefined;
   readonly releasing: Releasing;
   readonly certifying: Certifying;
   readonly observations: ObservationBuffer;
@@ -60,7 +60,7 @@ export interface PopParts {
 }
 
 /** The charter, which may change while the PoP runs. */
-export interface ActiveCharter {
+export interface CharterSource {
   current(): Charter;
   terms(): CharterTerms;
 }
@@ -89,7 +89,7 @@ export interface PopStorage {
   readonly purges: PurgeSet;
   readonly texts: TextRecords;
   readonly replicas: ReplicaStore;
-  readonly worth: ReplicaWorth;
+  readonly utility: ReplicaUtility;
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
   readonly accuracy: Table<AccuracyTally>;
@@ -104,12 +104,12 @@ export interface Planning {
   /** Parameters of the neural network; undefined until one has been trained. */
   neuralNetwork(): Float64Array | undefined;
   /** Undefined until the founders are known. */
-  membership(): AgreementMembership | undefined;
+  membership(): ConsensusMembership | undefined;
 }
 
 /** This PoP's part in the agreement. */
-export interface AgreementMembership {
-  readonly setup: Omit<AgreementSetup, 'records'>;
+export interface ConsensusMembership {
+  readonly setup: Omit<ConsensusSetup, 'records'>;
   /** The join request, repeated until this PoP is a member. */
   readonly joining: Uint8Array | undefined;
   /** Signs a leave request that is valid for the heights `from` to `to`. */
@@ -118,9 +118,9 @@ export interface AgreementMembership {
 }
 
 /** How a resource is copied. */
-export interface CopyOptions {
+export interface ReplicationOptions {
   /** A row of the edge's table of purposes. Default: `copy`. */
-  readonly purpose?: 'copy' | 'part' | 'published' | 'trail' | 'warming' | undefined;
+  readonly purpose?: 'copy' | 'part' | 'published' | 'sequence' | 'warming' | undefined;
   readonly source: ReplicaSource;
   /** Resolves when `bytes` more may be received. */
   readonly pace: (bytes: number) => Promise<void>;
@@ -142,22 +142,26 @@ export interface CopyOptions {
   readonly isLocal?: boolean | undefined;
 }
 
-export interface Copying extends WarmingSources {
+export interface ReplicationPort extends WarmingSources {
   readonly bytesPerSecond: number;
   /** If not, only announced files are copied. */
   readonly makesOwnRequests: boolean;
   /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
-  copy(site: Site, name: Pick<Replica, 'key' | 'key16'>, options: CopyOptions): Promise<Replica | undefined>;
+  copy(
+    site: Site,
+    name: Pick<Replica, 'key' | 'key16'>,
+    options: ReplicationOptions,
+  ): Promise<Replica | undefined>;
   /** Whether other PoPs could serve a replica to their clients. */
   isShareable(replica: Replica): boolean;
 }
 
-export type Releasing = Pick<ReleasesDeps, 'tables' | 'downloads'>;
+export type Releasing = Pick<PreloadsDeps, 'tables' | 'downloads'>;
 
-export type Certifying = Omit<KeeperDeps, 'name' | 'streams' | 'peers' | 'charter'>;
+export type Certifying = Omit<RenewerDeps, 'name' | 'streams' | 'peers' | 'charter'>;
 
 /** All PoPs with a valid certificate, this one included. */
-export const membersOf = ({ self, network }: Pick<PopParts, 'self' | 'network'>): Member[] =>
+export const membersOf = ({ self, network }: Pick<PopParts, 'self' | 'network'>): PlannerMember[] =>
   [self, ...network.known().flatMap((pop) => network.certificateOf(pop) ?? [])].map(
     ({ pop, name, region }) => ({ id: pop, name, region }),
   );

@@ -1,12 +1,16 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import { createReleases } from '../preload/preloads.ts';
+import { createPreloads } from '../preload/preloads.ts';
 import type { PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ActorReferences } from './references.ts';
 
 /** Connects the actor for releases to the other parts of its PoP. */
-export function releasesOf({ releases }: References, parts: PopParts, { demand, random }: World) {
-  const { self, network, storage, resources, copying, releasing } = parts;
-  return createReleases(releases, {
+export function preloadsOf(
+  { releases: preloads }: ActorReferences,
+  parts: PopParts,
+  { demand, random }: World,
+) {
+  const { self, network, storage, resources, replication, releasing } = parts;
+  return createPreloads(preloads, {
     ...releasing,
     demand,
     random,
@@ -16,7 +20,7 @@ export function releasesOf({ releases }: References, parts: PopParts, { demand, 
     peers: network.peers,
     audience: network.audience,
     kept: storage.replicas.catalogue.kept,
-    bytesPerSecond: copying.bytesPerSecond,
+    bytesPerSecond: replication.bytesPerSecond,
     member: (pop) => network.certificateOf(pop),
     isReconciled: () => storage.notices.reconciled,
   });

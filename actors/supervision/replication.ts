@@ -3,7 +3,7 @@ import { tariffAt } from '../../protocol/cluster/charter/hours.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { fileKeyOf } from '../../protocol/core/slices.ts';
-import type { CopyKind } from '../../protocol/placement/copies.ts';
+import type { ReplicationKind } from '../../protocol/placement/copies.ts';
 import type { Location } from '../../protocol/placement/location.ts';
 import type { SitePolicy } from '../../protocol/placement/replica-utility.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
@@ -15,38 +15,38 @@ import type { Sites } from '../../protocol/sites/sites.ts';
 import { NameCalls } from '../placement/name-calls.ts';
 import { findName } from '../placement/name-finder.ts';
 import { sourceOf } from '../placement/replication-queue.ts';
-import type { CopierDeps } from '../placement/replicator.ts';
-import type { CopyOptions, PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ReplicatorDeps } from '../placement/replicator.ts';
+import type { PopParts, ReplicationOptions } from './parts.ts';
+import type { ActorReferences } from './references.ts';
 
 /** The kinds of copies that are not fetched for the purpose `copy`. */
-const PURPOSE_OF: Partial<Record<CopyKind, CopyOptions['purpose']>> = {
+const PURPOSE_OF: Partial<Record<ReplicationKind, ReplicationOptions['purpose']>> = {
   parts: 'part',
   dependencies: 'part',
   published: 'published',
-  trails: 'trail',
+  trails: 'sequence',
 };
 
 /** Connects the copier to the other parts of its PoP. */
 export function copierDeps(
-  { forecaster }: References,
+  { forecaster }: ActorReferences,
   parts: PopParts,
   { demand, events }: World,
-): CopierDeps {
-  const { self, charter, network, storage, resources, copying } = parts;
+): ReplicatorDeps {
+  const { self, charter, network, storage, resources, replication } = parts;
   const { streams, peers, audience } = network;
-  const { replicas, worth } = storage;
+  const { replicas, utility } = storage;
   const { names, sites } = resources;
   const nameCalls = new NameCalls(streams);
   return {
-    worth,
+    utility,
     peers,
     demand,
     events,
-    bytesPerSecond: copying.bytesPerSecond,
-    save: () => replicas.saveWorth(),
+    bytesPerSecond: replication.bytesPerSecond,
+    save: () => replicas.saveUtility(),
     isStored: (key16, kind) =>
-      replicas.catalogue.has(key16) && !(kind === 'announcement' && worth.isPartial(key16)),
+      replicas.catalogue.has(key16) && !(kind === 'announcement' && utility.isPartial(key16)),
     tariff: () => tariffAt(charter.current().hours ?? [], self.region, demand.now()),
     nameOf: (key16) =>
       findName(
@@ -63,13 +63,13 @@ export function copierDeps(
     fetch: async (key16, { key, site: id, isLocal }, source, pace, request) => {
       const site = sites.ofId(id);
       if (!site || !audience.allowsSelf(site)) return undefined;
-      return copying.copy(
+      return replication.copy(
         site,
         { key, key16 },
         {
           source,
           pace,
-          bytes: worth.extentOf(request),
+          bytes: utility.extentOf(request),
           fields: (request.part ?? request.file)?.fields,
           clientHeaders: request.part?.clientHeaders,
           purpose: PURPOSE_OF[request.kind],

@@ -1,16 +1,16 @@
 import type { PopId } from '../../protocol/core/ids.ts';
-import { TRAIL_PROTOCOL } from '../../protocol/placement/sequences/messages.ts';
+import { SEQUENCE_PROTOCOL } from '../../protocol/placement/sequences/messages.ts';
 import type { CreateBehavior } from '../kernel/actor.ts';
 import { createTracker, type TrackerMessage } from '../placement/tracker.ts';
 import type { PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ActorReferences } from './references.ts';
 import { learnName } from './replication.ts';
 
 /** Connects the tracker to the other parts of its PoP. */
-export function trackerOf({ copier }: References, parts: PopParts): CreateBehavior<TrackerMessage> {
-  const { network, storage, resources, copying } = parts;
+export function trackerOf({ replicator }: ActorReferences, parts: PopParts): CreateBehavior<TrackerMessage> {
+  const { network, storage, resources, replication } = parts;
   const { peers, streams, audience } = network;
-  const { replicas, worth } = storage;
+  const { replicas, utility } = storage;
   const distance = (pop: PopId): number => peers.roundTripMs(pop) ?? Number.MAX_SAFE_INTEGER;
   return createTracker({
     peers,
@@ -20,14 +20,14 @@ export function trackerOf({ copier }: References, parts: PopParts): CreateBehavi
       const site = resources.sites.ofId(id);
       // A copy that must be verified at the origin would cost it a request.
       if (!site || site.prefetch === false || site.verify === 'origin') return false;
-      return copying.makesOwnRequests && audience.allowsSelf(site);
+      return replication.makesOwnRequests && audience.allowsSelf(site);
     },
-    has: (key16) => worth.isOrdered(key16) || replicas.catalogue.has(key16),
+    has: (key16) => utility.isOrdered(key16) || replicas.catalogue.has(key16),
     holders: (key16, site) =>
       replicas.sizeAtHolders(key16) === undefined
         ? []
         : replicas
-            .holders(key16, audience.peers(site, TRAIL_PROTOCOL))
+            .holders(key16, audience.peers(site, SEQUENCE_PROTOCOL))
             .sort((a, b) => distance(a) - distance(b)),
     nameOf: (key16) => resources.names.get(key16),
     learn: (key16, key) => learnName(resources, audience, key16, key),
@@ -36,7 +36,7 @@ export function trackerOf({ copier }: References, parts: PopParts): CreateBehavi
         const size = replicas.sizeAtHolders(key16);
         return size === undefined ? [] : { key16, site, size, chance, reporter };
       });
-      copier.tell({ type: 'trail', files });
+      replicator.tell({ type: 'sequence', files });
     },
   });
 }

@@ -6,12 +6,12 @@ import { createCatalogue } from '../storage/catalogue.ts';
 import { createNotices } from '../storage/notices.ts';
 import { INTENSITY } from './intensity.ts';
 import type { PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ActorReferences } from './references.ts';
 
 /** Supervises the actors that change the store. The catalogue starts first, because purges are sent to it. */
 export function superviseStorage(
   system: ActorSystem,
-  { catalogue, notices, releases, warmer, watcher }: References,
+  { catalogue, notices, releases, warmer, watcher }: ActorReferences,
   { self, network, storage, resources, purged }: PopParts,
   { demand, events }: World,
 ): Supervisor {

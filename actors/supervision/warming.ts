@@ -1,21 +1,22 @@
 import type { World } from '../../protocol/core/ports/world.ts';
 import { createWarmer } from '../placement/warmer.ts';
 import type { PopParts } from './parts.ts';
-import type { References } from './references.ts';
+import type { ActorReferences } from './references.ts';
 
 /** Connects the warmer to the other parts of its PoP. */
-export function warmerOf({ copier }: References, parts: PopParts, { demand }: World) {
-  const { self, network, storage, copying } = parts;
+export function warmerOf({ replicator }: ActorReferences, parts: PopParts, { demand }: World) {
+  const { self, network, storage, replication } = parts;
   const { sites } = parts.resources;
   return createWarmer({
     demand,
-    copying,
+    replication,
     peers: network.peers,
     streams: network.streams,
     replicas: storage.replicas,
-    worth: storage.worth,
+    utility: storage.utility,
     // The warmer limits its copies in progress, and waits for each of them.
-    copyWith: (order, fetch) => new Promise((ended) => copier.notify({ type: 'warm', order, fetch, ended })),
+    copyWith: (order, fetch) =>
+      new Promise((ended) => replicator.notify({ type: 'warm', order, fetch, ended })),
     sites: () => sites.all,
     warmedSite: (id) => {
       const site = sites.ofId(id);

@@ -14,7 +14,7 @@ const ENTRIES = { seasonal: 50_000, short: 20_000, burst: 20_000 };
 export type CurveKind = keyof typeof ENTRIES;
 
 /** The curves that begin at the same time. */
-interface Shelf {
+interface DiskEntries {
   readonly start: number;
   readonly entries: BoundedMap<string, { readonly signature: number; readonly fitted: Fitted }>;
 }
@@ -22,7 +22,7 @@ interface Shelf {
 /** Caches the curve of a series until the ring to which it was fitted changes: usually, when a step is complete. */
 export class CurveMemo {
   /** By kind, and by the length of a step. */
-  readonly #shelves: Record<CurveKind, Map<number, Shelf>> = {
+  readonly #buckets: Record<CurveKind, Map<number, DiskEntries>> = {
     seasonal: new Map(),
     short: new Map(),
     burst: new Map(),
@@ -36,7 +36,7 @@ export class CurveMemo {
     settings: readonly number[],
     compute: () => Fitted | undefined,
   ): Fitted | undefined {
-    const { entries } = this.#shelfOf(kind, ring);
+    const { entries } = this.#bucketOf(kind, ring);
     const signature = signatureOf(ring, settings);
     const known = entries.get(id);
     if (known?.signature === signature) return known.fitted;
@@ -46,12 +46,12 @@ export class CurveMemo {
   }
 
   /** Forgets the curves of another step. Their series have grown, or are no longer forecast. */
-  #shelfOf(kind: CurveKind, ring: Ring): Shelf {
-    const known = this.#shelves[kind].get(ring.stepMs);
+  #bucketOf(kind: CurveKind, ring: Ring): DiskEntries {
+    const known = this.#buckets[kind].get(ring.stepMs);
     if (known?.start === endOf(ring)) return known;
-    const shelf: Shelf = { start: endOf(ring), entries: new BoundedMap(ENTRIES[kind]) };
-    this.#shelves[kind].set(ring.stepMs, shelf);
-    return shelf;
+    const bucket: DiskEntries = { start: endOf(ring), entries: new BoundedMap(ENTRIES[kind]) };
+    this.#buckets[kind].set(ring.stepMs, bucket);
+    return bucket;
   }
 }
 

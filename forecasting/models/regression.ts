@@ -38,7 +38,7 @@ export function solveRidge(
 }
 
 /** A series shifted by `lag` steps: a regressor, or the target with lag 0. */
-export interface Column {
+export interface Regressor {
   readonly of: Float64Array;
   readonly lag: number;
 }
@@ -49,7 +49,7 @@ export interface Column {
  */
 export function accumulateGram(
   gram: Float64Array,
-  columns: readonly Column[],
+  columns: readonly Regressor[],
   from: number,
   to: number,
   weights?: Float64Array,

@@ -4,7 +4,7 @@ import { ReportedVolumes } from '../../protocol/demand/reported-volumes.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { TargetPop } from '../../protocol/placement/targets.ts';
 import { RecentDemand } from '../demand/recent.ts';
-import type { Member } from './messages.ts';
+import type { PlannerMember } from './messages.ts';
 
 /** Number of windows without a summary after which a PoP is no longer a target. */
 const SILENT_WINDOWS = 6;
@@ -27,7 +27,7 @@ export class ClusterReports {
     const share = this.#volumes.add(pop, requests, to / 1_000, Math.floor((pops - 1) / 3));
     this.#shares.set(pop, share);
     this.#recent.add(summary, share);
-    this.#newest.set(pop, { ...summary, resources: [], companions: [] });
+    this.#newest.set(pop, { ...summary, resources: [], coRequested: [] });
   }
 
   /** The share of the requests for a resource that counts: each PoP's part with the share of that PoP. */
@@ -52,7 +52,7 @@ export class ClusterReports {
   }
 
   /** The members with the capacities that they reported last. */
-  pops(members: readonly Member[], now: number): TargetPop[] {
+  pops(members: readonly PlannerMember[], now: number): TargetPop[] {
     return members.flatMap(({ id, name, region }) => {
       const summary = this.#newest.get(id);
       if (!summary) return [];

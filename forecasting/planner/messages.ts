@@ -1,5 +1,5 @@
 import type { VectorRegion } from '../../protocol/consensus/decision/demand-vector.ts';
-import type { AgreementStatus, DecidedResource } from '../../protocol/consensus/decision/participant.ts';
+import type { ConsensusStatus, DecidedResource } from '../../protocol/consensus/decision/participant.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Forecast } from '../../protocol/placement/replica-utility.ts';
@@ -12,7 +12,7 @@ import type { SignalRow } from '../signals/signals.ts';
 /** Messages between the actors and the planner, which runs in a thread of its own. */
 
 /** A member of the cluster, from its certificate. */
-export interface Member {
+export interface PlannerMember {
   readonly id: PopId;
   readonly name: string;
   readonly region: RegionId;
@@ -29,7 +29,7 @@ export interface EpochInput {
   readonly window: number;
   readonly windowMs: number;
   readonly capacities: Capacities;
-  readonly members: readonly Member[];
+  readonly members: readonly PlannerMember[];
 }
 
 /** Summary of a new plan for the actors. */
@@ -101,11 +101,11 @@ export interface PlannerStatus {
   /** The accuracy of each source of signals. */
   readonly signals: readonly SignalRow[];
   /** Undefined if the cluster has no founders, and hence no agreement. */
-  readonly agreement: AgreementStatus | undefined;
+  readonly agreement: ConsensusStatus | undefined;
 }
 
 /** Requests that all PoPs reported for a resource. */
-export interface ReportedDemand {
+export interface PlannerDemand {
   readonly size: number;
   readonly requests: number;
   /** Estimated number of client networks that sent them. */
@@ -125,7 +125,7 @@ export interface ExplainedTargets extends Targets {
 
 export interface Explanation {
   /** Undefined if no PoP reported a request. */
-  readonly demand: ReportedDemand | undefined;
+  readonly demand: PlannerDemand | undefined;
   readonly forecasts: readonly (DemandForecast & {
     readonly region: RegionId;
     readonly recent: readonly number[];

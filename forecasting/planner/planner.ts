@@ -1,9 +1,9 @@
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
-import type { AgreementInput } from '../../protocol/consensus/agreement/steps.ts';
+import type { ConsensusInput } from '../../protocol/consensus/agreement/steps.ts';
 import type { LocalForecast } from '../../protocol/consensus/decision/application.ts';
 import { expectedRequests, type VectorResource } from '../../protocol/consensus/decision/demand-vector.ts';
 import {
-  type AgreementSetup,
+  type ConsensusSetup,
   type MachineEffect,
   type MachineVerdict,
   Participant,
@@ -24,8 +24,8 @@ import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/his
 import { type Timeline, timelineOf } from '../demand/timeline.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
-import { type Expectation, type Signal, Signals } from '../signals/signals.ts';
-import { type Trend, type Trending, Trends } from '../signals/trends.ts';
+import { type DemandSignal, type Expectation, Signals } from '../signals/signals.ts';
+import { SignalTrends, type Trend, type Trending } from '../signals/trends.ts';
 import { trainingSeries } from '../training/trainer.ts';
 import { ClusterReports } from './cluster-reports.ts';
 import type {
@@ -33,8 +33,8 @@ import type {
   EpochForecast,
   EpochInput,
   Explanation,
-  Member,
   PlanList,
+  PlannerMember,
   PlannerStatus,
   PlanSummary,
   SavedState,
@@ -48,7 +48,7 @@ export interface PlannerOptions {
   readonly charter: Charter;
   /** SHA-256 of its document, 64 hex digits. */
   readonly charterHash: string;
-  readonly members: readonly Member[];
+  readonly members: readonly PlannerMember[];
   /** `memory.history`, bytes. */
   readonly historyBytes: number;
 }
@@ -59,7 +59,7 @@ export interface PlannerSeams {
   readonly yieldTurn?: () => Promise<void>;
   /** Takes part in the agreement. `view` returns the current forecast of this PoP, if it has one. */
   readonly participate?: (
-    setup: AgreementSetup,
+    setup: ConsensusSetup,
     view: (state: DecidedState) => LocalForecast | undefined,
   ) => Participant;
 }
@@ -84,7 +84,7 @@ export class Planner {
   readonly #history: History;
   readonly #reports = new ClusterReports();
   readonly #accuracy = new Accuracy(LEVEL);
-  readonly #trends: Trends;
+  readonly #trends: SignalTrends;
   readonly #signals: Signals;
   #charter: Charter;
   #charterHash: string;
@@ -114,7 +114,7 @@ export class Planner {
       regions: () => this.#charter.regions,
       horizonMs: () => this.#charter.horizonMs,
     });
-    this.#trends = new Trends(new BurstDetector(MINUTE_BURSTS), {
+    this.#trends = new SignalTrends(new BurstDetector(MINUTE_BURSTS), {
       expected: (key16, region) => (this.#series.get(key16 + region)?.next ?? 0) / 1000,
       usualPerMinute: (key16, region) => this.#usual(key16, region),
     });
@@ -170,7 +170,7 @@ export class Planner {
   }
 
   /** Adds signals from outside the cluster. Returns how many were accepted. */
-  addSignals(signals: readonly Signal[], now: number): number {
+  addSignals(signals: readonly DemandSignal[], now: number): number {
     return signals.filter((signal) => this.#signals.add(signal, now, this.#expected)).length;
   }
 
@@ -235,7 +235,7 @@ export class Planner {
   }
 
   /** Starts to take part in the agreement, also when its actor restarts or a generation begins. */
-  join(setup: AgreementSetup): void {
+  join(setup: ConsensusSetup): void {
     this.#proposedIn = new BoundedMap(PROPOSALS_KEPT);
     const view = (state: DecidedState) => this.#localForecast(state.height + 1);
     this.#participant =
@@ -243,7 +243,7 @@ export class Planner {
   }
 
   /** `now` is real, monotonic time; `at` Unix time. */
-  step(input: AgreementInput, now: number, at: number): readonly MachineEffect[] {
+  step(input: ConsensusInput, now: number, at: number): readonly MachineEffect[] {
     return this.#recordDecision(this.#agreement().step(input, now), at);
   }
 

@@ -43,7 +43,7 @@ function bridge(
   const stand = new Float64Array(to - from);
   let usual = 0;
   for (let i = from; i < to; i++) {
-    const value = standIn(values, i, from, to, seasons);
+    const value = substitute(values, i, from, to, seasons);
     stand[i - from] = value;
     if (value > busy) usual++;
   }
@@ -51,7 +51,7 @@ function bridge(
 }
 
 /** The value at the same position of the nearest season outside the outage, or 0. */
-function standIn(
+function substitute(
   values: Float64Array,
   at: number,
   from: number,

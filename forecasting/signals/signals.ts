@@ -6,7 +6,7 @@ import { countQuantile } from '../series/count-quantile.ts';
 import { type SignalOutcome, SourceTrust, type SourceTrustRow } from './trust.ts';
 
 /** A sign of rising demand for a resource, from outside the cluster. */
-export interface Signal {
+export interface DemandSignal {
   /** Such as `mastodon:example.social`. Each source earns its own trust. */
   readonly source: string;
   readonly key16: Key16;
@@ -43,8 +43,8 @@ const SOURCES_MAX = 64;
 /** Maximum number of active signals per resource. */
 const SIGNALS_PER_KEY_MAX = 8;
 /** Maximum number of signals that are being evaluated, in total and per source. */
-const TRIALS_MAX = 20_000;
-const TRIALS_OF_SOURCE_MAX = 5_000;
+const EVALUATIONS_MAX = 20_000;
+const EVALUATIONS_OF_SOURCE_MAX = 5_000;
 /** Maximum number of regions in which one signal is evaluated. */
 const REGIONS_MAX = 32;
 /** Minimum of expected requests. A factor on 0 would have no effect. */
@@ -67,18 +67,18 @@ interface ActiveSignal {
 }
 
 /** One region of a signal that is being evaluated. */
-interface RegionTrial extends SignalOutcome {
+interface RegionEvaluation extends SignalOutcome {
   /** The key16 and the region. */
   readonly series: string;
   readonly first: boolean;
   actual: number;
 }
 
-interface Trial {
+interface Evaluation {
   readonly source: string;
   readonly strength: number;
   readonly until: number;
-  readonly regions: readonly RegionTrial[];
+  readonly regions: readonly RegionEvaluation[];
 }
 
 /**
@@ -91,9 +91,9 @@ export class Signals {
   readonly #sources = new Map<string, SourceTrust>();
   readonly #active = new BoundedMap<Key16, ActiveSignal[]>(KEYS_MAX);
   /** By source, key and region, in the order of their end. */
-  readonly #trials = new Map<string, Trial>();
-  readonly #trialsOf = new Map<string, number>();
-  readonly #trialsBySeries = new Map<string, Set<RegionTrial>>();
+  readonly #evaluations = new Map<string, Evaluation>();
+  readonly #evaluationsOf = new Map<string, number>();
+  readonly #evaluationsBySeries = new Map<string, Set<RegionEvaluation>>();
 
   constructor(options: SignalsOptions) {
     this.#options = options;
@@ -105,39 +105,49 @@ export class Signals {
   }
 
   /** Adds a signal and starts to evaluate it. Returns false if it is invalid or there are too many sources. */
-  add(signal: Signal, now: number, expected: Expectation): boolean {
+  add(signal: DemandSignal, now: number, expected: Expectation): boolean {
     const { source, key16, strength, region } = signal;
     if (!(strength > 0) || !Number.isFinite(strength)) return false;
     const trust = this.#trustIn(source);
     if (trust === undefined) return false;
     this.#activate(signal, now);
     const id = `${source} ${key16} ${region ?? ''}`;
-    const open = this.#trialsOf.get(source) ?? 0;
-    if (this.#trials.has(id) || open >= TRIALS_OF_SOURCE_MAX || this.#trials.size >= TRIALS_MAX) return true;
+    const open = this.#evaluationsOf.get(source) ?? 0;
+    if (
+      this.#evaluations.has(id) ||
+      open >= EVALUATIONS_OF_SOURCE_MAX ||
+      this.#evaluations.size >= EVALUATIONS_MAX
+    )
+      return true;
     const regions = region === undefined ? this.#options.regions().slice(0, REGIONS_MAX) : [region];
-    const trials = regions.map((one): RegionTrial => {
+    const evaluations = regions.map((one): RegionEvaluation => {
       const { requests, first } = expected(key16, one);
       const usual = Math.max(LEAST_EXPECTED, requests);
       const claimed = trust.factor(strength, usual);
       return { series: key16 + one, first, expected: usual, claimed, actual: 0 };
     });
-    this.#trials.set(id, { source, strength, until: now + this.#options.horizonMs(), regions: trials });
-    this.#trialsOf.set(source, open + 1);
-    for (const trial of trials) {
-      const others = this.#trialsBySeries.get(trial.series);
-      if (others === undefined) this.#trialsBySeries.set(trial.series, new Set([trial]));
-      else others.add(trial);
+    this.#evaluations.set(id, {
+      source,
+      strength,
+      until: now + this.#options.horizonMs(),
+      regions: evaluations,
+    });
+    this.#evaluationsOf.set(source, open + 1);
+    for (const evaluation of evaluations) {
+      const others = this.#evaluationsBySeries.get(evaluation.series);
+      if (others === undefined) this.#evaluationsBySeries.set(evaluation.series, new Set([evaluation]));
+      else others.add(evaluation);
     }
     return true;
   }
 
   /** Adds the actual demand in a window of any PoP. */
   addActuals({ resources }: Pick<Summary, 'resources'>): void {
-    if (this.#trials.size === 0) return;
+    if (this.#evaluations.size === 0) return;
     for (const { key16, regions } of resources) {
       for (const { region, count } of regions) {
-        for (const trial of this.#trialsBySeries.get(key16 + region) ?? []) {
-          trial.actual = trial.first ? 1 : trial.actual + count;
+        for (const evaluation of this.#evaluationsBySeries.get(key16 + region) ?? []) {
+          evaluation.actual = evaluation.first ? 1 : evaluation.actual + count;
         }
       }
     }
@@ -145,10 +155,10 @@ export class Signals {
 
   /** Evaluates the signals whose horizon has passed, and deletes those that are no longer active. */
   evaluate(now: number): void {
-    for (const [id, trial] of this.#trials) {
-      if (trial.until > now) break;
-      this.#close(id, trial);
-      this.#sources.get(trial.source)?.record(trial.strength, trial.regions);
+    for (const [id, evaluation] of this.#evaluations) {
+      if (evaluation.until > now) break;
+      this.#close(id, evaluation);
+      this.#sources.get(evaluation.source)?.record(evaluation.strength, evaluation.regions);
     }
     for (const [key16, signals] of this.#active) {
       const left = signals.filter(({ at }) => now - at < this.#options.horizonMs());
@@ -223,7 +233,7 @@ export class Signals {
   /** The accuracy of each source, sorted by name. */
   rows(): SignalRow[] {
     return [...this.#sources]
-      .map(([source, trust]) => ({ source, ...trust.row, open: this.#trialsOf.get(source) ?? 0 }))
+      .map(([source, trust]) => ({ source, ...trust.row, open: this.#evaluationsOf.get(source) ?? 0 }))
       .sort((a, b) => (a.source < b.source ? -1 : 1));
   }
 
@@ -240,7 +250,7 @@ export class Signals {
     }
   }
 
-  #activate({ source, key16, site, strength, region }: Signal, now: number): void {
+  #activate({ source, key16, site, strength, region }: DemandSignal, now: number): void {
     const signals = this.#active.get(key16) ?? [];
     const known = signals.find((one) => one.source === source && one.region === region);
     if (known !== undefined) {
@@ -260,13 +270,13 @@ export class Signals {
     return trust;
   }
 
-  #close(id: string, trial: Trial): void {
-    this.#trials.delete(id);
-    this.#trialsOf.set(trial.source, (this.#trialsOf.get(trial.source) ?? 1) - 1);
-    for (const one of trial.regions) {
-      const others = this.#trialsBySeries.get(one.series);
+  #close(id: string, evaluation: Evaluation): void {
+    this.#evaluations.delete(id);
+    this.#evaluationsOf.set(evaluation.source, (this.#evaluationsOf.get(evaluation.source) ?? 1) - 1);
+    for (const one of evaluation.regions) {
+      const others = this.#evaluationsBySeries.get(one.series);
       others?.delete(one);
-      if (others?.size === 0) this.#trialsBySeries.delete(one.series);
+      if (others?.size === 0) this.#evaluationsBySeries.delete(one.series);
     }
   }
 }

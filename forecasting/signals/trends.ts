@@ -46,7 +46,7 @@ const sumAt = (now: number, rates: Rise['rates']): number =>
   [...rates.values()].reduce((sum, { perMinute, expiresAt }) => sum + (now <= expiresAt ? perMinute : 0), 0);
 
 /** Finds resources with rising demand by comparing each window with its forecast. */
-export class Trends {
+export class SignalTrends {
   readonly #bursts: BurstDetector;
   readonly #base: TrendBase;
   readonly #rising = new BoundedMap<string, Rise>(TRENDS_MAX);

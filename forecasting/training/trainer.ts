@@ -330,19 +330,19 @@ export class NetworkTrainer {
       if (this.#closed) return;
       this.#thread = startThread<TrainingWorker>(import.meta.url, './worker', { heapMb: HEAP_MB });
       const options = { seed: random.uint32(), windows: this.#windows, initial: this.parameters };
-      const { parameters, trial } = await this.#thread.remote.train(series, options);
-      const better = trial.series > 0 && trial.with < (1 - GAIN) * trial.without;
+      const { parameters, trial: backtest } = await this.#thread.remote.train(series, options);
+      const better = backtest.series > 0 && backtest.with < (1 - GAIN) * backtest.without;
       const outcome = better ? 'adopted' : 'refused';
       this.#outcomes[outcome] += 1;
       metrics.count('network_trainings_total', { outcome });
       log.info(`a neural network was trained and ${outcome}`, {
         learnedFrom: series.length,
-        triedOn: trial.series,
-        errorWithout: trial.without,
-        errorWith: trial.with,
+        triedOn: backtest.series,
+        errorWithout: backtest.without,
+        errorWith: backtest.with,
       });
       if (!better) return;
-      const saved = { parameters, trainedAt: now, trial };
+      const saved = { parameters, trainedAt: now, trial: backtest };
       this.#saved = saved;
       await table.put(KEY, saved, { sync: true });
     } catch (error) {

@@ -9,14 +9,14 @@ import { EVALUATION_HOURS, evaluateNetwork, type TrainingWorker, trainNetwork } 
 
 const LEAST_PRIORITY = 19;
 /** Maximum number of series that the evaluation forecasts: some seconds of one core. */
-const TRIAL_SERIES_MAX = 256;
+const BACKTEST_SERIES_MAX = 256;
 
 const worker: TrainingWorker = {
   train(series, { seed, windows, initial }) {
     const random = seededRandom(seed);
     const seen = series.map(({ values }) => Float64Array.from(values.slice(0, -EVALUATION_HOURS), count));
     const parameters = trainNetwork(initial ?? freshNetwork(random), seen, windows, random);
-    return { parameters, trial: evaluateNetwork(series.slice(0, TRIAL_SERIES_MAX), parameters) };
+    return { parameters, trial: evaluateNetwork(series.slice(0, BACKTEST_SERIES_MAX), parameters) };
   },
 };
 

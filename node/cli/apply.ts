@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { TRIAL_MAX_MS, TRIAL_MIN_MS } from '../../protocol/admin/canary/reports.ts';
+import { CANARY_MAX_MS, CANARY_MIN_MS } from '../../protocol/admin/canary/reports.ts';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { openCharterKey } from '../cluster/charter-keys.ts';
 import { readText } from '../cluster/files.ts';
@@ -13,15 +13,15 @@ import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { loggedRequests } from './apply/logged-requests.ts';
-import { type Progress, type RunResult, runChange } from './apply/run.ts';
+import { type ApplyProgress, type RunResult, runChange } from './apply/run.ts';
 import { StandaloneTarget } from './apply/standalone.ts';
-import type { Target } from './apply/target.ts';
+import type { ApplyTarget } from './apply/target.ts';
 import { outcomeLines, planLines, trialLines } from './apply/text.ts';
 import { type DaemonOptions, dataDirOf, duration } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
-const TRIAL_MS = 10_000;
+const CANARY_MS = 10_000;
 const WAIT_MS = 120_000;
 /** Interval between lines of progress in a trial, ms. */
 const PROGRESS_MS = 3_000;
@@ -66,10 +66,10 @@ interface ApplyOptions extends DaemonOptions, ViaOptions {
   readonly format?: LogFormat;
 }
 
-function trialDuration(text: string): number {
+function canaryDuration(text: string): number {
   const ms = Math.round(duration(text));
-  if (ms >= TRIAL_MIN_MS && ms <= TRIAL_MAX_MS) return ms;
-  throw new InvalidArgumentError(`expected ${TRIAL_MIN_MS / 1000}s to ${TRIAL_MAX_MS / 1000}s`);
+  if (ms >= CANARY_MIN_MS && ms <= CANARY_MAX_MS) return ms;
+  throw new InvalidArgumentError(`expected ${CANARY_MIN_MS / 1000}s to ${CANARY_MAX_MS / 1000}s`);
 }
 
 /** Defines `presage apply`. `fail` prints an error, and sets the exit code. */
@@ -88,7 +88,9 @@ export function applyCommand(
     .option('--force', 'Accept risks, such as a removed site or many new errors. The trial still applies')
     .option('--now', 'Skip the trial')
     .addOption(
-      new Option('--trial <DURATION>', 'Length of the trial [10s]').argParser(trialDuration).conflicts('now'),
+      new Option('--trial <DURATION>', 'Length of the trial [10s]')
+        .argParser(canaryDuration)
+        .conflicts('now'),
     )
     .addOption(new Option('--on <NAME>', 'PoP for the trial [one with enough traffic]').conflicts('now'))
     .option('--wait <DURATION>', 'Maximum wait for another `presage apply` to end [2m]', duration)
@@ -136,7 +138,7 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
   const interrupt = () => interrupted.abort();
   const stopListening = () => void process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
   let nextLineMs = PROGRESS_MS;
-  const progress: Progress = {
+  const progress: ApplyProgress = {
     waiting: () => print(io.stderr, ['Waiting for another `presage apply` to end.']),
     planned(plan, version) {
       print(io.stdout, planLines(plan, version));
@@ -159,12 +161,12 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
       print(io.stdout, trialLines(trial));
     },
   };
-  const { dryRun = false, force = false, trial = TRIAL_MS, wait: waitMs = WAIT_MS } = options;
+  const { dryRun = false, force = false, trial = CANARY_MS, wait: waitMs = WAIT_MS } = options;
   const steps = {
     clock: systemClock,
     dryRun,
     force,
-    trialMs: options.now ? undefined : trial,
+    canaryMs: options.now ? undefined : trial,
     waitMs,
     requests,
     signal: interrupted.signal,
@@ -178,7 +180,12 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
   return result.outcome;
 }
 
-async function targetOf(file: string, toml: TomlFile, options: ApplyOptions, io: CommandIo): Promise<Target> {
+async function targetOf(
+  file: string,
+  toml: TomlFile,
+  options: ApplyOptions,
+  io: CommandIo,
+): Promise<ApplyTarget> {
   const run = randomBytes(8).toString('hex');
   const { table } = toml;
   const { env, cwd } = io;

@@ -10,7 +10,7 @@ import { VERSION } from '../platform/version.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
-import { releaseCommand } from './preload-command.ts';
+import { preloadCommand } from './preload-command.ts';
 
 /** Exit codes: 0 for success, 1 for failure, 2 for a usage error. */
 export const EXIT = { done: 0, failed: 1, usage: 2 } as const;
@@ -58,7 +58,7 @@ export async function defineCommands(
   predictCommand(program, io, exit);
   simulateCommand(program, io, exit);
   ingestCommand(program, io, exit);
-  releaseCommand(program, io, exit);
+  preloadCommand(program, io, exit);
   dashboardCommand(program, io);
   if (!program.commands.some((command) => command.name() === args[0])) {
     const { addRpcCommands } = await import('./rpc-commands.ts');

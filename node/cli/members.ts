@@ -25,7 +25,7 @@ import type { Common, Print } from './keys-output.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
 /** What a new list of members has done. */
-export interface Outcome {
+export interface MemberChangeOutcome {
   readonly result: object;
   readonly text: string;
   readonly warnings: readonly string[];
@@ -124,7 +124,7 @@ export async function retireDisplaced(
   displaced: readonly RetiredPop[],
   files: readonly string[],
   { via }: ViaOptions,
-): Promise<Outcome | undefined> {
+): Promise<MemberChangeOutcome | undefined> {
   const lists = await Promise.all(
     [FOUNDERS_FILE, MEMBERS_FILE].map((file) => exists(join(operator.directory, file))),
   );
@@ -173,7 +173,7 @@ async function enact(
   reform: Reform,
   { list, path, retired }: SignedReform,
   isCarried = false,
-): Promise<Outcome> {
+): Promise<MemberChangeOutcome> {
   const reception = await reform.deliver(list);
   const { delivered, decided, failures } = reception;
   const members = list.members.map(({ certificate }) => certificate.name);

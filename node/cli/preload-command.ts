@@ -7,7 +7,7 @@ import type { StartOptions, WaitOptions } from './preload.ts';
 const KEEP = '24h';
 
 /** Adds `presage release`. Without a subcommand, it starts one. */
-export function releaseCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
+export function preloadCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
   const load = () => import('./preload.ts');
   const group = program
     .command('release')
@@ -19,7 +19,7 @@ export function releaseCommand(program: Command, io: CommandIo, exit: (code: num
     .usage('<LIST> [options] | <command>');
   const command = (name: string, summary: string, isDefault = false) =>
     group.command(name, { isDefault }).summary(summary).description(`${summary}.`);
-  const ofRelease = (name: string, summary: string) =>
+  const ofPreload = (name: string, summary: string) =>
     command(name, summary).argument('<ID>', 'Id of the release');
 
   const start = command('start', 'Start a release, or repeat one; the default', true)
@@ -43,13 +43,13 @@ export function releaseCommand(program: Command, io: CommandIo, exit: (code: num
   withDaemon(command('list', 'List the releases that this PoP knows')).action(
     async (options: DaemonOptions) => (await load()).list(options, io),
   );
-  withDaemon(withWait(ofRelease('show', 'Show which PoPs hold the files of a release'))).action(
+  withDaemon(withWait(ofPreload('show', 'Show which PoPs hold the files of a release'))).action(
     async (id: string, options: WaitOptions) => exit(await (await load()).show(id, options, io)),
   );
-  withDaemon(ofRelease('files', 'List the hashes that this PoP holds for a release')).action(
+  withDaemon(ofPreload('files', 'List the hashes that this PoP holds for a release')).action(
     async (id: string, options: DaemonOptions) => (await load()).files(id, options, io),
   );
-  withDaemon(ofRelease('cancel', 'Stop copying and keeping the files of a release')).action(
+  withDaemon(ofPreload('cancel', 'Stop copying and keeping the files of a release')).action(
     async (id: string, options: DaemonOptions) => (await load()).cancel(id, options, io),
   );
   group.addHelpText('after', () => `\n${start.helpInformation().trimEnd()}`);

@@ -5,8 +5,8 @@ import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { ListReader, type NamedFile } from '../../protocol/replication/preload/list.ts';
 import { type RpcClient, rpcClient } from '../admin/rpc/client.ts';
 import type { Call, Result } from '../admin/rpc/methods/methods.ts';
-import { releaseCancel, releaseFiles, releaseList, releaseStart } from '../admin/rpc/methods/preload.ts';
-import { type Progress, progressText } from '../admin/rpc/results/preload.ts';
+import { preloadCancel, preloadFiles, preloadList, preloadStart } from '../admin/rpc/methods/preload.ts';
+import { type PreloadProgress, progressText } from '../admin/rpc/results/preload.ts';
 import { unreadable } from '../config/unreadable.ts';
 import { linesOf } from '../ingest/logs/lines.ts';
 import { bytes, type CommandIo, jsonText, printable } from '../platform/terminal.ts';
@@ -48,7 +48,7 @@ export async function start(source: string, options: StartOptions, io: CommandIo
   );
   const waits = options.wait && result.started;
   // With --json, the output is one object.
-  if (!options.json) io.stdout.write(`${releaseStart.print?.(result)}\n`);
+  if (!options.json) io.stdout.write(`${preloadStart.print?.(result)}\n`);
   else if (!waits) io.stdout.write(`${jsonText(result)}\n`);
   if (waits) return show(result.id, options, io);
   if (!dryRun) return result.started ? 0 : 1;
@@ -93,10 +93,10 @@ export async function show(id: string, options: WaitOptions, io: CommandIo): Pro
 /** Waits until the timeout, or else until a deadline that is still ahead. A restart of the daemon does not end the wait. */
 async function settled(
   client: RpcClient,
-  first: Progress,
+  first: PreloadProgress,
   options: WaitOptions,
   io: CommandIo,
-): Promise<Progress> {
+): Promise<PreloadProgress> {
   const { id, at, until } = first;
   const deadline = at !== null && at > Date.now() ? at : until;
   const endsAt = options.timeout === undefined ? deadline : Date.now() + options.timeout;
@@ -121,7 +121,7 @@ async function settled(
 /** Maximum number of PoPs in a line of progress. */
 const SHOWN_MAX = 4;
 
-function lineOf({ pops, problems }: Progress): string {
+function lineOf({ pops, problems }: PreloadProgress): string {
   const open = pops.filter(({ state }) => state !== 'confirmed');
   const details = open
     .slice(0, SHOWN_MAX)
@@ -162,11 +162,11 @@ class StatusLine {
 }
 
 export async function list(options: DaemonOptions, io: CommandIo): Promise<void> {
-  await ask(io, options, 'release.list', {}, releaseList.print ?? jsonText);
+  await ask(io, options, 'release.list', {}, preloadList.print ?? jsonText);
 }
 
 export async function cancel(id: string, options: DaemonOptions, io: CommandIo): Promise<void> {
-  await ask(io, options, 'release.cancel', { id }, releaseCancel.print ?? jsonText);
+  await ask(io, options, 'release.cancel', { id }, preloadCancel.print ?? jsonText);
 }
 
 /** Prints the files of a release in the format of `sha256sum`, or as one JSON object per line. */
@@ -174,7 +174,7 @@ export async function files(id: string, options: DaemonOptions, io: CommandIo): 
   const client = rpcClient(dataDirOf(options, io));
   for (let cursor: number | null = 0; cursor !== null; ) {
     const part: Result<'release.files'> = await client.call('release.files', { id, cursor });
-    const text = options.json ? part.files.map(jsonText).join('\n') : releaseFiles.print?.(part);
+    const text = options.json ? part.files.map(jsonText).join('\n') : preloadFiles.print?.(part);
     if (text) io.stdout.write(`${text}\n`);
     cursor = part.next;
   }

@@ -18,7 +18,7 @@ export const withVia = (command: Command): Command =>
     several(peerAddress),
   );
 
-export interface Delivery {
+export interface DocumentDelivery {
   /** Names of the PoPs that have the document. */
   readonly delivered: readonly string[];
   /** A line for the operator. */
@@ -32,7 +32,7 @@ export async function deliver<Request>(
   call: OperatorCall<Request>,
   request: Request,
   { via }: ViaOptions,
-): Promise<Delivery> {
+): Promise<DocumentDelivery> {
   const byHand = 'Name a running PoP with --via, or copy the file to one and send it SIGHUP.';
   const undelivered = { delivered: [], text: `Not delivered. ${byHand}` };
   try {

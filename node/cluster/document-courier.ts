@@ -50,18 +50,18 @@ export type CourierMessage =
   | { readonly type: 'after'; readonly timer: Timer };
 
 /** Public messages, and the private ones that only the actor itself can send. */
-export type Message =
+export type CourierInput =
   | CourierMessage
   | { readonly type: 'round'; readonly search: Search; readonly pauseMs: number }
   | { readonly type: 'due'; readonly timer: Timer };
 
 /** The actor of `DocumentExchange`. */
-export class Courier implements Behavior<Message> {
+export class Courier implements Behavior<CourierInput> {
   readonly #deps: CourierDeps;
   readonly #duties: Duties;
-  readonly #context: ActorContext<Message>;
+  readonly #context: ActorContext<CourierInput>;
 
-  constructor(deps: CourierDeps, duties: Duties, context: ActorContext<Message>) {
+  constructor(deps: CourierDeps, duties: Duties, context: ActorContext<CourierInput>) {
     this.#deps = deps;
     this.#duties = duties;
     this.#context = context;
@@ -70,7 +70,7 @@ export class Courier implements Behavior<Message> {
     for (const timer of duties.timers) context.send({ type: 'after', timer });
   }
 
-  receive(message: Message): void {
+  receive(message: CourierInput): void {
     const { sources, searches, timers } = this.#duties;
     switch (message.type) {
       case 'offer':

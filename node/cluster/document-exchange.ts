@@ -11,16 +11,16 @@ import type { Clock } from '../../protocol/core/ports/clock.ts';
 import {
   Courier,
   type CourierDeps,
+  type CourierInput,
   type CourierMessage,
   type DocumentSource,
   Duties,
-  type Message,
 } from './document-courier.ts';
 import {
   CALL_MS,
   type DocumentHolder,
   Spreader,
-  type Message as SpreaderInput,
+  type SpreaderInput,
   type SpreaderMessage,
 } from './document-spreader.ts';
 
@@ -55,7 +55,7 @@ export class DocumentExchange {
     const duties = new Duties();
     this.#clock = clock;
     this.#actor = system.reference('documents', { capacity: 4_096, overflow: 'refuse' });
-    system.run<CourierMessage, Message>(this.#actor, (context) => new Courier(deps, duties, context));
+    system.run<CourierMessage, CourierInput>(this.#actor, (context) => new Courier(deps, duties, context));
     this.#spreader = system.reference('spreader', { capacity: 4_096, overflow: 'refuse' });
     const spreading = { ...deps, standings: this.#standings };
     system.run<SpreaderMessage, SpreaderInput>(this.#spreader, (context) => new Spreader(spreading, context));

@@ -1,4 +1,4 @@
-import type { ActorContext, Behavior, Reply } from '../../actors/kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior } from '../../actors/kernel/actor.ts';
 import { begin, type Steps, wait } from '../../actors/kernel/steps.ts';
 import {
   type Enclosures,
@@ -40,23 +40,23 @@ export interface SpreaderDeps {
 export type SpreaderMessage =
   /** The standing of this PoP has changed. */
   | { readonly type: 'changed' }
-  | { readonly type: 'compare'; readonly peer: PopId; readonly reply: Reply<Standing> };
+  | { readonly type: 'compare'; readonly peer: PopId; readonly reply: ActorReply<Standing> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
-export type Message =
+export type SpreaderInput =
   SpreaderMessage | { readonly type: 'due'; readonly peer: PopId; readonly pauseMs: number };
 
 /** Compares the operator's documents with each peer when it connects, and with all when those of this PoP change. */
-export class Spreader implements Behavior<Message> {
+export class Spreader implements Behavior<SpreaderInput> {
   readonly #deps: SpreaderDeps;
-  readonly #context: ActorContext<Message>;
+  readonly #context: ActorContext<SpreaderInput>;
   readonly #unwatch: () => void;
   /** Peers with a comparison in progress, and whether another one must follow. */
   readonly #comparing = new Map<PopId, boolean>();
   /** The functions that cancel the retries. */
   readonly #retries = new Map<PopId, () => void>();
 
-  constructor(deps: SpreaderDeps, context: ActorContext<Message>) {
+  constructor(deps: SpreaderDeps, context: ActorContext<SpreaderInput>) {
     this.#deps = deps;
     this.#context = context;
     deps.streams.handle(STANDING_PROTOCOL, (from, request) =>
@@ -72,7 +72,7 @@ export class Spreader implements Behavior<Message> {
     context.send({ type: 'changed' });
   }
 
-  receive(message: Message): void {
+  receive(message: SpreaderInput): void {
     switch (message.type) {
       case 'changed':
         for (const peer of this.#deps.peers.connected())
@@ -138,7 +138,7 @@ export class Spreader implements Behavior<Message> {
     this.#comparing.delete(peer);
   }
 
-  *#report(peer: PopId, reply: Reply<Standing>): Steps {
+  *#report(peer: PopId, reply: ActorReply<Standing>): Steps {
     try {
       reply.ok(yield* this.#compare(peer));
     } catch (error) {

@@ -1,7 +1,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AgreementMembership } from '../../actors/supervision/parts.ts';
+import type { ConsensusMembership } from '../../actors/supervision/parts.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/terms.ts';
 import {
@@ -186,7 +186,7 @@ async function standaloneKey(path: string): Promise<KeyObject> {
 }
 
 /** Returns the credentials and operations that this PoP needs for agreement, or `undefined` without founders. */
-export function agreementMembership(
+export function consensusMembership(
   { self, privateKey, membership, own }: Pick<Identity, 'self' | 'privateKey' | 'membership' | 'own'>,
   options: {
     readonly cluster: ClusterGenesis | undefined;
@@ -194,7 +194,7 @@ export function agreementMembership(
     readonly random: Random;
     readonly decided: (decision: Decision) => void;
   },
-): AgreementMembership | undefined {
+): ConsensusMembership | undefined {
   const { cluster, epochMs, random, decided } = options;
   if (!cluster) return undefined;
   const { genesis, generation, operatorKey, founders } = cluster;

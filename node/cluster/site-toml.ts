@@ -138,21 +138,23 @@ const NO_PRESET: { preset?: Preset; defaults: Table } = { defaults: {} };
  */
 export function readSite(written: Table, position = 0, directory = '.'): WrittenSite {
   const whole = readAsLive(written, position, directory);
-  const isPresetTried = written.trial === true;
-  if (isPresetTried && !whole.preset)
+  const isPresetShadowed = written.trial === true;
+  if (isPresetShadowed && !whole.preset)
     throw invalid(
       `site ${whole.id}`,
       'trial = true: on a site, it applies to the preset; add a `preset`, or move it into a rule',
     );
   const { preset: _, ...withoutPreset } = written;
-  const { rules: all = [], ...site } = isPresetTried ? readAsLive(withoutPreset, position, directory) : whole;
+  const { rules: all = [], ...site } = isPresetShadowed
+    ? readAsLive(withoutPreset, position, directory)
+    : whole;
   const marked = (all as (Rule & { trial?: boolean })[]).map(({ trial, ...own }, at) => ({ trial, own, at }));
   const rules = marked.filter(({ trial }) => !trial).map(({ own }) => own);
   const tried = marked.filter(({ trial }) => trial);
   const live = { ...site, ...(rules.length > 0 && { rules }) };
-  if (tried.length === 0 && !isPresetTried) return live;
+  if (tried.length === 0 && !isPresetShadowed) return live;
   checkRoutes(live, `site ${site.id}`);
-  const ofPreset = isPresetTried && whole.preset && { preset: whole.preset, normalise: whole.normalise };
+  const ofPreset = isPresetShadowed && whole.preset && { preset: whole.preset, normalise: whole.normalise };
   return {
     ...live,
     trial: { rules: tried.map(({ own }) => own), positions: tried.map(({ at }) => at), ...ofPreset },

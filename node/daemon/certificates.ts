@@ -2,7 +2,7 @@ import type { Authority } from '../../actors/certificates/authority.ts';
 import { Holdings } from '../../actors/certificates/holdings.ts';
 import type { CertificateState } from '../../actors/certificates/renewer.ts';
 import type { Certifying } from '../../actors/supervision/parts.ts';
-import type { References } from '../../actors/supervision/references.ts';
+import type { ActorReferences } from '../../actors/supervision/references.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
@@ -53,7 +53,7 @@ interface Needs {
   readonly network: Pick<Network, 'known'> | undefined;
   nameOf(pop: PopId): string | undefined;
   /** Must not be called before the actors have started. */
-  actors(): References;
+  actors(): ActorReferences;
   certificateAuthority(deps: AcmeClientDeps): Authority;
 }
 

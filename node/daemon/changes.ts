@@ -3,18 +3,18 @@ import {
   type CharterStanding,
   COMMIT_CALL,
   HOLD_CALL,
+  PRELOAD_CALL,
   PREVIEW_CALL,
-  RELEASE_CALL,
   STANDING_CALL,
   TRY_CALL,
 } from '../../protocol/admin/operator/change-calls.ts';
-import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { openCharter, openDraft, type SignedCharter } from '../../protocol/cluster/charter/document.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
-import { Trials } from '../admin/canary/canary.ts';
+import { Canary } from '../admin/canary/canary.ts';
 import { unreachableOrigins } from '../admin/canary/new-origins.ts';
 import { OPERATOR_DOCUMENTS } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -30,16 +30,16 @@ const FORMER = ['former charter 1', 'former charter 2'] as const;
 
 /** Prepares a PoP for `presage apply`, and in a cluster answers its calls. */
 export function openChanges(
-  desk: OperatorDesk,
+  operatorHandler: OperatorHandler,
   pop: Pop,
   { membership }: Identity,
   world: World,
   onClose: OnClose,
-): Trials {
+): Canary {
   const { clock, log } = world;
   const { edge, operator, served } = pop;
   const { charters } = operator;
-  const trials = new Trials({
+  const canary = new Canary({
     clock,
     log,
     responses: edge.responses,
@@ -49,26 +49,26 @@ export function openChanges(
     waitingFor: (ms) => edge.waitingSince(clock.monotonic() - ms),
     unreachable: unreachableOrigins,
   });
-  charters.watch(() => trials.replaced());
-  onClose('trials', () => trials.close());
-  if (!membership) return trials;
+  charters.watch(() => canary.replaced());
+  onClose('trials', () => canary.close());
+  if (!membership) return canary;
 
   const { operatorKey, genesis } = membership;
   const formerCharters = keepFormerCharters(pop, world);
-  desk.handle(STANDING_CALL, () => standingOf(pop));
-  desk.handle(CHARTERS_CALL, async () => {
+  operatorHandler.handle(STANDING_CALL, () => standingOf(pop));
+  operatorHandler.handle(CHARTERS_CALL, async () => {
     const active = charters.signed();
     return active ? [active.encoded, ...(await formerCharters())] : [];
   });
-  desk.handle(PREVIEW_CALL, (draft) => trials.preview(openDraft(draft).sites));
-  desk.handle(HOLD_CALL, (run) => trials.hold(run));
-  desk.handle(RELEASE_CALL, (run) => trials.release(run));
-  desk.handle(TRY_CALL, ({ run, base, draft, durationMs }) => {
+  operatorHandler.handle(PREVIEW_CALL, (draft) => canary.preview(openDraft(draft).sites));
+  operatorHandler.handle(HOLD_CALL, (run) => canary.hold(run));
+  operatorHandler.handle(PRELOAD_CALL, (run) => canary.release(run));
+  operatorHandler.handle(TRY_CALL, ({ run, base, draft, durationMs }) => {
     if (charters.terms().hash !== base)
       throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
-    return trials.try(run, openDraft(draft).sites, durationMs);
+    return canary.try(run, openDraft(draft).sites, durationMs);
   });
-  desk.handle(COMMIT_CALL, async ({ run, charter }) => {
+  operatorHandler.handle(COMMIT_CALL, async ({ run, charter }) => {
     const signed = openCharter(charter, operatorKey, genesis);
     const { version, hash } = signed.terms;
     const { version: own, seen } = standingOf(pop);
@@ -78,7 +78,7 @@ export function openChanges(
         `a charter key cannot raise the version from ${own} to ${version}`,
       );
     if (run !== null && charters.terms().hash !== hash) {
-      trials.checkHold(run);
+      canary.checkHold(run);
       if (version <= own) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
     }
     if (version > own) charters.consider(signed);
@@ -88,7 +88,7 @@ export function openChanges(
     await served.purged;
     return standingOf(pop);
   });
-  return trials;
+  return canary;
 }
 
 function standingOf({ operator: { charters }, drains, network }: Pop): CharterStanding {

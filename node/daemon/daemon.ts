@@ -4,7 +4,7 @@ import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
-import { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
 import { codeOf, type PresageError } from '../../protocol/core/errors.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
@@ -17,7 +17,7 @@ import { lacksOf } from '../../protocol/core/problems.ts';
 import { Clocks } from '../admin/monitor/clocks.ts';
 import { Measurements } from '../admin/monitor/measurements.ts';
 import { Monitor } from '../admin/monitor/monitor.ts';
-import type { Parts as MonitorParts } from '../admin/monitor/parts.ts';
+import type { MonitorParts } from '../admin/monitor/parts.ts';
 import { SiteFailures } from '../admin/monitor/site-failures.ts';
 import type { EventHub } from '../admin/rpc/events.ts';
 import { ASK_MS, bindMethods, type RpcMethod } from '../admin/rpc/methods/method.ts';
@@ -137,11 +137,11 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
   const origins = openOrigins(config, world, telemetry.tracer, onClose);
-  const desk = new OperatorDesk();
+  const operatorHandler = new OperatorHandler();
   const platform = await openPlatform(
     explained,
     identity,
-    { database, trainer, desk },
+    { database, trainer, operatorHandler },
     origins.client,
     world,
   );
@@ -150,16 +150,16 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     onClose,
     failed,
   });
-  answerOperator(desk, pop, identity);
+  answerOperator(operatorHandler, pop, identity);
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
-  followRenewals({ ...pop, config, identity, desk }, world, onClose);
-  const trials = openChanges(desk, pop, identity, world, onClose);
+  followRenewals({ ...pop, config, identity, operatorHandler }, world, onClose);
+  const canary = openChanges(operatorHandler, pop, identity, world, onClose);
   const siteFile = await followSites(
     explained,
     identity,
-    { charters: pop.operator.charters, trials },
+    { charters: pop.operator.charters, canary },
     world,
     onClose,
   );
@@ -180,8 +180,8 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     config,
     explained,
     identity,
-    desk,
-    trials,
+    operatorHandler,
+    canary,
     siteFile,
     reload: () => void process.emit('SIGHUP', 'SIGHUP'),
     trainer,
@@ -257,7 +257,11 @@ function openMethods(
 async function openPlatform(
   explained: Explained,
   identity: Identity,
-  { database, trainer, desk }: { database: Database; trainer: NetworkTrainer; desk: OperatorDesk },
+  {
+    database,
+    trainer,
+    operatorHandler,
+  }: { database: Database; trainer: NetworkTrainer; operatorHandler: OperatorHandler },
   origin: OriginClient,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor }> {
@@ -270,7 +274,7 @@ async function openPlatform(
     openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
     openDisk: (name) => openDirectory(join(config.dataDir, name)),
     connect: (known, operator) =>
-      connect(explained, identity, known, operator, desk, { log, metrics, clock, random }),
+      connect(explained, identity, known, operator, operatorHandler, { log, metrics, clock, random }),
     startPlanner,
     certificateAuthority: (deps) => acmeAuthority(config, deps),
     neuralNetwork: () => trainer.parameters,
@@ -299,7 +303,7 @@ async function connect(
   identity: Identity,
   known: KnownPeers,
   operator: ClusterDocuments,
-  desk: OperatorDesk,
+  operatorHandler: OperatorHandler,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<Platform['connect']> {
   const { config } = explained;
@@ -335,7 +339,7 @@ async function connect(
       inEffect: operator.members.list,
       clones: known.clones,
       transfer: transfers,
-      desk,
+      operatorHandler,
     },
     {
       ...deps,

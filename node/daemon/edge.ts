@@ -74,7 +74,7 @@ export function createEdge(
     yieldTurn,
     ...(memory && { memory }),
     site: (host) => sites.ofHost(host),
-    lender: pop.fronts.own,
+    leaseIssuer: pop.fronts.own,
     written: (changes) => pop.writes.written(changes),
     hostOf: resourceHosts(() => operator.charters.current(), names),
     clientKey: new Uint8Array(Uint32Array.from({ length: 8 }, () => random.uint32()).buffer),
@@ -96,7 +96,8 @@ export function createEdge(
         reconciled: () => store.notices.reconciled,
         location: pop.location,
         passesThrough: (replica) => {
-          if (sliceOf(replica.key) || store.worth.admitsSecondCopy(replica.key16, demand.now())) return false;
+          if (sliceOf(replica.key) || store.utility.admitsSecondCopy(replica.key16, demand.now()))
+            return false;
           const stored = edge.parse(replica);
           return !stored.file && stored.fresh(demand.now() + FRESH_MS);
         },
@@ -124,9 +125,9 @@ export function createEdge(
     },
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
-    isExpectedWithin: (key16, periodMs) => store.worth.isExpectedWithin(key16, periodMs, demand.now()),
-    isUnusedCopy: (key16) => store.worth.isUnusedCopy(key16),
-    prefetch: (parts) => void pop.actors().copier.tell({ type: 'parts', parts }),
+    isExpectedWithin: (key16, periodMs) => store.utility.isExpectedWithin(key16, periodMs, demand.now()),
+    isUnusedCopy: (key16) => store.utility.isUnusedCopy(key16),
+    prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),
     regionOf: (address) => {
       const { by, region } = geography.locateText(address);

@@ -3,7 +3,7 @@ import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Holdings } from '../../actors/certificates/holdings.ts';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../actors/placement/replicator.ts';
 import type { AccuracyRow } from '../../forecasting/demand/accuracy.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import type { SiteFailures } from '../admin/monitor/site-failures.ts';
@@ -44,7 +44,7 @@ export function sampleGauges(metrics: MetricsRegistry, parts: Parts, origins: Or
     [...actors.system.backlogs()].map(([actor, value]) => ({ labels: { actor }, value })),
   );
   metrics.sample('copies_in_flight', async () => {
-    const status = await actors.copier.ask<CopierStatus>(
+    const status = await actors.replicator.ask<ReplicatorStatus>(
       (reply) => ({ type: 'status', key16: undefined, reply }),
       ASK_MS,
     );
@@ -88,7 +88,7 @@ function sampleRetired(metrics: MetricsRegistry, { store }: Parts): void {
   metrics.gauge('model_trust', 1);
   metrics.sample(
     'speculative_used_total',
-    () => store.worth.copies.find(({ kind }) => kind === 'burst')?.uses ?? 0,
+    () => store.utility.copies.find(({ kind }) => kind === 'burst')?.uses ?? 0,
   );
   metrics.sample('forecast_worker_deaths_total', () =>
     metrics.value('actor_failures_total', { actor: 'forecaster', code: 'WORKER_FAILED' }),

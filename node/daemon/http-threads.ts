@@ -6,7 +6,7 @@ import { defaultHttpThreads } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
-import { shelfPaths } from '../storage/storage.ts';
+import { storePaths } from '../storage/storage.ts';
 import type { Pop } from './pop.ts';
 
 /** Share of `memory.total` for the unsent responses of all threads, and at most the same for their copies. */
@@ -33,9 +33,9 @@ export async function startHttpThreads({ config, edge, store, memory, log, metri
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
   const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
-  const shelf = { paths: shelfPaths(config), locate: (replica: Replica) => store.replicas.locate(replica) };
+  const disk = { paths: storePaths(config), locate: (replica: Replica) => store.replicas.locate(replica) };
   const started = await HttpThreads.start(
-    { threads, keepsHeads, copyBytes, unsentBytes, shelf },
+    { threads, keepsHeads, copyBytes, unsentBytes, disk },
     edge.core,
     invalidationsOf(store),
   );

@@ -22,10 +22,10 @@ const BIND = { attempts: 20, pauseMs: 50 };
 
 /** The listeners that keep their sockets. */
 export type Owner = 'http' | 'dns';
-export type Wanted = SocketAddress & { readonly ipv6Only?: boolean };
+export type WantedSocket = SocketAddress & { readonly ipv6Only?: boolean };
 
 interface Held extends KeptSocket {
-  readonly address: Wanted;
+  readonly address: WantedSocket;
   /** Undefined for the socket of a socket unit, which only systemd can close. */
   readonly owner: Owner | undefined;
 }
@@ -86,7 +86,7 @@ export class KeptSockets {
    * Returns the socket for each address, or `undefined` where the listener must bind its own. Throws the system error
    * if one cannot be bound. Call `retain` once the listeners use them.
    */
-  async take(owner: Owner, given: readonly Wanted[]): Promise<(KeptSocket | undefined)[]> {
+  async take(owner: Owner, given: readonly WantedSocket[]): Promise<(KeptSocket | undefined)[]> {
     if (!this.#calls) return [];
     const wanted = await Promise.all(given.map(resolved));
     const free = new Set([...this.#held].filter((held) => (held.owner ?? owner) === owner));
@@ -125,7 +125,7 @@ export class KeptSockets {
         });
   }
 
-  async #bind(owner: Owner, address: Wanted, attempts: number): Promise<Held | undefined> {
+  async #bind(owner: Owner, address: WantedSocket, attempts: number): Promise<Held | undefined> {
     const [calls, store] = [this.#calls, this.#store];
     if (!calls || store === undefined || ('port' in address && address.port === 0)) return undefined;
     try {
@@ -153,7 +153,7 @@ export class KeptSockets {
   }
 }
 
-const resolved = async (address: Wanted): Promise<Wanted> => {
+const resolved = async (address: WantedSocket): Promise<WantedSocket> => {
   if ('path' in address) return address;
   const { address: host } = await lookup(address.host);
   return {
@@ -169,7 +169,7 @@ const sharePlace = (a: SocketAddress, b: SocketAddress) =>
 const isSame = (a: SocketAddress, b: SocketAddress) => sharePlace(a, b) && hostOf(a) === hostOf(b);
 
 /** Lets Node bind a socket, and returns a descriptor on which nothing accepts or reads yet. */
-async function bind(address: Wanted, calls: SocketCalls): Promise<number> {
+async function bind(address: WantedSocket, calls: SocketCalls): Promise<number> {
   if ('path' in address) {
     for (const path of [address.path, address.path + DRAFT]) await clearSocket(path, 'CONFIG_INVALID');
   }

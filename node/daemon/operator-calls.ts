@@ -6,7 +6,7 @@ import {
   SURVEYED_POPS,
   type Survey,
 } from '../../protocol/admin/operator/calls.ts';
-import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
 import { CHARTER_FEATURES } from '../../protocol/cluster/charter/features.ts';
 import type { Membership } from '../cluster/files.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -15,12 +15,12 @@ import { VERSION } from '../platform/version.ts';
 import type { Pop } from './pop.ts';
 
 /** Answers the calls with which the operator manages the members of a cluster. */
-export function answerOperator(desk: OperatorDesk, pop: Pop, { membership }: Identity): void {
+export function answerOperator(operatorHandler: OperatorHandler, pop: Pop, { membership }: Identity): void {
   const { network } = pop;
   if (!network || !membership) return;
-  desk.handle(SURVEY_CALL, () => survey(pop, network, membership));
-  desk.handle(REVOKE_CALL, (list) => network.revoke(list));
-  desk.handle(MEMBERS_CALL, async (list) => {
+  operatorHandler.handle(SURVEY_CALL, () => survey(pop, network, membership));
+  operatorHandler.handle(REVOKE_CALL, (list) => network.revoke(list));
+  operatorHandler.handle(MEMBERS_CALL, async (list) => {
     const { operator, nameOf } = pop;
     await operator.members.consider(list);
     const lacking = operator.withholdingMembers().flatMap((peer) => nameOf(peer) ?? []);

@@ -6,7 +6,13 @@ import { ActorSystem } from '../../actors/kernel/system.ts';
 import type { PopAddresses } from '../../actors/routing/router.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
-import type { Copying, Planning, PopNetwork, PopParts, PopStorage } from '../../actors/supervision/parts.ts';
+import type {
+  Planning,
+  PopNetwork,
+  PopParts,
+  PopStorage,
+  ReplicationPort,
+} from '../../actors/supervision/parts.ts';
 import { sitePolicyOf } from '../../actors/supervision/replication.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
@@ -31,7 +37,7 @@ import { Names } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
 import { ClusterDocuments } from '../cluster/documents.ts';
-import { agreementMembership, type Identity } from '../cluster/identity.ts';
+import { consensusMembership, type Identity } from '../cluster/identity.ts';
 import { standaloneNetwork } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
 import { plainEndpoint, tcpListeners } from '../config/listeners.ts';
@@ -41,7 +47,7 @@ import { ClusterFronts } from '../http/front/cluster-fronts.ts';
 import { Front } from '../http/front/front.ts';
 import { frontSettings } from '../http/front/settings.ts';
 import type { OriginClient } from '../http/origins/origin.ts';
-import type { ReleaseCommands } from '../http/preload/commands.ts';
+import type { PreloadCommands } from '../http/preload/commands.ts';
 import type { Drafts } from '../http/preload/drafts.ts';
 import type { AcmeClientDeps } from '../http/tls/acme/client.ts';
 import { Census } from '../p2p/network/census.ts';
@@ -67,7 +73,7 @@ import { type AutomaticCertificates, openCertificates } from './certificates.ts'
 import { createEdge } from './edge.ts';
 import { WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
-import { wireReleases } from './preloads.ts';
+import { wirePreloads } from './preloads.ts';
 import { createPuller, servePeers } from './replication.ts';
 import { ServedSites } from './served-sites.ts';
 import { Traffic } from './traffic.ts';
@@ -112,7 +118,7 @@ export interface Pop extends PopBase {
   readonly served: ServedSites;
   readonly fronts: ClusterFronts;
   readonly puller: Puller;
-  readonly releases: ReleaseCommands;
+  readonly releases: PreloadCommands;
   readonly drafts: Drafts;
   readonly certificates: AutomaticCertificates;
   table(): RoutingTable;
@@ -189,7 +195,7 @@ export async function startPop(
     () => stateOf(connections, identity.self),
   );
   const observations = new ObservationBuffer(metrics);
-  const traffic = new Traffic(store.worth, world.events);
+  const traffic = new Traffic(store.utility, world.events);
   const waits = new WaitLedger();
   const base = {
     operator,
@@ -234,7 +240,7 @@ export async function startPop(
   const { certificateAuthority } = platform;
   const wired = { ...base, edge, puller, zones, certificateAuthority, actors: () => actors };
   const { certificates, certifying } = await openCertificates(wired, config, identity, world);
-  const releasing = wireReleases(wired, config, identity, world);
+  const releasing = wirePreloads(wired, config, identity, world);
   const watching = await openWatching({ ...wired, database, origin }, config, world);
 
   const self = addressesOf(config, identity);
@@ -247,7 +253,7 @@ export async function startPop(
     resources: { sites, names },
     location,
     planning: planningOf(config, identity, operator, platform, world),
-    copying: copyingOf(config, edge, puller),
+    replication: copyingOf(config, edge, puller),
     watching,
     releasing,
     certifying,
@@ -294,14 +300,15 @@ export async function startPop(
     if (!store.notices.reconciled && connections.census.isLast) actors.notices.tell({ type: 'alone' });
     // Copies keep a PoP busy too. Without clients, they would only slow themselves down.
     const share = traffic.rate(clock.monotonic()) > 0 ? capacity.clientShare : 0;
-    actors.copier.tell({ type: 'client-load', share });
+    actors.replicator.tell({ type: 'client-load', share });
   };
   onClose('sampling', sampling(clock, sample));
   return pop;
 }
 
 /** Whether a PoP has neither content nor counts from an earlier run. */
-const isNew = ({ replicas, worth }: Store): boolean => !worth.isRestored && replicas.usage().replicas === 0;
+const isNew = ({ replicas, utility }: Store): boolean =>
+  !utility.isRestored && replicas.usage().replicas === 0;
 
 /** Returns the state in this PoP's reports. The DNS of earlier releases avoids a sick PoP, but ignores `drain` here. */
 const stateOf = ({ census, drains }: Connections, self: PopId) =>
@@ -385,13 +392,13 @@ const networkOf = (
   follows: (pop) => incompatibilityOf({ network, operator }, pop) === undefined,
 });
 
-const storageOf = ({ database, notices, purges, texts, replicas, worth }: Store): PopStorage => ({
+const storageOf = ({ database, notices, purges, texts, replicas, utility }: Store): PopStorage => ({
   database,
   notices,
   purges,
   texts,
   replicas,
-  worth,
+  utility,
   history: database.table(HISTORY),
   learned: database.table(LEARNED),
   accuracy: database.table(ACCURACY),
@@ -413,7 +420,7 @@ function planningOf(
     neuralNetwork: () => platform.neuralNetwork(),
     membership() {
       const cluster = members.cluster();
-      return agreementMembership(
+      return consensusMembership(
         { ...identity, own: operator.certificate.current },
         {
           cluster,
@@ -426,14 +433,14 @@ function planningOf(
   };
 }
 
-const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): Copying => ({
+const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): ReplicationPort => ({
   bytesPerSecond: config.mirror.bandwidth,
   makesOwnRequests: config.http.ownRequests === 'on',
-  copy: (site, name, options) => edge.copying.copy(site, name, options),
+  copy: (site, name, options) => edge.replication.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   isShareable: (replica) => edge.parse(replica).isReusable,
   clientHeadersOf: (replica) => edge.parse(replica).clientHeaders,
-  repeatableMs: (site, replica) => edge.copying.repeatableMs(site, replica),
+  repeatableMs: (site, replica) => edge.replication.repeatableMs(site, replica),
 });
 
 /** Applies new charters, members and revocations, and proposes the documents that the operator has signed. */

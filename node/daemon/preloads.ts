@@ -1,6 +1,6 @@
-import { ReleaseTables } from '../../actors/preload/tables.ts';
+import { PreloadTables } from '../../actors/preload/tables.ts';
 import type { Releasing } from '../../actors/supervision/parts.ts';
-import type { References } from '../../actors/supervision/references.ts';
+import type { ActorReferences } from '../../actors/supervision/references.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
@@ -9,11 +9,11 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import type { Pace } from '../http/fills/fill.ts';
-import { ReleaseCommands } from '../http/preload/commands.ts';
-import { releaseDownloads } from '../http/preload/downloads.ts';
+import { PreloadCommands } from '../http/preload/commands.ts';
+import { preloadDownloads } from '../http/preload/downloads.ts';
 import { Drafts } from '../http/preload/drafts.ts';
 import { FINDINGS } from '../http/preload/findings-table.ts';
-import type { ReleaseParts } from '../http/preload/parts.ts';
+import type { PreloadParts } from '../http/preload/parts.ts';
 import type { Store } from '../storage/storage.ts';
 
 /** Least bandwidth that is taken at once, bytes. It saves the copier a message for each packet. */
@@ -21,32 +21,32 @@ const TAKEN_MIN_BYTES = 256 * 1024;
 /** Pause after the copier has not replied, real ms. */
 const RETRY_MS = 1_000;
 
-interface Needs extends Pick<ReleaseParts, 'sites' | 'streams' | 'peers' | 'puller'> {
+interface Needs extends Pick<PreloadParts, 'sites' | 'streams' | 'peers' | 'puller'> {
   readonly audience: OwnAudience;
   readonly store: Store;
   readonly edge: Edge;
   /** Must not be called before the actors have started. */
-  actors(): References;
+  actors(): ActorReferences;
 }
 
-export interface ReleaseWiring extends Releasing {
+export interface PreloadWiring extends Releasing {
   /** Returns what the RPC methods use. Call this once the actors have started. */
-  commands(): { readonly releases: ReleaseCommands; readonly drafts: Drafts };
+  commands(): { readonly releases: PreloadCommands; readonly drafts: Drafts };
   /** Ends the waits for bandwidth. */
   close(): void;
 }
 
 /** Connects releases to the edge and the disk of this PoP. */
-export function wireReleases(
+export function wirePreloads(
   pop: Needs,
   config: Pick<Config, 'storage' | 'http'>,
   { self, name, region }: Identity,
   world: World,
-): ReleaseWiring {
+): PreloadWiring {
   const { store, edge } = pop;
   const closed = new AbortController();
-  const tables = new ReleaseTables(store.database, FINDINGS);
-  const parts: ReleaseParts = {
+  const tables = new PreloadTables(store.database, FINDINGS);
+  const parts: PreloadParts = {
     ...pop,
     ...world,
     self: { pop: self, name, region },
@@ -63,8 +63,8 @@ export function wireReleases(
   });
   return {
     tables,
-    downloads: releaseDownloads(parts),
-    commands: () => ({ releases: new ReleaseCommands(parts, pop.actors().releases, tables), drafts }),
+    downloads: preloadDownloads(parts),
+    commands: () => ({ releases: new PreloadCommands(parts, pop.actors().releases, tables), drafts }),
     close: () => closed.abort(),
   };
 }
@@ -77,7 +77,7 @@ function pacing({ actors }: Needs, { clock }: World, closed: AbortSignal): Pace 
     while (credit < needed && !closed.aborted) {
       const bytes = Math.max(TAKEN_MIN_BYTES, needed - credit);
       const waitMs = await actors()
-        .copier.ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
+        .replicator.ask<number>((reply) => ({ type: 'take', bytes, reply }), ASK_MS)
         .catch(() => RETRY_MS);
       if (waitMs === 0) credit += bytes;
       else await sleep(clock, waitMs);

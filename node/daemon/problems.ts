@@ -2,7 +2,7 @@ import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { whyLittleIsStored } from '../../protocol/admin/advice/advice.ts';
 import { REASONS } from '../../protocol/admin/advice/reasons.ts';
 import { quorumOf } from '../../protocol/consensus/agreement/quorum.ts';
-import type { AgreementStatus } from '../../protocol/consensus/decision/participant.ts';
+import type { ConsensusStatus } from '../../protocol/consensus/decision/participant.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import { PROBLEM_CODES, type Problem, problem } from '../../protocol/core/problems.ts';
@@ -80,7 +80,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...checkProblems(pop.sites.all, pop.edge.checks.ledger.report(pop.clock.monotonic())),
     ...presetProblems(pop.operator.charters.current().sites),
     ...auditProblems(auditsOf(pop.store)),
-    ...(forecaster ? agreementProblems(pop, forecaster) : []),
+    ...(forecaster ? consensusProblems(pop, forecaster) : []),
     ...tokenProblems(pop.tokens.current, pop.clock.now(), pop.nameOf),
     ...pop.reloadProblems(),
     ...pop.origins.problems(pop.sites.all, pop.identity.name),
@@ -269,7 +269,7 @@ function* siteProblems({ clock, fronts: { own }, sites, waits }: Examined): Iter
 }
 
 /** Returns the end of a sentence that names the missing members, if too few are connected. */
-function whyNoQuorum({ network, identity }: Examined, { members }: AgreementStatus): string {
+function whyNoQuorum({ network, identity }: Examined, { members }: ConsensusStatus): string {
   const absent = members.filter(({ pop }) => pop !== identity.self && !network?.isLinked(pop));
   const { quorum } = quorumOf(members.length);
   if (members.length - absent.length >= quorum || absent.length > NAMED_MEMBERS) return '';
@@ -278,7 +278,7 @@ function whyNoQuorum({ network, identity }: Examined, { members }: AgreementStat
 }
 
 /** Yields the reasons why this PoP does not plan from the cluster's decisions. */
-function* agreementProblems(
+function* consensusProblems(
   pop: Examined,
   { agreement: state, planned }: ForecasterStatus,
 ): Iterable<Problem> {

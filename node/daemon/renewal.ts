@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import type { OperatorDesk } from '../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
 import { RENEW_CALL } from '../../protocol/admin/operator/renewal.ts';
 import { coded } from '../../protocol/core/errors.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
@@ -11,12 +11,12 @@ import type { OnClose, Pop } from './pop.ts';
 interface Parts extends Pick<Pop, 'operator'> {
   readonly config: Config;
   readonly identity: Identity;
-  readonly desk: OperatorDesk;
+  readonly operatorHandler: OperatorHandler;
 }
 
 /** Takes renewed certificates from the operator's calls, and from `cluster.certificate` on SIGHUP. */
 export function followRenewals(
-  { config, identity: { membership }, operator, desk }: Parts,
+  { config, identity: { membership }, operator, operatorHandler }: Parts,
   { clock, log }: World,
   onClose: OnClose,
 ): void {
@@ -33,7 +33,7 @@ export function followRenewals(
       join(config.dataDir, RENEWED_FILE),
       encodeCertificateFile(membership.cluster, own.current.signed),
     );
-  desk.handle(RENEW_CALL, (signed) => {
+  operatorHandler.handle(RENEW_CALL, (signed) => {
     own.install(signed, clock.now());
     saved = saved.then(save, save);
     return saved;

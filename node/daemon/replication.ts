@@ -58,7 +58,7 @@ export function createPuller(
     fetchTimes,
     site: (id) => sites.ofId(id),
     maxObjectBytes: config.storage.maxObject,
-    patienceMs: config.p2p.patience,
+    maxWaitMs: config.p2p.patience,
   });
   index.onDamage = (key16) => {
     const holders = index.holders(key16, peers.connected());
@@ -107,12 +107,12 @@ export function servePeers(
     forwardable: (key16) => puller.forwardable(key16),
     isFetcher: (file) => fetchers.isOwn(file),
     fetchSlice: (site, slice, { from, signal }, isCopy, headers) =>
-      edge.copying.sliceOnBehalf(site, slice, { network: from, signal }, isCopy, headers),
+      edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isCopy, headers),
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
-    isDoubted(replica) {
-      const { isUnconfirmed, fitsRules, followsTwin } = edge.parse(replica);
-      return isUnconfirmed || !fitsRules || followsTwin;
+    isLocalOnly(replica) {
+      const { isUnconfirmed, fitsRules, followsSidecar } = edge.parse(replica);
+      return isUnconfirmed || !fitsRules || followsSidecar;
     },
     isUncacheable: (key16) => !BY_CHANCE.has(edge.fills.cacheability.whyUncacheable(key16) ?? 'partial'),
   });

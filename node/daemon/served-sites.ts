@@ -60,7 +60,7 @@ export class ServedSites {
     store.trust.update(operator.revocations.revoked);
     const reruled = withNewRules(previous, next);
     for (const { id } of reruled) edge.rulesChanged(id);
-    if (reruled.length > 0) fronts.own?.leases.recallAll();
+    if (reruled.length > 0) fronts.own?.leases.purgeAllDownstream();
   }
 
   #queue(work: () => Promise<void>): void {

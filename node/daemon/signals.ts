@@ -1,4 +1,4 @@
-import type { Signal } from '../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../forecasting/signals/signals.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
 import { SignalRelay } from '../ingest/signals/relay.ts';
@@ -16,7 +16,8 @@ export function openSignals(
     regions: () => operator.charters.current().regions,
     horizonMs: () => operator.charters.current().horizonMs,
   };
-  const deliver = (list: readonly Signal[]) => actors.forecaster.notify({ type: 'signals', signals: list });
+  const deliver = (list: readonly DemandSignal[]) =>
+    actors.forecaster.notify({ type: 'signals', signals: list });
   const relay = new SignalRelay({
     ...world,
     ...terms,

@@ -1,5 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import type { Trials } from '../admin/canary/canary.ts';
+import type { Canary } from '../admin/canary/canary.ts';
 import { SiteFile } from '../admin/canary/site-file.ts';
 import type { ActiveCharter } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -10,7 +10,7 @@ import type { OnClose } from './pop.ts';
 export async function followSites(
   explained: Explained,
   { membership, privateKey }: Identity,
-  parts: { readonly charters: ActiveCharter; readonly trials: Trials },
+  parts: { readonly charters: ActiveCharter; readonly canary: Canary },
   { log, metrics }: Pick<World, 'log' | 'metrics'>,
   onClose: OnClose,
 ): Promise<SiteFile | undefined> {

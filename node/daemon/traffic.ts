@@ -1,5 +1,5 @@
 import type { Events } from '../../protocol/core/ports/events.ts';
-import type { ReplicaWorth } from '../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { ServedRequest } from '../http/cache/observation.ts';
 import { isFromStore } from '../http/cache/source.ts';
 
@@ -9,7 +9,7 @@ const RATE_SECONDS = 60;
 /** Requests for resources since the start: where their misses went, and what copies have saved. */
 export class Traffic {
   readonly #perSecond = new Float64Array(RATE_SECONDS);
-  readonly #worth: Pick<ReplicaWorth, 'missMs'>;
+  readonly #utility: Pick<ReplicaUtility, 'missMs'>;
   readonly #events: Events;
   #second = 0;
   peerFills = 0;
@@ -20,9 +20,9 @@ export class Traffic {
   /** Estimate of the bytes that a cache without copies and peers would have fetched from origins. */
   plainOriginBytes = 0;
 
-  constructor(worth: Pick<ReplicaWorth, 'missMs'>, events: Events) {
+  constructor(utility: Pick<ReplicaUtility, 'missMs'>, events: Events) {
     this.#events = events;
-    this.#worth = worth;
+    this.#utility = utility;
   }
 
   /** @param nowMs monotonic */
@@ -36,7 +36,7 @@ export class Traffic {
     if (mirrored || !isHit) this.plainOriginBytes += count * bytes;
     if (mirrored && hit === 'hit') {
       this.mirroredHits += 1;
-      const missMs = this.#worth.missMs(key16, site.id);
+      const missMs = this.#utility.missMs(key16, site.id);
       this.savedMs += Math.max(0, missMs - waitMs);
       this.#events.emit('mirror-used', { key16, waitMs, missMs });
     }

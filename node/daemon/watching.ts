@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import { IndexVersions } from '../../actors/indexes/versions.ts';
-import type { Watching } from '../../actors/indexes/watcher.ts';
+import type { WatcherPort } from '../../actors/indexes/watcher.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
@@ -31,7 +31,7 @@ export async function openWatching(
   { database, origin, edge, store, actors }: Parts,
   { http }: Pick<Config, 'http'>,
   world: World,
-): Promise<Watching | undefined> {
+): Promise<WatcherPort | undefined> {
   if (http.ownRequests !== 'on') return undefined;
   const { clock, metrics } = world;
   const { via } = edge.core.context;

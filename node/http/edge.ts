@@ -28,14 +28,14 @@ import type { HttpRequest, HttpResponse } from './messages/messages.ts';
 import { ListedFiles } from './prefetch/listed-files.ts';
 import { Prefetcher } from './prefetch/prefetcher.ts';
 import { Refresher } from './prefetch/refresher.ts';
-import { Copying } from './prefetch/replica-fills.ts';
+import { ReplicaFills } from './prefetch/replica-fills.ts';
 import { UsualScheme } from './prefetch/usual-scheme.ts';
 import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
-import { type Listening, Reports } from './reports.ts';
+import { Reports, type RequestObservers } from './reports.ts';
 import { handle, type OnAdmitted, type Parts, receive } from './request-path.ts';
 import type { EdgeTls } from './tls/certificates.ts';
-import type { Witness } from './witness.ts';
+import type { SiteObserver } from './witness.ts';
 
 /** Maximum number of aborted responses that are named in the log. */
 const CUT_LOGGED_MAX = 20;
@@ -72,14 +72,14 @@ export class Edge {
   /** Counts all responses, also those of HTTP threads. */
   readonly responses: ResponseCounts;
   readonly sample: RequestSample;
-  readonly witness: Witness;
+  readonly witness: SiteObserver;
   readonly fills: Fills;
   readonly checks: Checks;
-  readonly copying: Copying;
+  readonly replication: ReplicaFills;
   readonly refresher: Refresher;
   readonly listedFiles: ListedFiles;
   readonly #parts: Parts;
-  readonly #ahead: Listening;
+  readonly #ahead: RequestObservers;
 
   constructor(settings: EdgeSettings, deps: EdgeDependencies) {
     const context = new EdgeContext({ ...EDGE_DEFAULTS, ...settings }, deps);
@@ -95,7 +95,7 @@ export class Edge {
     this.fills = fills;
     this.refresher = refresher;
     this.#ahead = { prefetcher, refresher, scheme: new UsualScheme(), pulls: fills.manifests.budget };
-    this.copying = new Copying(context, { ...this.#ahead, lookup, fills });
+    this.replication = new ReplicaFills(context, { ...this.#ahead, lookup, fills });
     this.listedFiles = new ListedFiles(context, { lookup, fills, scheme: this.#ahead.scheme });
     const encodings = new Encodings(deps);
     const encoded: FindEncoded = ({ content }, coding) => encodings.get(content, coding);
@@ -116,7 +116,7 @@ export class Edge {
         whyNotReady: () => this.whyNotReady(),
         challengeResponse: (host, token) => this.challengeResponse(host, token),
         purger: () => this.purger,
-        answerFront: (head, socket) => deps.lender?.answerTest(head, socket),
+        answerFront: (head, socket) => deps.leaseIssuer?.answerTest(head, socket),
       },
     );
     const misses = new Misses(context, cache, lookup, fills);
@@ -223,7 +223,7 @@ export class Edge {
     this.refresher.close();
     this.#ahead.prefetcher.close();
     await this.listeners.close(graceMs, onCut);
-    await this.checks.trials.close();
+    await this.checks.shadowMode.close();
     await this.fills.written();
   }
 

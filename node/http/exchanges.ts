@@ -8,15 +8,15 @@ import type { Admitted, Exchange } from './admission/exchange.ts';
 import { type QuotaDeps, Quotas } from './admission/quotas.ts';
 import { isPrivate } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
-import type { Loan } from './cache/lease-issuer.ts';
-import { type Channel, sendInterim } from './delivery/delivery.ts';
+import type { PendingLease } from './cache/lease-issuer.ts';
+import { type ClientChannel, sendInterim } from './delivery/delivery.ts';
 import { abortStalled } from './delivery/stalled-responses.ts';
 import { hasBody } from './messages/messages.ts';
 
 /** An exchange, with the members that only delivery and reports may use. */
-export interface OpenExchange extends Exchange, Channel {
+export interface OpenExchange extends Exchange, ClientChannel {
   /** Set if a cache in front has sent the request. */
-  readonly loan: Loan | undefined;
+  readonly pendingLease: PendingLease | undefined;
   /** Arrival of the request, in demand ms and monotonic ms. */
   readonly at: number;
   readonly startedAt: number;
@@ -24,16 +24,18 @@ export interface OpenExchange extends Exchange, Channel {
 
 /** Returns the requested resource, unless a front must not reuse the response for other requests. */
 function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
-  const { signed, ruling, key16 } = resolved;
+  const { signed, effectiveRules, key16 } = resolved;
   if (request.method !== 'GET' || request.hasAuthorization || signed || isPrivate(resolved)) return undefined;
   // A front cannot evaluate request conditions, and needs the true Vary.
-  return mayAct(ruling) || ruling.settings.responseHeaders?.vary !== undefined ? undefined : key16;
+  return mayAct(effectiveRules) || effectiveRules.settings.responseHeaders?.vary !== undefined
+    ? undefined
+    : key16;
 }
 
 /** The part of the context that exchanges need. Each HTTP thread has its own. */
 export interface ExchangeContext extends Pick<EdgeContext, 'options'> {
   readonly limits: Pick<EdgeContext['limits'], 'head'>;
-  readonly deps: QuotaDeps & Pick<EdgeContext['deps'], 'demand' | 'lender'>;
+  readonly deps: QuotaDeps & Pick<EdgeContext['deps'], 'demand' | 'leaseIssuer'>;
 }
 
 /** The requests that were not served from memory, from their turn until their response has ended. */
@@ -58,7 +60,7 @@ export class Exchanges {
   }
 
   /** Whether a pipelined request must wait for the earlier ones, because it would take their share of a quota. */
-  mustWait({ message, response }: Channel): boolean {
+  mustWait({ message, response }: ClientChannel): boolean {
     const { originConnections } = this.#context.options;
     return (
       response.isQueued === true && !this.quotas.hasRoomAhead(this.#clients.of(message), originConnections)
@@ -68,39 +70,41 @@ export class Exchanges {
   /** Runs `serve` within the quotas of the client's network. Calls `refuse` if they or `serve` fail. */
   async run(
     admitted: Admitted,
-    channel: Channel,
+    channel: ClientChannel,
     serve: (exchange: OpenExchange) => Promise<void>,
-    refuse: (refusal: Refusal, loan: Loan | undefined, startedAt: number) => void,
+    refuse: (refusal: Refusal, pendingLease: PendingLease | undefined, startedAt: number) => void,
   ): Promise<void> {
-    const { clock, lender } = this.#context.deps;
+    const { clock, leaseIssuer } = this.#context.deps;
     const { client, request } = admitted;
     const startedAt = clock.monotonic();
-    const loan = request.isFromFront
-      ? lender?.lend(channel.message, channel.response, sharedKey(admitted))
+    const pendingLease = request.isFromFront
+      ? leaseIssuer?.issue(channel.message, channel.response, sharedKey(admitted))
       : undefined;
     const serial = this.#serial++;
     let exchange: OpenExchange | undefined;
     try {
-      exchange = this.#begin(admitted, channel, loan, startedAt);
+      exchange = this.#begin(admitted, channel, pendingLease, startedAt);
       this.#open.set(serial, exchange);
       const { turn, signal } = exchange.permit;
       if (turn) await turn;
       if (!signal.aborted) await serve(exchange);
     } catch (failure) {
       const error = coded(failure);
-      this.quotas.refuse(error.code, () => refuse({ kind: 'refused', client, error }, loan, startedAt));
+      this.quotas.refuse(error.code, () =>
+        refuse({ kind: 'refused', client, error }, pendingLease, startedAt),
+      );
     } finally {
       this.#open.delete(serial);
       if (exchange) this.#end(exchange);
-      loan?.end();
+      pendingLease?.end();
     }
   }
 
   /** Throws `HTTP_LIMITED` or `HTTP_OVERLOADED`. */
   #begin(
     admitted: Admitted,
-    { message, response }: Channel,
-    loan: Loan | undefined,
+    { message, response }: ClientChannel,
+    pendingLease: PendingLease | undefined,
     startedAt: number,
   ): OpenExchange {
     const { kind, client, request, resolved, bypass, action, signIn } = admitted;
@@ -120,7 +124,7 @@ export class Exchanges {
       interim: (status, fields) => sendInterim(response, status, fields),
       message,
       response,
-      loan,
+      pendingLease,
       at: deps.demand.now(),
       startedAt,
     };

@@ -43,7 +43,11 @@ export class MemoryHits {
   hit(requested: Admitted): PreparedResponse | undefined {
     const { deps } = this.#context;
     // A front needs a lease of its own.
-    if (requested.bypass || requested.request.needsConsent || (requested.request.isFromFront && deps.lender))
+    if (
+      requested.bypass ||
+      requested.request.needsForwardAuth ||
+      (requested.request.isFromFront && deps.leaseIssuer)
+    )
       return undefined;
     const now = deps.demand.now();
     const startedAt = deps.clock.monotonic();

@@ -19,10 +19,10 @@ import type { UsualScheme } from './prefetch/usual-scheme.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
 import { withWaitRecorded } from './waits.ts';
-import { Witness } from './witness.ts';
+import { SiteObserver } from './witness.ts';
 
 /** The parts that work ahead of requests, and learn from them. */
-export interface Listening {
+export interface RequestObservers {
   readonly prefetcher: Prefetcher;
   readonly refresher: Refresher;
   readonly scheme: UsualScheme;
@@ -34,22 +34,22 @@ export class Reports {
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
   readonly responses = new ResponseCounts();
   readonly sample = new RequestSample();
-  readonly witness: Witness;
+  readonly witness: SiteObserver;
   readonly #context: EdgeContext;
-  readonly #ahead: Listening;
+  readonly #ahead: RequestObservers;
   readonly #checks: Checks;
   readonly #used = new WeakSet<Replica>();
 
-  constructor(context: EdgeContext, ahead: Listening, checks: Checks) {
+  constructor(context: EdgeContext, ahead: RequestObservers, checks: Checks) {
     this.#checks = checks;
     this.#context = context;
     this.#ahead = ahead;
-    this.witness = new Witness(context.deps.clock);
+    this.witness = new SiteObserver(context.deps.clock);
   }
 
   /** Returns the reply to deliver. Advice and trials compare the bodies of some, which are gone after the delivery. */
   watched(exchange: OpenExchange, reply: Reply): Reply {
-    this.#context.noticeTwin(exchange.resolved, { status: reply.status, headers: reply.fields });
+    this.#context.noticeSidecar(exchange.resolved, { status: reply.status, headers: reply.fields });
     this.witness.received(reply, exchange.startedAt);
     return withWaitRecorded(
       this.#context,
@@ -110,7 +110,7 @@ export class Reports {
       status,
       bytes,
       cache: kind,
-      rules: rule === undefined ? resolved.ruling.names : [rule],
+      rules: rule === undefined ? resolved.effectiveRules.names : [rule],
       durationMs,
       mirrored,
       count,

@@ -1,10 +1,10 @@
-import type { Admission, Arrived, Refusal, Verdict } from './admission/admission.ts';
+import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
 import type { Admitted } from './admission/exchange.ts';
 import type { Cache } from './cache/cache.ts';
-import type { Loan } from './cache/lease-issuer.ts';
+import type { PendingLease } from './cache/lease-issuer.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
-import { type Channel, type Delivery, sendPrepared } from './delivery/delivery.ts';
+import { type ClientChannel, type Delivery, sendPrepared } from './delivery/delivery.ts';
 import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
@@ -43,7 +43,7 @@ export function receive(
   head: Arrived,
   socket: ClientSocket,
   onAdmitted?: OnAdmitted,
-): PreparedResponse | Verdict {
+): PreparedResponse | AdmissionVerdict {
   // 1. Admit: who asks, for which resource, under which rules?
   const verdict = admission.admit(head, socket);
   if (verdict.kind !== 'admitted') return verdict;
@@ -54,7 +54,7 @@ export function receive(
 }
 
 /** Serves a request from any kind of connection, in the main thread. */
-export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted): void {
+export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmitted): void {
   const { exchanges, delivery, reports } = parts;
   const { message, response } = channel;
   if (exchanges.mustWait(channel)) {
@@ -62,9 +62,9 @@ export function handle(parts: Parts, channel: Channel, onAdmitted?: OnAdmitted):
     return;
   }
   const received =
-    (message.received as Verdict | undefined) ?? receive(parts, message, message.socket, onAdmitted);
-  const refuse = async (refusal: Refusal, loan?: Loan, startedAt?: number) =>
-    reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, loan), startedAt);
+    (message.received as AdmissionVerdict | undefined) ?? receive(parts, message, message.socket, onAdmitted);
+  const refuse = async (refusal: Refusal, pendingLease?: PendingLease, startedAt?: number) =>
+    reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, pendingLease), startedAt);
   if (received instanceof PreparedResponse) sendPrepared(received, response);
   else if (received.kind === 'answered') void delivery.send(ownReply(received.response), channel);
   else if (received.kind === 'purge')
@@ -85,7 +85,7 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   const limited = request.rate && replyAboveRate(request.rate);
   if (limited) return limited;
   if (exchange.bypass) return proxy.forward(exchange);
-  const refusal = request.needsConsent && (await authorizer.refusalOf(exchange));
+  const refusal = request.needsForwardAuth && (await authorizer.refusalOf(exchange));
   if (refusal) return refusal;
   const passed = proxy.forwardManyRanges(exchange);
   if (passed) return passed;

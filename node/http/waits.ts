@@ -1,5 +1,5 @@
 import { NO_COOKIES, UNCHANGED } from '../../protocol/admin/advice/evidence.ts';
-import type { Entry, Wait, WaitLedger } from '../../protocol/admin/advice/ledger.ts';
+import type { Wait, WaitEntry, WaitLedger } from '../../protocol/admin/advice/ledger.ts';
 import type { Reason } from '../../protocol/admin/advice/reasons.ts';
 import { fingerprintOf } from '../../protocol/core/fingerprint.ts';
 import { hash32 } from '../../protocol/core/math/rendezvous.ts';
@@ -9,8 +9,8 @@ import type { Reply } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import { Recording } from './checks/samples.ts';
 import type { OpenExchange } from './exchanges.ts';
-import { policyOf } from './semantics/cache-control.ts';
-import { termsOf } from './semantics/cache-policy.ts';
+import { cacheControlOf } from './semantics/cache-control.ts';
+import { cachePolicyOf } from './semantics/cache-policy.ts';
 import { type Fields, linesOf } from './semantics/fields.ts';
 
 /** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
@@ -63,7 +63,7 @@ export function openWait(
   { site, key }: Resolved,
   wait: PlainWait,
   now: number,
-): Entry {
+): WaitEntry {
   const { reason, method, status, hasAuthorization, cookies, isCollapsed, marker, userAgent, fields } = wait;
   const field = (name: string) => linesOf(fields, name).join('\n') || undefined;
   return waits.open(
@@ -103,13 +103,13 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
 
   // A range or a 304 has the terms of the whole response.
   const status = reply.status === 206 || reply.status === 304 ? 200 : reply.status;
-  const rule = ruleOf(resolved.site, resolved.ruling, resolved.key, options.heuristic);
-  const { refusal, lifetimeMs, isExplicit, names } = termsOf(
+  const rule = ruleOf(resolved.site, resolved.effectiveRules, resolved.key, options.heuristic);
+  const { refusal, lifetimeMs, isExplicit, names } = cachePolicyOf(
     { status, headers: fields },
     rule,
     deps.demand.now(),
   );
-  const { settings, overruledBy } = resolved.ruling;
+  const { settings, overruledBy } = resolved.effectiveRules;
   if (refusal === 'event-stream') return 'method';
   if (refusal === 'no-store' || refusal === 'private') return 'no-store';
   if (refusal === 'set-cookie') return 'set-cookie';
@@ -117,7 +117,7 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
   // The operator wants such a response to be revalidated.
   if (lifetimeMs === 0 && settings.lifetime?.[status] === 0) return usual;
   if (lifetimeMs === 0)
-    return isExplicit || policyOf(fields).directives.has('no-cache') ? 'no-cache' : 'no-lifetime';
+    return isExplicit || cacheControlOf(fields).directives.has('no-cache') ? 'no-cache' : 'no-lifetime';
   const dependsOnCookies = overruledBy !== undefined || names.includes('cookie');
   if (hasCookie && dependsOnCookies && settings.key?.cookies === undefined) return 'cookie';
   return detail === 'size' || detail === 'framing' ? 'unstorable' : usual;

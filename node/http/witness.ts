@@ -32,7 +32,7 @@ const isForwarded = ({ kind }: Source): boolean =>
   kind === 'miss' || kind === 'pass' || kind === 'revalidated';
 
 /** Collects from the responses of an edge the evidence by which sites and the clock are judged. Times are monotonic ms. */
-export class Witness {
+export class SiteObserver {
   readonly sites = new BoundedMap<string, SiteEvidence>(2 * SITES_MAX);
   readonly hosts = new BoundedMap<string, Host>(HOSTS_MAX);
   readonly originClock: OtherClock;

@@ -1,5 +1,5 @@
 /** A request for a slot of a `FairQueue`. */
-export interface Claim {
+export interface SlotClaim {
   /** Lets the claim also wait in the line of another network, which needs the same response. */
   share(network: string): void;
   /** Leaves the queue, or frees the slot. May be called repeatedly. */
@@ -55,7 +55,7 @@ export class FairQueue {
   }
 
   /** Calls `granted` when the claim gets a slot, possibly immediately. Returns `undefined` if it may not wait. */
-  claim(network: string, granted: () => void): Claim | undefined {
+  claim(network: string, granted: () => void): SlotClaim | undefined {
     const hasPlace = (this.#lines.get(network)?.size ?? 0) < this.#places - this.#waiting;
     if (!hasPlace && !this.hasSlotFor(network)) return undefined;
     const entry: Entry = { granted, lines: new Set(), holder: undefined };

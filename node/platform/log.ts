@@ -1,7 +1,7 @@
 import { styleText } from 'node:util';
 import { type DestinationStream, pino } from 'pino';
 import { PresageError } from '../../protocol/core/errors.ts';
-import type { Fields, Log } from '../../protocol/core/ports/log.ts';
+import type { Log, LogFields } from '../../protocol/core/ports/log.ts';
 import { printable } from './terminal.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
@@ -11,7 +11,7 @@ const COLORS = { debug: 'gray', info: 'green', warn: 'yellow', error: 'red' } as
 export interface LogOptions {
   readonly level?: LogLevel;
   /** Fields of every line, such as the PoP's name. */
-  readonly fields?: Fields;
+  readonly fields?: LogFields;
   /** Whether to write plain text instead of JSON. Defaults to true if the log goes to a terminal. */
   readonly readable?: boolean;
   /** Defaults to standard error, written synchronously so that a crash loses no lines. */
@@ -52,7 +52,7 @@ function wrap(logger: Logger): Log {
 }
 
 /** Converts errors and bigints for JSON. */
-function plain(fields: Fields): Record<string, unknown> {
+function plain(fields: LogFields): Record<string, unknown> {
   const result: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields)) {
     result[name] =

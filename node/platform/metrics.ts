@@ -13,7 +13,7 @@ import {
 import { Histogram } from './histogram.ts';
 import { collectProcessMetrics } from './process-metrics.ts';
 import { RecentPeak } from './recent-peak.ts';
-import { type Series, SeriesTable } from './series-table.ts';
+import { type MetricSeries, SeriesTable } from './series-table.ts';
 
 const PREFIX = 'presage_';
 /** Maximum series of a histogram by site. Each takes 21 lines of a scrape. */
@@ -21,7 +21,7 @@ const SITE_HISTOGRAMS_MAX = 2_048;
 const NO_LABELS: Labels = {};
 
 /** All series of a gauge, or the value of one without labels. */
-type Sample<L> = number | readonly Series<number, L>[];
+type Sample<L> = number | readonly MetricSeries<number, L>[];
 type Sampler<L> = () => Sample<L> | Promise<Sample<L>>;
 
 /** Implements `METRICS` with prom-client. Ignores values that are not finite, on which prom-client would throw. */
@@ -88,9 +88,9 @@ export class MetricsRegistry implements Metrics {
   }
 
   /** The current series of a gauge. */
-  async series<N extends GaugeName>(name: N): Promise<readonly Series<number, LabelsOf<N>>[]> {
+  async series<N extends GaugeName>(name: N): Promise<readonly MetricSeries<number, LabelsOf<N>>[]> {
     await this.#resample(name);
-    return this.#tableOf(name).all.map((series) => ({ ...series })) as Series<number, LabelsOf<N>>[];
+    return this.#tableOf(name).all.map((series) => ({ ...series })) as MetricSeries<number, LabelsOf<N>>[];
   }
 
   /** Calls `update` before each read of the metrics. */
@@ -167,7 +167,7 @@ export class MetricsRegistry implements Metrics {
     }
   }
 
-  #valuesOf(name: CounterName): readonly Series<number>[] {
+  #valuesOf(name: CounterName): readonly MetricSeries<number>[] {
     for (const update of this.#updates) update();
     return this.#tableOf(name).all;
   }

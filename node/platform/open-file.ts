@@ -9,7 +9,7 @@ export interface FileOwner extends Pick<ExtentFile, 'load'> {
   /** Absent for a file that is still being written. */
   readonly stamp?: FileStamp | undefined;
   /** Set if another thread has lent the file. */
-  readonly doubt?: Uint8Array;
+  readonly markUnverified?: Uint8Array;
   /** Called after the last `release`. */
   close(): void;
 }
@@ -40,14 +40,14 @@ export class OpenFile implements ExtentFile {
   #fd: number;
   #stamp: FileStamp | undefined;
   #holds = 1;
-  #isDoubted = false;
-  #sharedDoubt: Uint8Array | undefined;
+  #isUnverified = false;
+  #sharedUnverified: Uint8Array | undefined;
 
   constructor(fd: number, owner: FileOwner) {
     this.#fd = fd;
     this.#owner = owner;
     this.#stamp = owner.stamp;
-    this.#sharedDoubt = owner.doubt;
+    this.#sharedUnverified = owner.markUnverified;
   }
 
   /** Is -1 after the last `release`, because the number may then belong to another file. */
@@ -56,13 +56,16 @@ export class OpenFile implements ExtentFile {
   }
 
   /** Whether a page may have come from the disk without being verified. All bytes must then be loaded. */
-  get isDoubted(): boolean {
-    return this.#isDoubted || (this.#sharedDoubt !== undefined && Atomics.load(this.#sharedDoubt, 0) === 1);
+  get isUnverified(): boolean {
+    return (
+      this.#isUnverified ||
+      (this.#sharedUnverified !== undefined && Atomics.load(this.#sharedUnverified, 0) === 1)
+    );
   }
 
-  doubt(): void {
-    this.#isDoubted = true;
-    if (this.#sharedDoubt) Atomics.store(this.#sharedDoubt, 0, 1);
+  markUnverified(): void {
+    this.#isUnverified = true;
+    if (this.#sharedUnverified) Atomics.store(this.#sharedUnverified, 0, 1);
   }
 
   /** Reports that the owner has written the last byte, so that any further write is damage. */
@@ -98,9 +101,9 @@ export class OpenFile implements ExtentFile {
   }
 
   isReady(position: number, length: number): boolean {
-    if (this.isDoubted) return false;
+    if (this.isUnverified) return false;
     if (isCached(this.#fd, position, length)) return true;
-    this.doubt();
+    this.markUnverified();
     return false;
   }
 
@@ -123,7 +126,7 @@ export class OpenFile implements ExtentFile {
   }
 
   lend(): LentFile {
-    this.#sharedDoubt ??= new Uint8Array(new SharedArrayBuffer(1)).fill(Number(this.#isDoubted));
-    return { fd: this.#fd, stamp: this.#stamp, doubt: this.#sharedDoubt };
+    this.#sharedUnverified ??= new Uint8Array(new SharedArrayBuffer(1)).fill(Number(this.#isUnverified));
+    return { fd: this.#fd, stamp: this.#stamp, markUnverified: this.#sharedUnverified };
   }
 }

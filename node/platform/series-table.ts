@@ -12,7 +12,7 @@ const SITE_SERIES_MAX = 64 * SITES_MAX;
 const LABEL_LENGTH_MAX = 80;
 const OTHER = 'other';
 
-export interface Series<Value, L = Labels> {
+export interface MetricSeries<Value, L = Labels> {
   readonly labels: L;
   value: Value;
 }
@@ -20,12 +20,12 @@ export interface Series<Value, L = Labels> {
 /** The series whose first label values are the path to this branch. */
 interface Branch<Value> {
   readonly next: Map<string | undefined, Branch<Value>>;
-  series?: Series<Value>;
+  series?: MetricSeries<Value>;
 }
 
 /** The series of one metric. Finding a known one allocates nothing, because requests do that several times. */
 export class SeriesTable<Value> {
-  readonly all: Series<Value>[] = [];
+  readonly all: MetricSeries<Value>[] = [];
   readonly #names: readonly string[];
   readonly #initial: () => Value;
   readonly #siteSeriesMax: number;
@@ -39,7 +39,7 @@ export class SeriesTable<Value> {
     this.clear();
   }
 
-  of(labels: Labels): Series<Value> {
+  of(labels: Labels): MetricSeries<Value> {
     return this.#find(labels) ?? this.#bounded(labels);
   }
 
@@ -50,13 +50,13 @@ export class SeriesTable<Value> {
     if (this.#names.length === 0) this.#add({});
   }
 
-  #find(labels: Labels): Series<Value> | undefined {
+  #find(labels: Labels): MetricSeries<Value> | undefined {
     let branch: Branch<Value> | undefined = this.#root;
     for (const name of this.#names) branch = branch?.next.get(labels[name]);
     return branch?.series;
   }
 
-  #bounded(labels: Labels): Series<Value> {
+  #bounded(labels: Labels): MetricSeries<Value> {
     const cut = mapValues(labels, (value) => value.slice(0, LABEL_LENGTH_MAX));
     const isBySite = 'site' in labels;
     if (this.all.length < (isBySite ? this.#siteSeriesMax : SERIES_MAX))
@@ -65,7 +65,7 @@ export class SeriesTable<Value> {
     return this.#find(cut) ?? this.#find(other) ?? this.#add(other);
   }
 
-  #add(labels: Labels): Series<Value> {
+  #add(labels: Labels): MetricSeries<Value> {
     let branch = this.#root;
     for (const name of this.#names) {
       const next = branch.next.get(labels[name]) ?? { next: new Map() };

@@ -15,10 +15,10 @@ export const processIo = (): CommandIo => ({
   cwd: process.cwd(),
 });
 
-export type Cell = string | number | boolean | null | undefined;
+export type TableCell = string | number | boolean | null | undefined;
 
 /** Formats a table. A title that starts with `>` right-aligns its column. Escapes control characters in cells. */
-export function table(titles: readonly string[], rows: readonly (readonly Cell[])[]): string {
+export function table(titles: readonly string[], rows: readonly (readonly TableCell[])[]): string {
   const columns = titles.map((title) => ({
     title: title.replace(/^>/, ''),
     right: title.startsWith('>'),
@@ -39,12 +39,12 @@ export function table(titles: readonly string[], rows: readonly (readonly Cell[]
 }
 
 /** Formats names and values in two aligned columns. */
-export function fields(rows: readonly (readonly [name: string, value: Cell])[]): string {
+export function fields(rows: readonly (readonly [name: string, value: TableCell])[]): string {
   const width = Math.max(...rows.map(([name]) => name.length));
   return rows.map(([name, value]) => `${name.padEnd(width)}  ${printable(show(value))}`.trimEnd()).join('\n');
 }
 
-const show = (cell: Cell): string =>
+const show = (cell: TableCell): string =>
   typeof cell === 'boolean' ? (cell ? 'yes' : 'no') : String(cell ?? '-');
 
 /** Escapes control characters, so that text from clients cannot manipulate the operator's terminal. */

@@ -1,5 +1,5 @@
 import type { LimitGauge, LimitName } from '../../protocol/core/ports/limits.ts';
-import type { Fields, Log } from '../../protocol/core/ports/log.ts';
+import type { Log, LogFields } from '../../protocol/core/ports/log.ts';
 import type { CounterName, HistogramName, Labels, Metrics } from '../../protocol/core/ports/metrics.ts';
 import { Histogram } from './histogram.ts';
 
@@ -8,7 +8,7 @@ const LINES_MAX = 256;
 
 type Count = Parameters<Metrics['count']>;
 type Observation = Parameters<Metrics['observe']>;
-type Line = readonly [level: 'debug' | 'info' | 'warn' | 'error', message: string, fields: Fields];
+type Line = readonly [level: 'debug' | 'info' | 'warn' | 'error', message: string, fields: LogFields];
 
 /** Counter increments, durations and log lines of a thread since its last report. */
 export interface ThreadReport {
@@ -70,7 +70,7 @@ export class ThreadRecords {
     return report;
   }
 
-  #note(level: Line[0], message: string, fields: Fields = {}): void {
+  #note(level: Line[0], message: string, fields: LogFields = {}): void {
     if (this.#lines.length >= LINES_MAX) return;
     const plain = Object.entries(fields).map(([key, value]) => [
       key,

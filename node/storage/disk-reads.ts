@@ -11,7 +11,7 @@ import { COMPRESSED, decodeEntry, ENCRYPTED, MARKED, UNIT } from './segments/for
 import { logName } from './segments/segment.ts';
 
 /** The directories of the segments and of the blobs. */
-export interface ShelfPaths {
+export interface StorePaths {
   readonly responses: string;
   readonly blobs: string;
 }
@@ -20,8 +20,8 @@ export interface ShelfPaths {
  * Reads an unencrypted replica with its body, in a thread that does not own the store. Returns `undefined` if it has
  * moved, is not written yet, or is damaged. The owner then finds out which.
  */
-export async function readShelved(
-  paths: ShelfPaths,
+export async function readFromDisk(
+  paths: StorePaths,
   { segment, unit, units }: EntryLocation,
 ): Promise<Replica | undefined> {
   try {

@@ -13,7 +13,13 @@ import {
 } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
-import { type LevelOptions, type Opened, openStore, probeRoom, type Store } from './leveldb/directory.ts';
+import {
+  type LevelOptions,
+  type LevelStore,
+  type Opened,
+  openStore,
+  probeRoom,
+} from './leveldb/directory.ts';
 import { reasonOf, storeError } from './leveldb/errors.ts';
 import { type RawWrite, Reserve } from './leveldb/reserve.ts';
 
@@ -73,7 +79,7 @@ class LevelDatabase implements Database {
     this.#metrics = metrics;
   }
 
-  get #store(): Store {
+  get #store(): LevelStore {
     return this.#opened.store;
   }
 
@@ -155,7 +161,7 @@ class LevelDatabase implements Database {
   }
 
   /** Throws the error, unless the store has been reopened since, or can be repaired now. */
-  async #readFailed(store: Store, error: unknown): Promise<void> {
+  async #readFailed(store: LevelStore, error: unknown): Promise<void> {
     const failure = storeError(error, this.#directory);
     if (failure.code === 'STORE_CORRUPT' && store === this.#store) {
       this.#break(failure);

@@ -22,7 +22,7 @@ import type { Random } from '../../protocol/core/ports/random.ts';
 import { regionId } from '../../protocol/core/wire/schemas.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { LISTING, packListing, unpackListing } from '../../protocol/demand/publication.ts';
-import type { Estimates, ReplicaWorth, SitePolicy } from '../../protocol/placement/replica-utility.ts';
+import type { Estimates, ReplicaUtility, SitePolicy } from '../../protocol/placement/replica-utility.ts';
 import { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { noticeSigner } from '../../protocol/purge/notices/notice.ts';
 import { Audits } from '../../protocol/replication/provenance/audits.ts';
@@ -37,7 +37,7 @@ import type { Config } from '../config/config.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
 import { type BlobDependencies, openBlobs } from './blobs/store.ts';
-import type { ShelfPaths } from './disk-reads.ts';
+import type { StorePaths } from './disk-reads.ts';
 import { openLevel } from './level.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
@@ -109,7 +109,7 @@ export interface Store {
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
   /** Ranks the replicas, and what could be copied. */
-  readonly worth: ReplicaWorth;
+  readonly utility: ReplicaUtility;
   readonly trust: Trust;
   readonly signatures: SignatureVerifier;
   readonly audits: Audits;
@@ -119,7 +119,7 @@ export interface Store {
 
 /** Opens the blob store, which calls `hooks` to free space and to report lost blobs. */
 export type OpenBlobs = (
-  hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere' | 'worthOf'>>,
+  hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere' | 'utilityOf'>>,
 ) => Promise<Blobs>;
 
 /** Opens a folder of the data directory. */
@@ -156,7 +156,7 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
   return openLevel(join(config.dataDir, 'db'), deps);
 }
 
-export const shelfPaths = ({ dataDir }: Pick<Config, 'dataDir'>): ShelfPaths => ({
+export const storePaths = ({ dataDir }: Pick<Config, 'dataDir'>): StorePaths => ({
   responses: join(dataDir, 'responses'),
   blobs: join(dataDir, 'blobs'),
 });
@@ -165,7 +165,7 @@ export const blobPlace = (
   config: Pick<Config, 'dataDir'>,
   { privateKey }: Pick<Identity, 'privateKey'>,
 ): BlobPlace => ({
-  directory: shelfPaths(config).blobs,
+  directory: storePaths(config).blobs,
   encryptionKey: encryptionKey(privateKey),
 });
 
@@ -217,7 +217,7 @@ export async function openStore(
     freeSpace,
     lost: (hash) => void replicas?.lost(hash).catch(failed),
     usedElsewhere: () => replicas?.entryBytes ?? 0,
-    worthOf: (hash) => replicas?.catalogue.worthOfBlob(hash, demand.now()) ?? 0,
+    utilityOf: (hash) => replicas?.catalogue.utilityOfBlob(hash, demand.now()) ?? 0,
   });
   const hybrid = new HybridClock(self);
   const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret });
@@ -272,7 +272,7 @@ export async function openStore(
     texts,
     drains,
     replicas,
-    worth: index.catalogue.worth,
+    utility: index.catalogue.utility,
     trust,
     signatures,
     audits,

@@ -7,7 +7,7 @@ import type { PopId, SiteId } from '../core/ids.ts';
 export const CLOCK_TOLERANCE_MS = 5 * 60_000;
 
 /** The PoPs that may have received a private key. */
-export interface Audience {
+export interface CertificateAudience {
   /** Names of PoPs, or `*`: all lists `allow` that the site has had since the key was created. */
   readonly allow: readonly string[];
   /** Version of the charter that last added to `allow`. */
@@ -23,7 +23,7 @@ export interface Wanted {
   readonly names: readonly string[];
   readonly subject: string;
   /** The audience of a key that is created now. */
-  readonly audience: Audience;
+  readonly audience: CertificateAudience;
 }
 
 /** What PoPs compare to find the best certificate of a site. Times are Unix ms. */
@@ -46,7 +46,7 @@ export interface SiteCertificate extends Issued {
   readonly names: readonly string[];
   readonly directory: string;
   readonly orderedBy: PopId;
-  readonly audience: Audience;
+  readonly audience: CertificateAudience;
 }
 
 /** An order for which the authority may have issued a certificate. It contains the private key. */
@@ -80,10 +80,10 @@ export function wantedBy(name: string, charter: Charter, revocations: number): M
   return wanted;
 }
 
-export const includes = ({ allow }: Audience, name: string): boolean =>
+export const includes = ({ allow }: CertificateAudience, name: string): boolean =>
   allow.includes('*') || allow.includes(name);
 
-const isWithin = (inner: Audience, outer: Audience): boolean =>
+const isWithin = (inner: CertificateAudience, outer: CertificateAudience): boolean =>
   inner.allow.every((name) => includes(outer, name));
 
 /** Adds the PoPs that the site allows now. Returns the same object if there are no new ones. */

@@ -28,7 +28,7 @@ const OPEN_MS = 34 * HOUR_MS;
 export const DETAIL_MAX = 400;
 
 export const REASONS = ['missing', 'changed', 'exposed', 'renewal'] as const;
-export type Reason = (typeof REASONS)[number];
+export type OrderReason = (typeof REASONS)[number];
 
 /** The time in which the certificate authority asks for a renewal (ARI, RFC 9773). */
 export interface RenewalWindow {
@@ -43,7 +43,7 @@ export interface Fault {
 }
 
 /** The failed orders of this PoP for one subject, with the fault of the last one. */
-export interface Failure extends Fault {
+export interface OrderFailure extends Fault {
   readonly subject: string;
   readonly count: number;
   readonly retryAt: number;
@@ -69,7 +69,7 @@ export function whyDue(
   held: SiteCertificate | undefined,
   window: RenewalWindow | undefined,
   now: number,
-): Reason | undefined {
+): OrderReason | undefined {
   if (!held) return 'missing';
   if (isExposed(held, wanted)) return 'exposed';
   if (held.subject !== wanted.subject && !isAsWanted(held, wanted)) return 'changed';
@@ -87,9 +87,9 @@ export interface Situation {
   readonly ahead: number;
   readonly isPeerOrdering: boolean;
   /** Set to why the certificate is due if a peer, even a lost one, has an open order for it. */
-  readonly openAtPeer?: Reason | undefined;
+  readonly openAtPeer?: OrderReason | undefined;
   readonly held: Issued | undefined;
-  readonly failure: Failure | undefined;
+  readonly failure: OrderFailure | undefined;
 }
 
 /** Returns when this PoP orders. */
@@ -116,11 +116,11 @@ export function isHopeless({ orderedAt }: OpenOrder, { code, data }: PresageErro
 
 /** Adds a failed order. The delay doubles each time, and is at least the `Retry-After` of the certificate authority. */
 export function afterFailure(
-  previous: Failure | undefined,
+  previous: OrderFailure | undefined,
   { subject }: Wanted,
   { code, detail, retryAfterMs = 0 }: Fault & { readonly retryAfterMs?: number },
   now: number,
-): Failure {
+): OrderFailure {
   const count = (previous?.count ?? 0) + 1;
   const delayMs = Math.max(
     Math.min(FIRST_DELAY_MS * 2 ** (count - 1), LAST_DELAY_MS),

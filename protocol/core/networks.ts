@@ -9,7 +9,7 @@ const MAPPED_BITS = 96;
 export const isAddress = (text: string): boolean =>
   ipaddr.IPv4.isValidFourPartDecimal(text) || ipaddr.IPv6.isValid(text);
 
-export interface Network {
+export interface IpNetwork {
   /** 4 or 16 bytes. */
   readonly bytes: readonly number[];
   /** Length of the prefix, bits. */
@@ -17,7 +17,7 @@ export interface Network {
 }
 
 /** Parses a CIDR network, or an address as a network of its own. An IPv4-mapped one becomes IPv4. Throws `CONFIG_INVALID`. */
-export function parseNetwork(cidr: string): Network {
+export function parseNetwork(cidr: string): IpNetwork {
   const fail = () => new PresageError('CONFIG_INVALID', `not a network: ${cidr}`, { cidr });
   const [text = '', suffix, ...more] = cidr.trim().split('/');
   if (more.length > 0 || !isAddress(text) || text.includes('%')) throw fail();

@@ -94,8 +94,8 @@ export interface Replica {
   readonly version: Stamp;
   /** Undefined if this PoP has the body and all fields from the origin. */
   readonly provenance?: Provenance | undefined;
-  /** `Ruling.recipe` of the request that fetched it; undefined if that was empty. */
-  readonly recipe?: string | undefined;
+  /** `EffectiveRules.configHash` of the request that fetched it; undefined if that was empty. */
+  readonly configHash?: string | undefined;
   /**
    * The headers of its request that Presage repeats when it requests the resource again, as `packedHeaders`. They are
    * kept apart from `headers`, so that no release can send them to a client.
@@ -151,8 +151,8 @@ export interface FetchTicket {
   readonly site: SiteId;
   /** Position in this PoP's log of applied purges. */
   readonly ordinal: number;
-  /** `Ruling.recipe` of the request. Only requests with the same one may share the response. */
-  readonly recipe: string;
+  /** `EffectiveRules.configHash` of the request. Only requests with the same one may share the response. */
+  readonly configHash: string;
 }
 
 /**
@@ -185,7 +185,7 @@ export interface ReplicaIndex {
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;
   /** Returns the ticket for an origin request. Call this before sending the request, with the recipe that shapes it. */
-  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe?: string): FetchTicket;
+  begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket;
   /**
    * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
    * Without `tags`, every purge by surrogate key on the site matches.

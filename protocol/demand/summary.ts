@@ -69,7 +69,7 @@ export interface Summary {
   /** Highest count first. */
   readonly resources: readonly SummaryResource[];
   /** Indices into `resources`, and how often a client requested the second within a minute after the first. */
-  readonly companions: readonly (readonly [leader: number, follower: number, count: number])[];
+  readonly coRequested: readonly (readonly [leader: number, follower: number, count: number])[];
 }
 
 /** Classes of content. Messages contain the index, so only append. */
@@ -207,7 +207,7 @@ const SUMMARY_BYTES = 64 * 1024;
 const CLUSTER_BYTES = 8 << 20;
 /** Limits of the lists, above what fits into 64 KiB. */
 const RESOURCES_MAX = 4096;
-const COMPANIONS_MAX = 8192;
+const CO_REQUESTED_MAX = 8192;
 const RATE_SUMS_MAX = 32;
 const REGIONS_MAX = 1024;
 const SITES_MAX = 1024;
@@ -250,7 +250,7 @@ const schema = v.strictTuple([
   rows(regionId, REGIONS_MAX),
   rows(text(64, 1), SITES_MAX),
   rows(resource, RESOURCES_MAX),
-  rows(uint(UINT32), 3 * COMPANIONS_MAX),
+  rows(uint(UINT32), 3 * CO_REQUESTED_MAX),
   rows(uint(), RATE_SUMS_MAX),
 ]);
 
@@ -272,7 +272,7 @@ function cut(summary: Summary, keep: number, pairs: number): Summary {
     ...summary,
     tail: { requests, bytes },
     resources: summary.resources.slice(0, keep),
-    companions: summary.companions
+    coRequested: summary.coRequested
       .filter(([leader, follower]) => leader < keep && follower < keep)
       .slice(0, pairs),
   };
@@ -313,7 +313,7 @@ function pack(summary: Summary): unknown[] {
     [...regionAt.keys()],
     [...siteAt.keys()],
     resources,
-    summary.companions.flat(),
+    summary.coRequested.flat(),
     summary.rateSums,
   ];
 }
@@ -326,7 +326,7 @@ export function fitSummary(summary: Summary, pops: number): Summary {
   const limit = summaryBytesMax(pops);
   let keep = Math.min(summary.resources.length, RESOURCES_MAX);
   // A pair of companions takes at most seven bytes: two indices of three bytes each and a count below 128.
-  let pairs = Math.min(summary.companions.length, COMPANIONS_MAX);
+  let pairs = Math.min(summary.coRequested.length, CO_REQUESTED_MAX);
   for (;;) {
     const fitting = cut(summary, keep, pairs);
     const { length } = encode(pack(fitting));
@@ -353,8 +353,8 @@ function unpack(fields: v.InferOutput<typeof schema>): Summary {
     return { key16: key, site: site as SiteId, size, kind, group, clients: [low, high], regions: demand };
   });
   if (flat.length % 3 !== 0) throw malformed('companions');
-  const companions = triplesOf(flat);
-  if (companions.some(([leader, follower]) => Math.max(leader, follower) >= resources.length)) {
+  const coRequested = triplesOf(flat);
+  if (coRequested.some(([leader, follower]) => Math.max(leader, follower) >= resources.length)) {
     throw malformed('companion');
   }
   return {
@@ -374,7 +374,7 @@ function unpack(fields: v.InferOutput<typeof schema>): Summary {
     },
     rateSums,
     resources,
-    companions,
+    coRequested,
   };
 }
 

@@ -11,8 +11,8 @@ export const QUERY_PREFIXES_MIN = 3;
 /** Maximum number of resources with a query whose client prefixes are counted. */
 const QUERIES_MAX = 16_384;
 /** Maximum number of pairs of companions that one window counts, and that its summary lists. */
-const COMPANIONS_COUNTED = 8_192;
-const COMPANIONS_MAX = 2_048;
+const CO_REQUESTS_COUNTED = 8_192;
+const CO_REQUESTED_MAX = 2_048;
 
 /** A request that was served by the edge or read from a log. */
 export interface Observation {
@@ -72,7 +72,7 @@ export class DemandWindow {
   }));
   readonly #visits = new Visits<Key16>();
   /** Number of visits that requested one resource after another, by the keys of both. */
-  readonly #companions = new Map<string, number>();
+  readonly #coRequested = new Map<string, number>();
   /**
    * Client prefixes by resource with a query. When there are enough, the list is emptied and the resource may be
    * listed.
@@ -113,8 +113,8 @@ export class DemandWindow {
     data.high = (data.high | high) >>> 0;
     for (const leader of this.#visits.add(seen.clientPrefix, seen.key16, seen.at / 1000) ?? []) {
       const pair = leader + seen.key16;
-      const count = this.#companions.get(pair) ?? 0;
-      if (count > 0 || this.#companions.size < COMPANIONS_COUNTED) this.#companions.set(pair, count + 1);
+      const count = this.#coRequested.get(pair) ?? 0;
+      if (count > 0 || this.#coRequested.size < CO_REQUESTS_COUNTED) this.#coRequested.set(pair, count + 1);
     }
   }
 
@@ -167,7 +167,7 @@ export class DemandWindow {
         clients: [data.low, data.high],
         regions: data.regions,
       })),
-      companions: this.#takeCompanions(index),
+      coRequested: this.#takeCoRequests(index),
     };
     this.#pairs.clear();
     this.#from = summary.to;
@@ -178,14 +178,14 @@ export class DemandWindow {
   }
 
   /** Removes and returns the most frequent pairs of companions, as indices into the summary. */
-  #takeCompanions(places: ReadonlyMap<Key16, number>): Summary['companions'] {
-    const pairs = [...this.#companions].flatMap(([pair, count]) => {
+  #takeCoRequests(places: ReadonlyMap<Key16, number>): Summary['coRequested'] {
+    const pairs = [...this.#coRequested].flatMap(([pair, count]) => {
       const leader = places.get(pair.slice(0, 32) as Key16);
       const follower = places.get(pair.slice(32) as Key16);
       return leader === undefined || follower === undefined ? [] : [[leader, follower, count] as const];
     });
-    this.#companions.clear();
-    return pairs.sort((a, b) => b[2] - a[2] || a[0] - b[0] || a[1] - b[1]).slice(0, COMPANIONS_MAX);
+    this.#coRequested.clear();
+    return pairs.sort((a, b) => b[2] - a[2] || a[0] - b[0] || a[1] - b[1]).slice(0, CO_REQUESTED_MAX);
   }
 
   /** Whether enough client prefixes have requested a resource with a query, including `prefix`. */

@@ -1,5 +1,5 @@
 import { ReportedVolumes } from '../demand/reported-volumes.ts';
-import { CompanionCounts } from './co-request-counts.ts';
+import { CoRequestCounts } from './co-request-counts.ts';
 import { DecayingCounts } from './decaying-counts.ts';
 import { PopSizes } from './pop-sizes.ts';
 import { Sightings } from './sightings.ts';
@@ -7,7 +7,7 @@ import { Sightings } from './sightings.ts';
 /** Demand at all PoPs, from their summaries. Resources and PoPs are identified by numbers. */
 export class ClusterDemand {
   readonly counts: DecayingCounts;
-  readonly companions: CompanionCounts;
+  readonly coRequested: CoRequestCounts;
   readonly sightings: Sightings;
   pops = 1;
   readonly #sizes = new PopSizes();
@@ -15,7 +15,7 @@ export class ClusterDemand {
 
   constructor(capacity: number) {
     this.counts = new DecayingCounts(capacity);
-    this.companions = new CompanionCounts(capacity);
+    this.coRequested = new CoRequestCounts(capacity);
     this.sightings = new Sightings(capacity);
   }
 
@@ -45,7 +45,7 @@ export class ClusterDemand {
 
   forget(resource: number): void {
     this.counts.clear(resource);
-    this.companions.clear(resource);
+    this.coRequested.clear(resource);
     this.sightings.forget(resource);
   }
 }

@@ -1,12 +1,12 @@
 /** Maximum number of companions per resource. */
-const COMPANIONS_MAX = 16;
+const CO_REQUESTED_MAX = 16;
 /** Maximum number of resources with companions, at 196 bytes each. */
 const ROWS_MAX = 65_536;
 const NONE = -1;
 
 /** Visits in which a companion followed a resource. */
-export interface CompanionCount {
-  readonly companion: number;
+export interface CoRequestCount {
+  readonly coRequest: number;
   readonly visits: number;
   /** Which PoPs reported the pair, as bits. */
   readonly pops: number;
@@ -24,12 +24,12 @@ function bitCount(bits: number): number {
  * Counts, over all PoPs, how often one resource follows another within a visit. Each resource with companions has a
  * row. When rows run out, the clock algorithm (second chance) evicts one.
  */
-export class CompanionCounts {
+export class CoRequestCounts {
   readonly #visits: Float32Array;
   readonly #rowOf: Int32Array;
   readonly #ownerOf: Int32Array;
   readonly #isUsed: Uint8Array;
-  readonly #companions: Int32Array;
+  readonly #coRequested: Int32Array;
   readonly #counts: Float32Array;
   /** Which PoPs reported a pair, as bits. */
   readonly #pops: Int32Array;
@@ -41,9 +41,9 @@ export class CompanionCounts {
     this.#rowOf = new Int32Array(capacity).fill(NONE);
     this.#ownerOf = new Int32Array(rows).fill(NONE);
     this.#isUsed = new Uint8Array(rows);
-    this.#companions = new Int32Array(rows * COMPANIONS_MAX).fill(NONE);
-    this.#counts = new Float32Array(rows * COMPANIONS_MAX);
-    this.#pops = new Int32Array(rows * COMPANIONS_MAX);
+    this.#coRequested = new Int32Array(rows * CO_REQUESTED_MAX).fill(NONE);
+    this.#counts = new Float32Array(rows * CO_REQUESTED_MAX);
+    this.#pops = new Int32Array(rows * CO_REQUESTED_MAX);
   }
 
   visitsOf(resource: number): number {
@@ -54,33 +54,33 @@ export class CompanionCounts {
     this.#visits[resource] = (this.#visits[resource] ?? 0) + visits;
   }
 
-  /** Counts visits at `pop` in which `companion` followed `resource`. */
-  add(pop: number, resource: number, companion: number, visits = 1): void {
-    this.#add(bitOf(pop), resource, companion, visits);
+  /** Counts visits at `pop` in which `coRequest` followed `resource`. */
+  add(pop: number, resource: number, coRequest: number, visits = 1): void {
+    this.#add(bitOf(pop), resource, coRequest, visits);
   }
 
   /** Calls `visit` with each companion of a resource. */
-  save(resource: number, visit: (count: CompanionCount) => void): void {
+  save(resource: number, visit: (count: CoRequestCount) => void): void {
     const row = this.#rowOf[resource] ?? NONE;
     if (row === NONE) return;
-    for (let place = row * COMPANIONS_MAX; place < (row + 1) * COMPANIONS_MAX; place += 1) {
-      const companion = this.#companions[place] ?? NONE;
-      if (companion !== NONE)
-        visit({ companion, visits: this.#counts[place] ?? 0, pops: this.#pops[place] ?? 0 });
+    for (let place = row * CO_REQUESTED_MAX; place < (row + 1) * CO_REQUESTED_MAX; place += 1) {
+      const coRequest = this.#coRequested[place] ?? NONE;
+      if (coRequest !== NONE)
+        visit({ coRequest, visits: this.#counts[place] ?? 0, pops: this.#pops[place] ?? 0 });
     }
   }
 
-  restore(resource: number, { companion, visits, pops }: CompanionCount): void {
-    this.#add(pops, resource, companion, visits);
+  restore(resource: number, { coRequest, visits, pops }: CoRequestCount): void {
+    this.#add(pops, resource, coRequest, visits);
   }
 
-  #add(pops: number, resource: number, companion: number, visits: number): void {
+  #add(pops: number, resource: number, coRequest: number, visits: number): void {
     const row = this.#rowOf[resource] === NONE ? this.#takeRow(resource) : (this.#rowOf[resource] ?? 0);
     this.#isUsed[row] = 1;
-    const first = row * COMPANIONS_MAX;
+    const first = row * CO_REQUESTED_MAX;
     let rarest = first;
-    for (let place = first; place < first + COMPANIONS_MAX; place += 1) {
-      if (this.#companions[place] === companion) {
+    for (let place = first; place < first + CO_REQUESTED_MAX; place += 1) {
+      if (this.#coRequested[place] === coRequest) {
         this.#counts[place] = (this.#counts[place] ?? 0) + visits;
         this.#pops[place] = (this.#pops[place] ?? 0) | pops;
         return;
@@ -93,7 +93,7 @@ export class CompanionCounts {
       this.#counts[rarest] = left;
       return;
     }
-    this.#companions[rarest] = companion;
+    this.#coRequested[rarest] = coRequest;
     this.#counts[rarest] = visits;
     this.#pops[rarest] = pops;
   }
@@ -106,16 +106,16 @@ export class CompanionCounts {
     resource: number,
     pop: number,
     maxFaulty: number,
-    visit: (companion: number, chance: number, visits: number) => void,
+    visit: (coRequest: number, chance: number, visits: number) => void,
   ): void {
     const row = this.#rowOf[resource] ?? NONE;
     if (row === NONE) return;
     const visits = (this.#visits[resource] ?? 0) + 1;
-    for (let place = row * COMPANIONS_MAX; place < (row + 1) * COMPANIONS_MAX; place += 1) {
-      const companion = this.#companions[place] ?? NONE;
+    for (let place = row * CO_REQUESTED_MAX; place < (row + 1) * CO_REQUESTED_MAX; place += 1) {
+      const coRequest = this.#coRequested[place] ?? NONE;
       const pops = this.#pops[place] ?? 0;
-      if (companion !== NONE && ((pops & bitOf(pop)) !== 0 || bitCount(pops) > maxFaulty))
-        visit(companion, (this.#counts[place] ?? 0) / visits, this.#counts[place] ?? 0);
+      if (coRequest !== NONE && ((pops & bitOf(pop)) !== 0 || bitCount(pops) > maxFaulty))
+        visit(coRequest, (this.#counts[place] ?? 0) / visits, this.#counts[place] ?? 0);
     }
   }
 
@@ -144,7 +144,7 @@ export class CompanionCounts {
     const owner = this.#ownerOf[row] ?? NONE;
     if (owner !== NONE) this.#rowOf[owner] = NONE;
     this.#ownerOf[row] = NONE;
-    this.#companions.fill(NONE, row * COMPANIONS_MAX, (row + 1) * COMPANIONS_MAX);
-    this.#counts.fill(0, row * COMPANIONS_MAX, (row + 1) * COMPANIONS_MAX);
+    this.#coRequested.fill(NONE, row * CO_REQUESTED_MAX, (row + 1) * CO_REQUESTED_MAX);
+    this.#counts.fill(0, row * CO_REQUESTED_MAX, (row + 1) * CO_REQUESTED_MAX);
   }
 }

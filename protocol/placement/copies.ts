@@ -15,7 +15,7 @@ const SIZE_FACTOR_MAX = 3;
  * Weight of a part, segment or new file in a trust update. It is fixed because their size is unknown when they are ordered, and
  * low because a page orders dozens before the first one is used, and a package up to thousands.
  */
-const PART_FACTORS: Partial<Record<CopyKind, number>> = {
+const PART_FACTORS: Partial<Record<ReplicationKind, number>> = {
   parts: 0.25,
   segments: 0.25,
   published: 0.25,
@@ -41,20 +41,20 @@ export const COPY_KINDS = [
   'dependencies',
   'trails',
 ] as const;
-export type CopyKind = (typeof COPY_KINDS)[number];
+export type ReplicationKind = (typeof COPY_KINDS)[number];
 /** Kinds of copies that are predicted from content. Each site has its own account for them. */
-export type PartKind = Extract<CopyKind, 'parts' | 'segments' | 'dependencies'>;
+export type PartKind = Extract<ReplicationKind, 'parts' | 'segments' | 'dependencies'>;
 /** Kinds of copies that restore lost content. They come all at once, long before their use, so trust cannot steer them. */
-export type WarmKind = Extract<CopyKind, 'purge' | 'join'>;
+export type WarmKind = Extract<ReplicationKind, 'purge' | 'join'>;
 
-export const isWarming = (kind: CopyKind): kind is WarmKind => kind === 'purge' || kind === 'join';
+export const isWarming = (kind: ReplicationKind): kind is WarmKind => kind === 'purge' || kind === 'join';
 
 /** Whether such copies come long before their use, on an operator's word. `WasteLimit` leaves them out. */
-const isStock = (kind: CopyKind): boolean =>
+const isStock = (kind: ReplicationKind): boolean =>
   isWarming(kind) || kind === 'announcement' || kind === 'published';
 
 /** Trust before the first outcome. */
-const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
+const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
   companions: 1,
   demand: 0.5,
   announcement: 1,
@@ -69,7 +69,7 @@ const FIRST_TRUST: Readonly<Record<CopyKind, number>> = {
 };
 
 /** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
-export interface CopyOutcome {
+export interface ReplicationOutcome {
   readonly copies: number;
   readonly bytes: number;
   readonly usedBytes: number;
@@ -79,7 +79,7 @@ export interface CopyOutcome {
 }
 
 /** Numbers of copies that were used, or evicted without use, since the start of this PoP. */
-export interface CopyCounts {
+export interface ReplicationCounts {
   readonly uses: number;
   readonly evictions: number;
   /** Time that the misses would have taken which the used ones replaced, ms. */
@@ -87,17 +87,17 @@ export interface CopyCounts {
 }
 
 /** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
-export interface CopyAccount extends CopyOutcome {
-  readonly kind: CopyKind;
+export interface ReplicationAccount extends ReplicationOutcome {
+  readonly kind: ReplicationKind;
   /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
   readonly reporter: number;
 }
 
-type OpenAccount = { -readonly [K in keyof CopyAccount]: CopyAccount[K] };
+type OpenAccount = { -readonly [K in keyof ReplicationAccount]: ReplicationAccount[K] };
 
 /** A copy that no client has used yet. */
 export interface UnusedCopy {
-  readonly account: CopyAccount;
+  readonly account: ReplicationAccount;
   /** Chance of use when it was ordered. */
   readonly chance: number;
   readonly size: number;
@@ -112,7 +112,7 @@ interface OpenCopy extends UnusedCopy {
 }
 
 export interface SavedCopies {
-  readonly accounts: readonly CopyAccount[];
+  readonly accounts: readonly ReplicationAccount[];
   readonly unused: readonly (Omit<UnusedCopy, 'account'> & {
     readonly resource: number;
     /** Index in `accounts`. */
@@ -124,17 +124,17 @@ export interface SavedCopies {
  * Tracks whether copies are used before they are evicted. Each copy lowers the trust in its kind and each use raises
  * it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
  */
-export class CopyAccounts {
+export class ReplicationAccounts {
   readonly waste = new WasteLimit();
   readonly #accounts = new Map<string, OpenAccount>();
   readonly #unused = new Map<number, OpenCopy>();
-  readonly #counts = new Map<CopyKind, CopyCounts>();
+  readonly #counts = new Map<ReplicationKind, ReplicationCounts>();
   #meanSize = 0;
 
   /** Sum over all accounts of a kind. `trust` is their mean. */
-  outcomeOf(kind: CopyKind): CopyOutcome {
+  outcomeOf(kind: ReplicationKind): ReplicationOutcome {
     const accounts = [...this.#accounts.values()].filter((account) => account.kind === kind);
-    const sum = (value: (account: CopyAccount) => number) =>
+    const sum = (value: (account: ReplicationAccount) => number) =>
       accounts.reduce((total, account) => total + value(account), 0);
     return {
       copies: sum(({ copies }) => copies),
@@ -145,28 +145,28 @@ export class CopyAccounts {
     };
   }
 
-  countsOf(kind: CopyKind): CopyCounts {
+  countsOf(kind: ReplicationKind): ReplicationCounts {
     return this.#counts.get(kind) ?? { uses: 0, evictions: 0, savedMs: 0 };
   }
 
   /** Bytes of a kind that still wait for their first use. */
-  unusedBytes(kind: CopyKind): number {
+  unusedBytes(kind: ReplicationKind): number {
     const { bytes, usedBytes, evictedBytes } = this.outcomeOf(kind);
     return bytes - usedBytes - evictedBytes;
   }
 
   /** Number of unused copies of a kind without a reporter. All those of earlier runs count as unused. */
-  unusedCopies(kind: CopyKind): number {
+  unusedCopies(kind: ReplicationKind): number {
     return (this.#accounts.get(`${kind} 0`)?.copies ?? 0) - this.countsOf(kind).uses;
   }
 
   /** Whether clients have used less than half of the bytes of a kind without a reporter. */
-  isMostlyUnused(kind: CopyKind): boolean {
+  isMostlyUnused(kind: ReplicationKind): boolean {
     const { bytes = 0, usedBytes = 0 } = this.#accounts.get(`${kind} 0`) ?? {};
     return usedBytes < bytes / 2;
   }
 
-  trustIn(kind: CopyKind, reporter = 0): number {
+  trustIn(kind: ReplicationKind, reporter = 0): number {
     return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST[kind];
   }
 
@@ -177,7 +177,7 @@ export class CopyAccounts {
   /** Records a copy that is ordered. `size` is 0 if it is not known yet. */
   add(
     resource: number,
-    { kind, reporter, chance }: Pick<CopyAccount, 'kind' | 'reporter'> & Pick<UnusedCopy, 'chance'>,
+    { kind, reporter, chance }: Pick<ReplicationAccount, 'kind' | 'reporter'> & Pick<UnusedCopy, 'chance'>,
     size: number,
     protectedUntil: number,
   ): void {
@@ -227,7 +227,7 @@ export class CopyAccounts {
   /**
    * Raises the trust in `reporter`, because a client requested a resource that it announced but that was not copied.
    */
-  missed(kind: CopyKind, reporter: number, size: number): void {
+  missed(kind: ReplicationKind, reporter: number, size: number): void {
     this.#adjustTrust(this.#open(kind, reporter), size, STEP / (1 - UNUSED));
   }
 
@@ -277,12 +277,12 @@ export class CopyAccounts {
     return copy;
   }
 
-  #count(kind: CopyKind, field: keyof CopyCounts, amount = 1): void {
+  #count(kind: ReplicationKind, field: keyof ReplicationCounts, amount = 1): void {
     const counts = this.countsOf(kind);
     this.#counts.set(kind, { ...counts, [field]: counts[field] + amount });
   }
 
-  #open(kind: CopyKind, reporter: number): OpenAccount {
+  #open(kind: ReplicationKind, reporter: number): OpenAccount {
     const id = `${kind} ${reporter}`;
     const known = this.#accounts.get(id);
     if (known) return known;

@@ -106,7 +106,7 @@ const SAVED = v.object({
 });
 export type SavedFamilies = v.InferOutput<typeof SAVED>;
 
-export type Scope = 'all' | 'added';
+export type FamilyScope = 'all' | 'added';
 
 interface Member {
   readonly file: NewFile;
@@ -214,7 +214,7 @@ export class Families {
    * Estimates the demand from now on, for all files or only for those that were added since the last call. `rateOf`
    * returns the requests per second that are expected for a known file.
    */
-  estimate(scope: Scope, now: number, rateOf: (key16: Key16) => number): Borrowed[] {
+  estimate(scope: FamilyScope, now: number, rateOf: (key16: Key16) => number): Borrowed[] {
     const members = scope === 'all' ? [...this.#members.values()] : this.#added;
     const freshness = this.#freshness;
     this.#added = [];

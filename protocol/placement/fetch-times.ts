@@ -1,6 +1,6 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import type { PopId, SiteId } from '../core/ids.ts';
-import { peerSource, type Source, transferMs } from './miss-cost.ts';
+import { type FetchSource, peerSource, transferMs } from './miss-cost.ts';
 
 /** Weight of the newest fetch in the moving averages. */
 const STEP = 0.1;
@@ -38,13 +38,13 @@ export class FetchTimes {
   }
 
   /** Describes a PoP by its pings, which stay current while it is not used. */
-  peer(pop: PopId): Source {
+  peer(pop: PopId): FetchSource {
     return peerSource(this.roundTripTo(pop) ?? PEER_MS, Math.max(BYTE_MS_MIN, this.of(pop).byteMs ?? 0));
   }
 
   /** Returns the nearest of some PoPs. */
-  nearest(pops: readonly PopId[]): Source | undefined {
-    let nearest: Source | undefined;
+  nearest(pops: readonly PopId[]): FetchSource | undefined {
+    let nearest: FetchSource | undefined;
     for (const pop of pops) {
       const peer = this.peer(pop);
       if (!nearest || peer.roundTripMs < nearest.roundTripMs) nearest = peer;
@@ -52,7 +52,7 @@ export class FetchTimes {
     return nearest;
   }
 
-  origin(site: SiteId | undefined, price = 0): Source {
+  origin(site: SiteId | undefined, price = 0): FetchSource {
     const { firstByteMs = ORIGIN_MS, roundTripMs = firstByteMs, byteMs = 0 } = site ? this.of(site) : {};
     const isFailing = site !== undefined && this.isFailing(site);
     return {
@@ -81,7 +81,7 @@ export class FetchTimes {
     else if (roundTrips > 0) this.#record(site, 'roundTripMs', ms / roundTrips);
   }
 
-  #rate(id: PopId | SiteId, source: Source, bytes: number, ms: number): void {
+  #rate(id: PopId | SiteId, source: FetchSource, bytes: number, ms: number): void {
     const slowStartMs = transferMs({ ...source, byteMs: 0 }, bytes);
     this.#record(id, 'byteMs', Math.max(0, ms - slowStartMs) / bytes);
   }

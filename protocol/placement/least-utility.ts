@@ -9,18 +9,18 @@ const REFUSALS_PER_SAMPLE = 8;
  * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would
  * cost more than it gains.
  */
-export function leastWorth<Item>(
+export function leastUtility<Item>(
   items: readonly Item[],
   random: Random,
-  worthOf: (item: Item) => number,
+  utilityOf: (item: Item) => number,
   sample = SAMPLE,
 ): Item | undefined {
   let least: Item | undefined;
-  let worth = Number.POSITIVE_INFINITY;
+  let utility = Number.POSITIVE_INFINITY;
   for (let n = Math.min(sample, items.length); n > 0; n -= 1) {
     const item = items[Math.floor(random.float() * items.length)];
-    const its = item === undefined ? worth : worthOf(item);
-    if (its < worth || least === undefined) [least, worth] = [item, its];
+    const its = item === undefined ? utility : utilityOf(item);
+    if (its < utility || least === undefined) [least, utility] = [item, its];
   }
   return least;
 }
@@ -31,7 +31,7 @@ export class EvictableMap<Key, Value> {
   /** In no particular order, for random samples. */
   readonly #list: Slot<Value>[] = [];
   /** The least worth in the last sample that has refused a newcomer, and how many more it may refuse. */
-  #bar = { worth: 0, refusals: 0 };
+  #bar = { utility: 0, refusals: 0 };
 
   get size(): number {
     return this.#list.length;
@@ -65,23 +65,23 @@ export class EvictableMap<Key, Value> {
     return slot.value;
   }
 
-  leastWorth(random: Random, worthOf: (value: Value) => number, sample?: number): Value | undefined {
-    return leastWorth(this.#list, random, ({ value }) => worthOf(value), sample)?.value;
+  leastUtility(random: Random, utilityOf: (value: Value) => number, sample?: number): Value | undefined {
+    return leastUtility(this.#list, random, ({ value }) => utilityOf(value), sample)?.value;
   }
 
   /** Returns the value that must make room for a newcomer of this worth, unless it is worth more. */
   displacedBy(
-    worth: number,
+    utility: number,
     random: Random,
-    worthOf: (value: Value) => number,
+    utilityOf: (value: Value) => number,
     sample: number,
   ): Value | undefined {
-    if (worth < this.#bar.worth && this.#bar.refusals-- > 0) return undefined;
-    const least = this.leastWorth(random, worthOf, sample);
-    if (least === undefined || worth === Number.POSITIVE_INFINITY) return least;
-    const its = worthOf(least);
-    if (its <= worth) return least;
-    this.#bar = { worth: its, refusals: REFUSALS_PER_SAMPLE };
+    if (utility < this.#bar.utility && this.#bar.refusals-- > 0) return undefined;
+    const least = this.leastUtility(random, utilityOf, sample);
+    if (least === undefined || utility === Number.POSITIVE_INFINITY) return least;
+    const its = utilityOf(least);
+    if (its <= utility) return least;
+    this.#bar = { utility: its, refusals: REFUSALS_PER_SAMPLE };
     return undefined;
   }
 }

@@ -57,7 +57,7 @@ export class Location {
    *
    * @param tag see `tagOf`; the store knows no more of the entries on its disk
    */
-  keepersOf(tag: number, site: SiteId | undefined): readonly PopId[] {
+  ownersOf(tag: number, site: SiteId | undefined): readonly PopId[] {
     const siblings = this.siblingsFor(site);
     if (siblings.length === 0) return NONE;
     return [this.self.pop, ...siblings]
@@ -67,9 +67,9 @@ export class Location {
   }
 
   /** Returns the keeper of a file, unless that is this PoP. */
-  otherKeeperOf(tag: number, site: SiteId | undefined): PopId | undefined {
-    const [keeper] = this.keepersOf(tag, site);
-    return keeper === this.self.pop ? undefined : keeper;
+  otherOwnerOf(tag: number, site: SiteId | undefined): PopId | undefined {
+    const [owner] = this.ownersOf(tag, site);
+    return owner === this.self.pop ? undefined : owner;
   }
 
   /** Weighted rendezvous hashing, by the logarithmic method of Schindelhauer and Schomaker (2005). */

@@ -17,7 +17,7 @@ const PATIENCE = 0.1;
 const DETOUR = 0.2;
 
 /** Another PoP or an origin, as a PoP sees it. Times are ms. */
-export interface Source {
+export interface FetchSource {
   readonly kind: 'origin' | 'peer';
   /** Time from a request to the first byte of the response. */
   readonly firstByteMs: number;
@@ -30,17 +30,17 @@ export interface Source {
   readonly price?: number;
 }
 
-export const peerSource = (roundTripMs: number, byteMs: number): Source => ({
+export const peerSource = (roundTripMs: number, byteMs: number): FetchSource => ({
   kind: 'peer',
   firstByteMs: roundTripMs + PEER_WORK_MS,
   roundTripMs,
   byteMs,
 });
 
-export const isNear = ({ roundTripMs }: Source): boolean => roundTripMs <= NEAR_MS;
+export const isNear = ({ roundTripMs }: FetchSource): boolean => roundTripMs <= NEAR_MS;
 
 /** Returns the time from the first byte of a body to its last one, ms. The window doubles until it fills the path. */
-export function transferMs(source: Omit<Source, 'firstByteMs'>, size: number): number {
+export function transferMs(source: Omit<FetchSource, 'firstByteMs'>, size: number): number {
   const { kind, roundTripMs, byteMs, window: first = FIRST_WINDOW_BYTES[kind] } = source;
   let ms = 0;
   let left = size;
@@ -55,37 +55,42 @@ export function transferMs(source: Omit<Source, 'firstByteMs'>, size: number): n
  * Returns the expected time of a miss until its last byte, ms. A peer's first reply holds at most one chunk. More takes
  * further requests at its transfer port, whose connections are used too rarely to stay warm.
  */
-export function fetchMs(source: Source, size: number): number {
+export function fetchMs(source: FetchSource, size: number): number {
   if (source.kind === 'origin' || size <= CHUNK_BYTES) return source.firstByteMs + transferMs(source, size);
   const requestsMs = TRANSFER_ROUND_TRIPS * source.roundTripMs;
   return source.firstByteMs + requestsMs + transferMs({ ...source, kind: 'origin' }, size);
 }
 
 /** Returns the price of `size` bytes from a source, ms. */
-export const priceOf = ({ price = 0 }: Source, size: number): number => (price * size) / 2 ** 20;
+export const priceOf = ({ price = 0 }: FetchSource, size: number): number => (price * size) / 2 ** 20;
 
 /** Returns the time of a miss plus the price of its bytes, ms. */
-export const costMs = (source: Source, size: number): number => fetchMs(source, size) + priceOf(source, size);
+export const costMs = (source: FetchSource, size: number): number =>
+  fetchMs(source, size) + priceOf(source, size);
 
 /** Returns how much longer than for the origin a client may wait to spare it, ms. */
-export const allowanceMs = (origin: Source, size: number): number =>
+export const allowanceMs = (origin: FetchSource, size: number): number =>
   PATIENCE * fetchMs(origin, size) + priceOf(origin, size);
 
 /** Returns the source of a miss, given the nearest PoP that stores the response. */
-export function sourceOfMiss(holder: Source | undefined, origin: Source, size: number): Source {
+export function sourceOfMiss(
+  holder: FetchSource | undefined,
+  origin: FetchSource,
+  size: number,
+): FetchSource {
   if (!holder) return origin;
   const delayMs = fetchMs(holder, size) - fetchMs(origin, size);
   return isNear(holder) || delayMs <= allowanceMs(origin, size) ? holder : origin;
 }
 
 /** Whether a miss waits for the home PoP to say who fetches the file. If not, it goes to the origin in the meantime. */
-export const waitsForHome = (roundTripMs: number, origin: Source, size: number): boolean =>
+export const waitsForHome = (roundTripMs: number, origin: FetchSource, size: number): boolean =>
   roundTripMs <= Math.max(NEAR_MS, allowanceMs(origin, size));
 
 /** A PoP that may pass requests on to the origin: the way to it, and its own way from there. */
 export interface Shield {
-  readonly peer: Source;
-  readonly origin: Source;
+  readonly peer: FetchSource;
+  readonly origin: FetchSource;
 }
 
 /** Returns the expected time of a miss through a shield, which sends a body of up to one chunk when it has all of it. */
@@ -98,7 +103,7 @@ export const shieldedMs = ({ peer, origin }: Shield, size: number): number =>
  */
 export function fastestShield<One extends Shield>(
   shields: readonly One[],
-  origin: Source,
+  origin: FetchSource,
   sizes: readonly number[],
 ): One | undefined {
   if (sizes.some((size) => size > CHUNK_BYTES)) return undefined;

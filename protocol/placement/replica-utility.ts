@@ -9,28 +9,39 @@ import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import { isShadowKey } from '../sites/shadow-rules.ts';
 import { ClusterDemand } from './cluster-demand.ts';
-import { COPY_KINDS, type CopyCounts, type CopyKind, type CopyOutcome, type PartKind } from './copies.ts';
-import { accountOf, Families, type NewFile, type Scope } from './families.ts';
+import {
+  COPY_KINDS,
+  type PartKind,
+  type ReplicationCounts,
+  type ReplicationKind,
+  type ReplicationOutcome,
+} from './copies.ts';
+import { accountOf, Families, type FamilyScope, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
 import type { Location } from './location.ts';
 import type { FileUse } from './location-messages.ts';
-import { fetchMs, type Source, sourceOfMiss } from './miss-cost.ts';
+import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
 import { SecondCopies } from './second-copies.ts';
 import { SizeGuesses } from './size-guesses.ts';
-import { COPY_SHARE_MAX, type CopyExplanation, type CopyOrder, Worth } from './utility.ts';
-import { restoreSnapshot, takeSnapshot, type WorthSnapshot, type WorthState } from './utility-snapshot.ts';
+import { COPY_SHARE_MAX, type ReplicationExplanation, type ReplicationOrder, Utility } from './utility.ts';
+import {
+  restoreSnapshot,
+  takeSnapshot,
+  type UtilitySnapshot,
+  type UtilityState,
+} from './utility-snapshot.ts';
 
 /** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
 const MILLI = 1000;
 
 /** A copy that this PoP should make. */
-export interface CopyRequest {
+export interface ReplicationRequest {
   readonly key16: Key16;
-  readonly kind: CopyKind;
+  readonly kind: ReplicationKind;
   readonly size: number;
   /** Expected uses per MiB, in thousandths. The greatest value is copied first. */
   readonly value: number;
@@ -55,21 +66,21 @@ export interface Part {
 }
 
 /** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
-export interface WorthExplanation {
+export interface UtilityExplanation {
   readonly requestsPerHour: number;
   readonly savedMs: number;
   readonly bytes: number;
   /** Latency that a stored byte saves, ms per second. */
-  readonly worth: number;
+  readonly utility: number;
   readonly lastEvicted: number | undefined;
   /** Expected time of a miss from the origin and from the nearest PoP that stores the resource, and which one wins. */
   readonly miss: {
     readonly originMs: number;
     readonly peerMs: number | undefined;
-    readonly source: Source['kind'];
+    readonly source: FetchSource['kind'];
   };
   /** Undefined if the replica was stored for a client's request. */
-  readonly copy: CopyExplanation | undefined;
+  readonly copy: ReplicationExplanation | undefined;
 }
 
 /** Demand for a resource that is expected at this PoP. */
@@ -92,7 +103,7 @@ export interface ReportedDemand {
 }
 
 /** A file that lies ahead of a client on a trail of `reporter`, with the measured chance of its request. */
-export interface TrailFile extends Omit<ReportedDemand, 'requests'> {
+export interface SequenceFile extends Omit<ReportedDemand, 'requests'> {
   readonly site: SiteId;
   readonly chance: number;
 }
@@ -107,7 +118,7 @@ interface Requests {
   readonly askedOrigin: boolean;
 }
 
-/** The view of the store that `ReplicaWorth` needs. */
+/** The view of the store that `ReplicaUtility` needs. */
 export interface StoredReplicas {
   readonly budgetBytes: number;
   has(key16: Key16): boolean;
@@ -120,7 +131,7 @@ export interface StoredReplicas {
  * Worth of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so this
  * value ranks untracked ones below nearly all of them.
  */
-const UNTRACKED_WORTH = 1e-6;
+const UNTRACKED_UTILITY = 1e-6;
 /** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
 const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 
@@ -159,7 +170,7 @@ export const newEstimates = (): Estimates => ({
 const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
 
 /** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
-export class ReplicaWorth {
+export class ReplicaUtility {
   readonly fetchTimes: FetchTimes;
   readonly sizeGuesses: SizeGuesses;
   readonly warming: ReplicaWarming;
@@ -182,7 +193,7 @@ export class ReplicaWorth {
   readonly #cluster: ClusterDemand;
   /** Requests at all PoPs. */
   readonly #lastRequests: LastRequests;
-  readonly #worth: Worth;
+  readonly #utility: Utility;
   readonly #sums = new Map<PopId, RateSums>();
   /** Worth of the last evicted replica; undefined before the first eviction. */
   #lastEvicted: number | undefined;
@@ -216,12 +227,12 @@ export class ReplicaWorth {
       if (this.#byTag.get(tagOf(key16)) === resource) this.#byTag.delete(tagOf(key16));
       this.#cluster.forget(resource);
       this.#lastRequests.clear(resource);
-      this.#worth.forget(resource);
+      this.#utility.forget(resource);
       this.#sizes[resource] = 0;
       this.#storedAt[resource] = 0;
       this.#sites[resource] = undefined;
     });
-    this.#worth = new Worth({
+    this.#utility = new Utility({
       pop: hash32(self),
       capacity: resources,
       cluster: this.#cluster,
@@ -233,7 +244,7 @@ export class ReplicaWorth {
         },
         sizeOf: (resource) => this.#sizes[resource] ?? 0,
         nearestPeer: (resource) => this.#nearestPeer(resource),
-        isKeptElsewhere: (resource) => this.#hasOtherKeeper(resource),
+        isKeptElsewhere: (resource) => this.#hasOtherOwner(resource),
         nearestOutside: (resource) =>
           this.#nearestPeer(resource, policy.location?.siblingsFor(this.#sites[resource])),
         originOf: (resource) => this.#originOf(this.#sites[resource]),
@@ -248,28 +259,28 @@ export class ReplicaWorth {
 
   /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
   get rateSums(): readonly number[] {
-    const { actual, predicted } = this.#worth.weights.sums;
+    const { actual, predicted } = this.#utility.weights.sums;
     return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
   }
 
   /** Outcome of the copies, by kind. */
-  get copies(): readonly (CopyOutcome & CopyCounts & { readonly kind: CopyKind })[] {
-    const { copies } = this.#worth;
+  get copies(): readonly (ReplicationOutcome & ReplicationCounts & { readonly kind: ReplicationKind })[] {
+    const { copies } = this.#utility;
     return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
   }
 
   /** See `RateWeights.ofForecast`. */
   get forecastWeight(): number {
-    return this.#worth.weights.ofForecast;
+    return this.#utility.weights.ofForecast;
   }
 
   /** In off-peak hours, copies need a lower chance of use. */
   setOffPeak(isOffPeak: boolean): void {
-    this.#worth.isOffPeak = isOffPeak;
+    this.#utility.isOffPeak = isOffPeak;
   }
 
   /** Counts requests of clients at this PoP. Returns the companions to copy. */
-  request(requests: readonly Observation[]): CopyRequest[] {
+  request(requests: readonly Observation[]): ReplicationRequest[] {
     const now = (requests.at(-1)?.at ?? 0) / 1000;
     this.#uncounted.clear();
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
@@ -285,14 +296,14 @@ export class ReplicaWorth {
     return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
       const resource = this.#use(key16, size, site);
       // A copy counts as used only if it saved a client the wait for the origin.
-      if (askedOrigin && !this.#ordered.has(key16)) this.#worth.copies.evicted(resource);
-      this.#worth.count(resource, now, count);
+      if (askedOrigin && !this.#ordered.has(key16)) this.#utility.copies.evicted(resource);
+      this.#utility.count(resource, now, count);
       this.#unread.delete(key16);
       this.families.requested(key16, now);
       this.#lastRequests.add(resource, now, count);
-      const companions = (client: number) =>
-        this.#worth.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
-      return [...clients].flatMap((client) => this.#order(companions(client), now));
+      const coRequested = (client: number) =>
+        this.#utility.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
+      return [...clients].flatMap((client) => this.#order(coRequested(client), now));
     });
   }
 
@@ -300,7 +311,7 @@ export class ReplicaWorth {
   requestedAtSibling(uses: readonly FileUse[], now: number): void {
     for (const { key16, site, size, requests } of uses) {
       const resource = this.#use(key16, size, site);
-      if (requests > 0) this.#worth.count(resource, now / 1000, requests);
+      if (requests > 0) this.#utility.count(resource, now / 1000, requests);
     }
   }
 
@@ -309,12 +320,12 @@ export class ReplicaWorth {
     if (this.#lastEvicted === undefined) return true;
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return false;
-    return this.#asSecondCopy(resource, this.#worth.worth(resource, now / 1000), now) !== SPARE;
+    return this.#asSecondCopy(resource, this.#utility.utility(resource, now / 1000), now) !== SPARE;
   }
 
   /** Adds the summary of a PoP. Returns resources to copy because clients of that PoP request them. */
-  fold(summary: Summary, pops: number): CopyRequest[] {
-    const { pop, resources, companions, rateSums } = summary;
+  fold(summary: Summary, pops: number): ReplicationRequest[] {
+    const { pop, resources, coRequested, rateSums } = summary;
     const now = summary.to / 1000;
     const bit = hash32(pop);
     const numbers = resources.map(({ key16, size, site }) => this.#use(key16, size, site));
@@ -342,41 +353,41 @@ export class ReplicaWorth {
     if (pop === this.#self) {
       // Update the weights only once per epoch, because medians over many PoPs are expensive. `request` has already
       // counted this PoP's visits.
-      this.#worth.weights.replace(weightsOf([...this.#sums.values()]));
+      this.#utility.weights.replace(weightsOf([...this.#sums.values()]));
       // A PoP without clients still stores responses for the clients of its peers.
       this.#uncounted.clear();
       return [];
     }
     numbers.forEach((resource, i) => {
-      this.#cluster.companions.addVisits(resource, counts[i]);
+      this.#cluster.coRequested.addVisits(resource, counts[i]);
       this.#lastRequests.add(resource, now, counts[i] ?? 0);
     });
-    for (const [leader, follower, visits] of companions)
-      this.#cluster.companions.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
-    return this.#copyForDemand(this.#worth.reported(this.#targeted(numbers), now), now);
+    for (const [leader, follower, visits] of coRequested)
+      this.#cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
+    return this.#copyForDemand(this.#utility.reported(this.#targeted(numbers), now), now);
   }
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
-  expect(forecasts: readonly Forecast[], now: number): CopyRequest[] {
+  expect(forecasts: readonly Forecast[], now: number): ReplicationRequest[] {
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const);
-    this.#worth.setForecasts(rates);
+    this.#utility.setForecasts(rates);
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
     return [...this.published('all', now), ...this.#copyForDemand(resources, now / 1000)];
   }
 
   /** Estimates the demand for the new files in `families`. Returns those to copy now. */
-  published(scope: Scope, nowMs: number): CopyRequest[] {
+  published(scope: FamilyScope, nowMs: number): ReplicationRequest[] {
     const now = nowMs / 1000;
     for (const key16 of scope === 'all' ? this.families.expire(now) : []) {
       const resource = this.#numbers.find(key16);
-      if (resource !== undefined) this.#worth.outdated(resource);
+      if (resource !== undefined) this.#utility.outdated(resource);
     }
     const rateOf = (key16: Key16) => {
       const resource = this.#numbers.find(key16);
-      return resource === undefined ? 0 : this.#worth.expected(resource, now);
+      return resource === undefined ? 0 : this.#utility.expected(resource, now);
     };
     return this.families.estimate(scope, now, rateOf).flatMap((borrowed) => {
       const { file, isNegligible } = borrowed;
@@ -385,7 +396,7 @@ export class ReplicaWorth {
         ? this.#numbers.find(file.key16)
         : this.#use(file.key16, file.size, file.site);
       if (resource === undefined || !this.#policy.isTarget(file.site)) return [];
-      const order = this.#worth.published(resource, accountOf(file.family), borrowed);
+      const order = this.#utility.published(resource, accountOf(file.family), borrowed);
       if (!order) return [];
       this.families.ordered(file.key16, now);
       return this.#order([order], now).map((request) => ({ ...request, file }));
@@ -393,31 +404,34 @@ export class ReplicaWorth {
   }
 
   /** Replaces all announcements; `start`: when demand begins. Returns the resources to copy now. */
-  announce(announced: readonly (ReportedDemand & { readonly start: number })[], now: number): CopyRequest[] {
+  announce(
+    announced: readonly (ReportedDemand & { readonly start: number })[],
+    now: number,
+  ): ReplicationRequest[] {
     const demand = announced.map(({ key16, size, reporter, requests, start }) => ({
       resource: this.#use(key16, size),
       reporter: hash32(reporter),
       requests,
       start: start / 1000,
     }));
-    return this.#order(this.#worth.announce(demand, now / 1000), now / 1000);
+    return this.#order(this.#utility.announce(demand, now / 1000), now / 1000);
   }
 
   /** Counts a burst that another PoP reports. Returns the copy to make. */
-  burst({ key16, size, reporter, requests }: ReportedDemand, now: number): CopyRequest[] {
-    const order = this.#worth.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
+  burst({ key16, size, reporter, requests }: ReportedDemand, now: number): ReplicationRequest[] {
+    const order = this.#utility.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 
   /** Notes that a resource has begun to rise at another PoP. Returns the copy to make. */
-  rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): CopyRequest[] {
-    const order = this.#worth.rising(this.#use(key16, size), hash32(reporter), now / 1000);
+  rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): ReplicationRequest[] {
+    const order = this.#utility.rising(this.#use(key16, size), hash32(reporter), now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 
   /** Returns what has begun to rise at this PoP since the last call. */
   takeRisen(): Key16[] {
-    return this.#worth.trends.takeRisen().flatMap((resource) => this.#numbers.keyOf(resource) ?? []);
+    return this.#utility.trends.takeRisen().flatMap((resource) => this.#numbers.keyOf(resource) ?? []);
   }
 
   /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
@@ -427,20 +441,20 @@ export class ReplicaWorth {
   }
 
   /** Returns the copy to make because a client received content that refers to `part`. */
-  part(part: Part, now: number): CopyRequest[] {
+  part(part: Part, now: number): ReplicationRequest[] {
     const { key16, kind, site } = part;
-    const order = this.#worth.part(this.#use(key16, 0, site), kind, hash32(site));
+    const order = this.#utility.part(this.#use(key16, 0, site), kind, hash32(site));
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
   /** Returns the copy to make because a client follows a trail. */
-  onTrail({ key16, site, size, reporter, chance }: TrailFile, now: number): CopyRequest[] {
-    const order = this.#worth.onTrail(this.#use(key16, size, site), hash32(reporter), chance);
+  inSequence({ key16, site, size, reporter, chance }: SequenceFile, now: number): ReplicationRequest[] {
+    const order = this.#utility.inSequence(this.#use(key16, size, site), hash32(reporter), chance);
     return order ? this.#order([order], now / 1000) : [];
   }
 
   /** Returns the copy to make when the turn of a warming order has come, unless one is already on its way. */
-  warm({ key16, kind, chance, size }: WarmOrder, now: number): CopyRequest | undefined {
+  warm({ key16, kind, chance, size }: WarmOrder, now: number): ReplicationRequest | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
     const [request] = this.#order([{ resource, kind, reporter: 0, chance }], now / 1000);
@@ -455,7 +469,7 @@ export class ReplicaWorth {
   /** Whether the resource was copied, and no request for it has been counted yet. */
   isUnusedCopy(key16: Key16): boolean {
     const resource = this.#numbers.find(key16);
-    return resource !== undefined && this.#worth.copies.get(resource) !== undefined;
+    return resource !== undefined && this.#utility.copies.get(resource) !== undefined;
   }
 
   /** Expected time to the first byte if the resource were not stored here, ms. */
@@ -475,7 +489,7 @@ export class ReplicaWorth {
    * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
    * because slices have their own. Demand from a log has the size of the response.
    */
-  extentOf({ kind, part, file, size }: CopyRequest): number {
+  extentOf({ kind, part, file, size }: ReplicationRequest): number {
     return kind === 'announcement' || part || file
       ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes)
       : size;
@@ -487,18 +501,18 @@ export class ReplicaWorth {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return;
     this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
-    this.#worth.arrived(resource, now / 1000, copiedBytes);
+    this.#utility.arrived(resource, now / 1000, copiedBytes);
   }
 
   /** Records that an ordered copy failed. */
   notCopied(key16: Key16): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
-    if (resource !== undefined) this.#worth.copies.cancelled(resource);
+    if (resource !== undefined) this.#utility.copies.cancelled(resource);
   }
 
   /** Returns the state to keep across restarts. See `takeSnapshot`. */
-  save(now: number): Generator<undefined, WorthSnapshot> {
+  save(now: number): Generator<undefined, UtilitySnapshot> {
     return takeSnapshot(this.#state, now / 1000);
   }
 
@@ -507,7 +521,7 @@ export class ReplicaWorth {
     const { unused } = restoreSnapshot(this.#state, saved);
     this.isRestored = true;
     for (const [key16, resource] of this.#numbers) this.#byTag.set(tagOf(key16), resource);
-    for (const { resource } of unused) if (!this.#isStored(resource)) this.#worth.copies.evicted(resource);
+    for (const { resource } of unused) if (!this.#isStored(resource)) this.#utility.copies.evicted(resource);
   }
 
   /** Cancels all copies that have not arrived yet. */
@@ -516,23 +530,23 @@ export class ReplicaWorth {
   }
 
   /** Returns the factors of a resource's worth, or undefined if it is not tracked. */
-  explain(key16: Key16, now: number): WorthExplanation | undefined {
+  explain(key16: Key16, now: number): UtilityExplanation | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
-    const copy = this.#worth.explainCopy(resource, now / 1000);
+    const copy = this.#utility.explainCopy(resource, now / 1000);
     const bytes = this.#sizes[resource] ?? 0;
     const origin = this.#originOf(this.#sites[resource]);
     const peer = this.#nearestPeer(resource);
     return {
-      requestsPerHour: 3_600 * this.#worth.expected(resource, now / 1000),
-      savedMs: this.#worth.savedMs(resource),
+      requestsPerHour: 3_600 * this.#utility.expected(resource, now / 1000),
+      savedMs: this.#utility.savedMs(resource),
       bytes,
       miss: {
         originMs: fetchMs(origin, bytes),
         peerMs: peer && fetchMs(peer, bytes),
         source: sourceOfMiss(peer, origin, bytes).kind,
       },
-      worth: this.#worth.savedPerByte(resource, now / 1000),
+      utility: this.#utility.savedPerByte(resource, now / 1000),
       lastEvicted: this.#lastEvicted,
       copy: copy.refusal === 'stored' ? undefined : copy,
     };
@@ -541,8 +555,8 @@ export class ReplicaWorth {
   /** Latency that a stored byte of an entry saves, ms per second. */
   ofEntry({ tag, bytes, uses }: EntrySummary, now: number): number {
     const resource = this.#byTag.get(tag);
-    if (resource === undefined) return this.#untracked(tag, (UNTRACKED_WORTH * (uses + 1)) / bytes);
-    return this.#inLocation(resource, this.#worth.worth(resource, now / 1000), now);
+    if (resource === undefined) return this.#untracked(tag, (UNTRACKED_UTILITY * (uses + 1)) / bytes);
+    return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
   }
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
@@ -552,40 +566,40 @@ export class ReplicaWorth {
   ): number {
     if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
-    const own = resource === undefined ? 0 : this.#worth.worth(resource, now / 1000);
-    const worth = slice ? own + this.#inherited(slice, now) : own;
+    const own = resource === undefined ? 0 : this.#utility.utility(resource, now / 1000);
+    const utility = slice ? own + this.#inherited(slice, now) : own;
     return resource === undefined
-      ? this.#untracked(tagOf(key16), worth)
-      : this.#inLocation(resource, worth, now);
+      ? this.#untracked(tagOf(key16), utility)
+      : this.#inLocation(resource, utility, now);
   }
 
-  #untracked(tag: number, worth: number): number {
-    return this.#policy.location?.otherKeeperOf(tag, undefined) ? SPARE : worth;
+  #untracked(tag: number, utility: number): number {
+    return this.#policy.location?.otherOwnerOf(tag, undefined) ? SPARE : utility;
   }
 
   /** Lowers the worth of a replica if its keeper in this location has it too. */
-  #inLocation(resource: number, worth: number, now: number): number {
-    const key16 = this.#hasOtherKeeper(resource) && this.#numbers.keyOf(resource);
-    if (!key16 || this.#policy.location?.retained.has(key16)) return worth;
+  #inLocation(resource: number, utility: number, now: number): number {
+    const key16 = this.#hasOtherOwner(resource) && this.#numbers.keyOf(resource);
+    if (!key16 || this.#policy.location?.retained.has(key16)) return utility;
     const isAwaited = now < (this.#unread.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
-    return isAwaited ? worth : this.#asSecondCopy(resource, worth, now);
+    return isAwaited ? utility : this.#asSecondCopy(resource, utility, now);
   }
 
-  #asSecondCopy(resource: number, worth: number, now: number): number {
-    return this.#secondCopies.worthOf(worth, this.#worth.lastHour(resource, now / 1000));
+  #asSecondCopy(resource: number, utility: number, now: number): number {
+    return this.#secondCopies.utilityOf(utility, this.#utility.lastHour(resource, now / 1000));
   }
 
-  #hasOtherKeeper(resource: number): boolean {
+  #hasOtherOwner(resource: number): boolean {
     const { location } = this.#policy;
     const key16 = location?.siblings.length ? this.#numbers.keyOf(resource) : undefined;
-    return key16 !== undefined && location?.otherKeeperOf(tagOf(key16), this.#sites[resource]) !== undefined;
+    return key16 !== undefined && location?.otherOwnerOf(tagOf(key16), this.#sites[resource]) !== undefined;
   }
 
   /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
   #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
     const resource = this.#numbers.find(file);
     if (resource === undefined) return 0;
-    const perByte = this.#worth.worth(resource, now / 1000);
+    const perByte = this.#utility.utility(resource, now / 1000);
     if (perByte === Number.POSITIVE_INFINITY) return perByte;
     const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
     return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
@@ -603,27 +617,27 @@ export class ReplicaWorth {
     this.#storedAt[resource] = now;
     if (source === 'client') this.#uncounted.add(key16);
     // A client may have read the slice while it arrived.
-    const isUnread = 1000 * this.#worth.counts.silence(resource, now / 1000) > UNREAD_MS;
+    const isUnread = 1000 * this.#utility.counts.silence(resource, now / 1000) > UNREAD_MS;
     if (this.#policy.location?.siblings.length && isUnread && sliceOf(key)) this.#unread.set(key16, now);
     this.onStored(replica);
   }
 
   evicted(tag: number, now: number): void {
     const resource = this.#byTag.get(tag);
-    this.#lastEvicted = resource === undefined ? 0 : this.#worth.savedPerByte(resource, now / 1000);
+    this.#lastEvicted = resource === undefined ? 0 : this.#utility.savedPerByte(resource, now / 1000);
     if (resource === undefined) return;
-    const worth = this.#inLocation(resource, this.#lastEvicted, now);
+    const utility = this.#inLocation(resource, this.#lastEvicted, now);
     // A spare copy goes at once, which says nothing about how long others stay.
-    if (worth === SPARE) {
-      this.#worth.copies.evicted(resource);
+    if (utility === SPARE) {
+      this.#utility.copies.evicted(resource);
       return;
     }
-    this.#secondCopies.evicted(worth);
-    this.#worth.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
+    this.#secondCopies.evicted(utility);
+    this.#utility.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
   }
 
-  get #state(): WorthState {
-    return { numbers: this.#numbers, sizes: this.#sizes, cluster: this.#cluster, worth: this.#worth };
+  get #state(): UtilityState {
+    return { numbers: this.#numbers, sizes: this.#sizes, cluster: this.#cluster, utility: this.#utility };
   }
 
   #use(key16: Key16, size: number, site?: SiteId): number {
@@ -642,10 +656,10 @@ export class ReplicaWorth {
   }
 
   /** Orders one copy after the other, because each lowers the trust in the next. */
-  #copyForDemand(resources: readonly number[], now: number): CopyRequest[] {
+  #copyForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
     return this.#targeted(resources).flatMap((resource) => {
       if (this.#isLeftToWarming(resource, now)) return [];
-      const order = this.#worth.demandElsewhere(resource, now);
+      const order = this.#utility.demandElsewhere(resource, now);
       return order ? this.#order([order], now) : [];
     });
   }
@@ -656,20 +670,20 @@ export class ReplicaWorth {
     return this.warming.isJustPurged(this.#sites[resource], 1000 * now) && !this.#nearestPeer(resource);
   }
 
-  #order(orders: readonly CopyOrder[], now: number): CopyRequest[] {
+  #order(orders: readonly ReplicationOrder[], now: number): ReplicationRequest[] {
     return orders.flatMap((order) => {
       const { resource, kind, chance } = order;
       const key16 = this.#numbers.keyOf(resource);
       // Two PoPs may have announced the same resource.
       if (key16 === undefined || this.#ordered.has(key16)) return [];
       this.#ordered.add(key16);
-      this.#worth.copied(order, now);
+      this.#utility.copied(order, now);
       const size = this.#sizes[resource] ?? 0;
       return [{ key16, kind, size, value: Math.ceil((MILLI * chance * 2 ** 20) / (size + 1)) }];
     });
   }
 
-  #mayPrefetch({ resource }: CopyOrder): boolean {
+  #mayPrefetch({ resource }: ReplicationOrder): boolean {
     const site = this.#sites[resource];
     return site === undefined || this.#policy.prefetches(site);
   }
@@ -679,7 +693,7 @@ export class ReplicaWorth {
     return key16 === undefined || this.#ordered.has(key16) || this.#stored.has(key16);
   }
 
-  #nearestPeer(resource: number, except: readonly PopId[] = []): Source | undefined {
+  #nearestPeer(resource: number, except: readonly PopId[] = []): FetchSource | undefined {
     const key16 = this.#numbers.keyOf(resource);
     if (!key16) return undefined;
     const holders = this.#peers.holders(key16).map(({ pop }) => pop);
@@ -688,7 +702,7 @@ export class ReplicaWorth {
     );
   }
 
-  #originOf(site: SiteId | undefined): Source {
+  #originOf(site: SiteId | undefined): FetchSource {
     return this.fetchTimes.origin(site, site === undefined ? 0 : this.#policy.originPriceOf(site));
   }
 

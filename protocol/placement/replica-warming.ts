@@ -3,27 +3,27 @@ import type { WarmKind } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { type LearnedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
-import type { CopyOrder } from './utility.ts';
-import type { WorthState } from './utility-snapshot.ts';
+import type { ReplicationOrder } from './utility.ts';
+import type { UtilityState } from './utility-snapshot.ts';
 
 /** Time after a purge in which summaries and forecasts still show the requests before it, ms. */
 const AFTER_PURGE_MS = 120_000;
 
 /** A copy that warming has chosen. It counts as a copy only once it begins, which may be much later. */
-export interface WarmOrder extends Pick<CopyOrder, 'chance'> {
+export interface WarmOrder extends Pick<ReplicationOrder, 'chance'> {
   readonly key16: Key16;
   readonly kind: WarmKind;
   /** Includes the slices that are copied with a head. */
   readonly size: number;
 }
 
-interface WarmingState extends WorthState {
+interface WarmingState extends UtilityState {
   readonly sites: readonly (SiteId | undefined)[];
   /** Tracks a resource, and returns its number. */
   use(key16: Key16, size: number): number;
 }
 
-/** The part of `ReplicaWorth` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
+/** The part of `ReplicaUtility` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
 export class ReplicaWarming {
   /** Resources that wait for the choice or their turn. A copy for demand would take their place, and cost trust. */
   readonly queued = new Set<Key16>();
@@ -37,7 +37,7 @@ export class ReplicaWarming {
   /** Records that a purge has removed a replica, or made it stale. Returns whether its demand is known. */
   purged(key16: Key16, now: number): boolean {
     const resource = this.#state.numbers.find(key16);
-    if (resource !== undefined) this.#state.worth.purged(resource, now / 1000);
+    if (resource !== undefined) this.#state.utility.purged(resource, now / 1000);
     return resource !== undefined;
   }
 
@@ -53,7 +53,7 @@ export class ReplicaWarming {
 
   isLikely(key16: Key16, now: number): boolean {
     const resource = this.#state.numbers.find(key16);
-    return resource !== undefined && this.#state.worth.isWorthWarming(resource, now / 1000);
+    return resource !== undefined && this.#state.utility.isWorthWarming(resource, now / 1000);
   }
 
   /** Returns the resources whose demand is counted. */
@@ -61,31 +61,31 @@ export class ReplicaWarming {
     return Array.from(this.#state.numbers, ([key16]) => key16);
   }
 
-  /** See `Worth.warm`. `candidates`: the size of each copy, or 0 for that of the response. */
+  /** See `Utility.warm`. `candidates`: the size of each copy, or 0 for that of the response. */
   choose(kind: WarmKind, candidates: ReadonlyMap<Key16, number>, now: number): WarmOrder[] {
-    const { numbers, sizes, worth } = this.#state;
+    const { numbers, sizes, utility } = this.#state;
     const keyOf = (resource: number) => numbers.keyOf(resource)!;
     const sizeOf = (resource: number) => candidates.get(keyOf(resource)) || (sizes[resource] ?? 0);
     const resources = [...candidates.keys()].flatMap((key16) => numbers.find(key16) ?? []);
-    return worth
+    return utility
       .warm(kind, resources, now / 1000, sizeOf)
       .map(({ resource, chance }) => ({ key16: keyOf(resource), kind, chance, size: sizeOf(resource) }));
   }
 
   /** Returns the most requested resources, for a new PoP. */
   demand(isAllowed: (site: SiteId) => boolean, nowMs: number): LearnedDemand {
-    const { numbers, sizes, sites, cluster, worth } = this.#state;
+    const { numbers, sizes, sites, cluster, utility } = this.#state;
     const now = nowMs / 1000;
     const [all, own] = [new Float64Array(SPEEDS), new Float64Array(SPEEDS)];
     const ranked = [...numbers].flatMap(([key16, resource]) => {
       const site = sites[resource];
       cluster.counts.read(resource, now, all);
-      worth.counts.read(resource, now, own);
+      utility.counts.read(resource, now, own);
       const [inCluster = 0, here = 0] = [all.at(-1), own.at(-1)];
       const requests = Math.max(inCluster, here);
       if (requests === 0 || (site !== undefined && !isAllowed(site))) return [];
       // The counts of the cluster lack the requests of the current epoch.
-      return { key16, resource, requests, counts: here > inCluster ? worth.counts : cluster.counts };
+      return { key16, resource, requests, counts: here > inCluster ? utility.counts : cluster.counts };
     });
     const fields = new Float32Array(1 + SPEEDS);
     const resources = ranked
@@ -100,13 +100,13 @@ export class ReplicaWarming {
           counts: [...fields.subarray(1)],
         };
       });
-    return { weights: [...weightsOf([worth.weights.sums])], resources };
+    return { weights: [...weightsOf([utility.weights.sums])], resources };
   }
 
   /** Takes over the demand that a cluster of `pops` had before this PoP joined. */
   learn({ weights, resources }: LearnedDemand, pops: number, now: number): void {
-    const { cluster, worth, use } = this.#state;
-    worth.weights.replace(Float64Array.from(weights));
+    const { cluster, utility, use } = this.#state;
+    utility.weights.replace(Float64Array.from(weights));
     cluster.pops = pops;
     // If there are more resources than this PoP can track, the last ones stay.
     for (const { key16, size, silence, counts } of resources.toReversed())

@@ -11,7 +11,7 @@ const LASTING_SHARE = 0.5;
 /** Share of the storage above which a file is among the first to go when the store fills. */
 const LARGE_SHARE = 1 / 128;
 /** Time that a PoP gives its first copies to be used, s: all hours of a day. */
-const PATIENCE_S = 86_400;
+const MAX_WAIT_S = 86_400;
 
 /** Estimates how long the store of a PoP keeps a replica that no client requests. Times are in seconds. */
 export class Retention {
@@ -23,7 +23,7 @@ export class Retention {
   #firstRequestAt: number | undefined;
   #lastRequestAt = 0;
   /** Geometric mean of the worth of evicted replicas. */
-  #evictedWorth = 0;
+  #evictedUtility = 0;
   #evictedAt = Number.NEGATIVE_INFINITY;
 
   constructor(storage: number) {
@@ -37,16 +37,16 @@ export class Retention {
     this.#requestedBytes += newBytes;
   }
 
-  evicted(unusedS: number, worth: number, now: number): void {
+  evicted(unusedS: number, utility: number, now: number): void {
     this.stay += (unusedS - this.stay) * (this.stay > 0 ? STEP : 1);
-    this.#evictedWorth = (this.#evictedWorth || worth) ** (1 - STEP) * worth ** STEP;
+    this.#evictedUtility = (this.#evictedUtility || utility) ** (1 - STEP) * utility ** STEP;
     this.#evictedAt = now;
   }
 
   /** Returns the worth below which a replica is soon evicted; 0 while the store has room. */
-  lastingWorth(now: number): number {
+  lastingUtility(now: number): number {
     const isFull = now - this.#evictedAt < Math.max(FILLING_MIN_S, this.stay);
-    return isFull ? LASTING_SHARE * this.#evictedWorth : 0;
+    return isFull ? LASTING_SHARE * this.#evictedUtility : 0;
   }
 
   /**
@@ -66,6 +66,6 @@ export class Retention {
     if (size > LARGE_SHARE * this.#storage) return 1;
     const now = this.#lastRequestAt;
     const observed = Math.max(1, now - (this.#firstRequestAt ?? now));
-    return Math.max(1, Math.min(PATIENCE_S, this.stayOfCopy(false, now)) / observed);
+    return Math.max(1, Math.min(MAX_WAIT_S, this.stayOfCopy(false, now)) / observed);
   }
 }

@@ -13,15 +13,15 @@ export class SecondCopies {
   #logBar = Number.NEGATIVE_INFINITY;
 
   /** Returns the worth of a second copy, from the worth that the only one would have, and its recent requests. */
-  worthOf(worth: number, requests: number): number {
-    if (worth === Number.POSITIVE_INFINITY) return worth;
-    const second = SECOND_COPY_SHARE * worth;
+  utilityOf(utility: number, requests: number): number {
+    if (utility === Number.POSITIVE_INFINITY) return utility;
+    const second = SECOND_COPY_SHARE * utility;
     return requests >= HOT_REQUESTS_MIN && Math.log(second) >= this.#logBar ? second : SPARE;
   }
 
   /** Records the worth of an evicted replica. A second copy must be worth more than these. */
-  evicted(worth: number): void {
-    const log = Math.log(worth);
+  evicted(utility: number): void {
+    const log = Math.log(utility);
     if (!Number.isFinite(log)) return;
     this.#logBar = Number.isFinite(this.#logBar) ? this.#logBar + BAR_STEP * (log - this.#logBar) : log;
   }

@@ -6,7 +6,7 @@ import { COPY_KINDS } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
 import type { ResourceNumbers } from './resource-numbers.ts';
-import type { Worth } from './utility.ts';
+import type { Utility } from './utility.ts';
 
 const KEY_BYTES = 16;
 /** Fields of a resource: size, visits, then the `DecayingCounts` of this PoP and of the cluster. */
@@ -14,9 +14,9 @@ const OWN_COUNTS = 2;
 const CLUSTER_COUNTS = OWN_COUNTS + 1 + SPEEDS;
 const RESOURCE_FIELDS = CLUSTER_COUNTS + 1 + SPEEDS;
 /** Resource, companion, visits in which it followed, and the PoPs that reported it. */
-const COMPANION_FIELDS = 4;
+const CO_REQUEST_FIELDS = 4;
 /** Minimum number of visits for a pair of companions to be saved. */
-const COMPANION_VISITS_MIN = 2;
+const CO_REQUEST_VISITS_MIN = 2;
 
 const finite = v.pipe(v.number(), v.finite());
 const count = v.pipe(finite, v.minValue(0));
@@ -58,21 +58,21 @@ const SNAPSHOT = v.pipe(
     ),
   }),
   v.check(
-    ({ keys, resources, companions }) =>
+    ({ keys, resources, companions: coRequested }) =>
       resources.length * KEY_BYTES === keys.length * RESOURCE_FIELDS &&
-      companions.length % COMPANION_FIELDS === 0,
+      coRequested.length % CO_REQUEST_FIELDS === 0,
     'the lengths do not match',
   ),
 );
 
-export type WorthSnapshot = v.InferOutput<typeof SNAPSHOT>;
+export type UtilitySnapshot = v.InferOutput<typeof SNAPSHOT>;
 
 /** The state that a snapshot covers. */
-export interface WorthState {
+export interface UtilityState {
   readonly numbers: ResourceNumbers<Key16>;
   readonly sizes: Float64Array;
   readonly cluster: ClusterDemand;
-  readonly worth: Worth;
+  readonly utility: Utility;
 }
 
 /** Number of resources that `takeSnapshot` handles before it yields. */
@@ -83,9 +83,9 @@ const SLICE = 4_096;
  * state must not change until the generator returns.
  */
 export function* takeSnapshot(
-  { numbers, sizes, cluster, worth }: WorthState,
+  { numbers, sizes, cluster, utility }: UtilityState,
   now: number,
-): Generator<undefined, WorthSnapshot> {
+): Generator<undefined, UtilitySnapshot> {
   const tracked = [...numbers];
   const places = new Int32Array(sizes.length).fill(-1);
   tracked.forEach(([, resource], place) => {
@@ -93,29 +93,29 @@ export function* takeSnapshot(
   });
   const keys = new Uint8Array(KEY_BYTES * tracked.length);
   const resources = new Float32Array(RESOURCE_FIELDS * tracked.length);
-  const companions: number[] = [];
+  const coRequested: number[] = [];
   for (const [place, [key16, resource]] of tracked.entries()) {
     if (place % SLICE === SLICE - 1) yield;
     keys.set(idBytes(key16), KEY_BYTES * place);
     const first = RESOURCE_FIELDS * place;
     resources[first] = sizes[resource] ?? 0;
-    resources[first + 1] = cluster.companions.visitsOf(resource);
-    worth.counts.save(resource, now, resources, first + OWN_COUNTS);
+    resources[first + 1] = cluster.coRequested.visitsOf(resource);
+    utility.counts.save(resource, now, resources, first + OWN_COUNTS);
     cluster.counts.save(resource, now, resources, first + CLUSTER_COUNTS);
-    cluster.companions.save(resource, ({ companion, visits, pops }) => {
-      const follower = places[companion] ?? -1;
-      if (follower >= 0 && visits >= COMPANION_VISITS_MIN) companions.push(place, follower, visits, pops);
+    cluster.coRequested.save(resource, ({ coRequest, visits, pops }) => {
+      const follower = places[coRequest] ?? -1;
+      if (follower >= 0 && visits >= CO_REQUEST_VISITS_MIN) coRequested.push(place, follower, visits, pops);
     });
   }
-  const { accounts, unused } = worth.copies.save();
+  const { accounts, unused } = utility.copies.save();
   return {
     at: now,
     keys,
     resources,
-    companions: Uint32Array.from(companions),
-    stay: worth.retention.stay,
-    actual: [...worth.weights.sums.actual],
-    predicted: [...worth.weights.sums.predicted],
+    companions: Uint32Array.from(coRequested),
+    stay: utility.retention.stay,
+    actual: [...utility.weights.sums.actual],
+    predicted: [...utility.weights.sums.predicted],
     accounts: [...accounts],
     unused: unused.flatMap((copy) => {
       const resource = places[copy.resource] ?? -1;
@@ -126,12 +126,12 @@ export function* takeSnapshot(
 
 /** Returns the copies that no client had used. Throws `STORE_CORRUPT` and changes nothing if `saved` is damaged. */
 export function restoreSnapshot(
-  { numbers, sizes, cluster, worth }: WorthState,
+  { numbers, sizes, cluster, utility }: UtilityState,
   saved: unknown,
-): Pick<WorthSnapshot, 'unused'> {
+): Pick<UtilitySnapshot, 'unused'> {
   const parsed = v.safeParse(SNAPSHOT, saved, { abortEarly: true });
   if (!parsed.success) throw new PresageError('STORE_CORRUPT', `saved demand: ${parsed.issues[0].message}`);
-  const { at, keys, resources, companions, accounts, actual, predicted, stay } = parsed.output;
+  const { at, keys, resources, companions: coRequested, accounts, actual, predicted, stay } = parsed.output;
   const tracked = Array.from({ length: keys.length / KEY_BYTES }, (_, place) =>
     key16FromBytes(keys.subarray(KEY_BYTES * place, KEY_BYTES * (place + 1))),
   );
@@ -139,8 +139,8 @@ export function restoreSnapshot(
     const resource = numbers.use(key16);
     const first = RESOURCE_FIELDS * place;
     sizes[resource] = resources[first] ?? 0;
-    cluster.companions.addVisits(resource, resources[first + 1]);
-    worth.counts.restore(resource, at, resources, first + OWN_COUNTS);
+    cluster.coRequested.addVisits(resource, resources[first + 1]);
+    utility.counts.restore(resource, at, resources, first + OWN_COUNTS);
     cluster.counts.restore(resource, at, resources, first + CLUSTER_COUNTS);
   });
   // If the capacity was lowered since the snapshot, some of its resources have already been evicted.
@@ -148,18 +148,18 @@ export function restoreSnapshot(
     const key16 = tracked[place];
     return key16 && numbers.find(key16);
   };
-  for (let i = 0; i < companions.length; i += COMPANION_FIELDS) {
-    const [leader = -1, follower = -1, visits = 0, pops = 0] = companions.subarray(i, i + COMPANION_FIELDS);
-    const [resource, companion] = [resourceAt(leader), resourceAt(follower)];
-    if (resource !== undefined && companion !== undefined)
-      cluster.companions.restore(resource, { companion, visits, pops });
+  for (let i = 0; i < coRequested.length; i += CO_REQUEST_FIELDS) {
+    const [leader = -1, follower = -1, visits = 0, pops = 0] = coRequested.subarray(i, i + CO_REQUEST_FIELDS);
+    const [resource, coRequest] = [resourceAt(leader), resourceAt(follower)];
+    if (resource !== undefined && coRequest !== undefined)
+      cluster.coRequested.restore(resource, { coRequest, visits, pops });
   }
   const unused = parsed.output.unused.flatMap((copy) => {
     const resource = resourceAt(copy.resource);
     return resource === undefined ? [] : [{ ...copy, resource }];
   });
-  worth.copies.restore({ accounts, unused });
-  worth.weights.restore({ actual: Float64Array.from(actual), predicted: Float64Array.from(predicted) });
-  worth.retention.stay = stay;
+  utility.copies.restore({ accounts, unused });
+  utility.weights.restore({ actual: Float64Array.from(actual), predicted: Float64Array.from(predicted) });
+  utility.retention.stay = stay;
   return { unused };
 }

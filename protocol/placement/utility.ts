@@ -1,10 +1,16 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { CopyAccounts, type CopyKind, isWarming, type PartKind, type WarmKind } from './copies.ts';
+import {
+  isWarming,
+  type PartKind,
+  ReplicationAccounts,
+  type ReplicationKind,
+  type WarmKind,
+} from './copies.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
-import { costMs, fetchMs, isNear, priceOf, type Source, sourceOfMiss } from './miss-cost.ts';
+import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import { Retention } from './retention.ts';
 import { Trends } from './trends.ts';
@@ -53,7 +59,7 @@ const DOUBTED_MAX = 4_096;
 const NEW_REQUESTS_MAX = 2;
 
 /** Time until which an unused copy is not evicted, s. */
-const protectionOf = (kind: CopyKind, now: number): number =>
+const protectionOf = (kind: ReplicationKind, now: number): number =>
   kind === 'demand' || isWarming(kind) ? 0 : now + VISIT_S;
 
 /** The policy's view of the storage of this PoP and its peers. */
@@ -64,12 +70,12 @@ export interface Surroundings {
   /** Size of the response, bytes. */
   sizeOf(resource: number): number;
   /** The nearest other PoP that stores the resource, if there is one. */
-  nearestPeer(resource: number): Source | undefined;
+  nearestPeer(resource: number): FetchSource | undefined;
   /** Whether another PoP of this location keeps the resource. */
   isKeptElsewhere?(resource: number): boolean;
   /** Like `nearestPeer`, without the PoPs of this location, which rely on its keeper. */
-  nearestOutside?(resource: number): Source | undefined;
-  originOf(resource: number): Source;
+  nearestOutside?(resource: number): FetchSource | undefined;
+  originOf(resource: number): FetchSource;
   /** Number of the resource's site, if there may be several. */
   siteOf?(resource: number): number;
   /** Storage of this PoP, bytes. */
@@ -79,9 +85,9 @@ export interface Surroundings {
 }
 
 /** A resource that this PoP should fetch before a client requests it here. */
-export interface CopyOrder {
+export interface ReplicationOrder {
   readonly resource: number;
-  readonly kind: CopyKind;
+  readonly kind: ReplicationKind;
   /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
   readonly reporter: number;
   /** Estimated chance that a client uses the copy before it is evicted. */
@@ -102,14 +108,14 @@ export interface AnnouncedDemand {
 }
 
 /** Why a resource is not copied. */
-export type CopyRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
+export type ReplicationRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
 
 /** The reasons for an unused copy, or for a possible one. `refusal` is set if the copy would not be made. */
-export interface CopyExplanation {
-  readonly kind: CopyKind;
+export interface ReplicationExplanation {
+  readonly kind: ReplicationKind;
   readonly chance: number;
   readonly trust: number;
-  readonly refusal: CopyRefusal | undefined;
+  readonly refusal: ReplicationRefusal | undefined;
 }
 
 /** An estimate that will be compared with the actual requests. */
@@ -120,7 +126,7 @@ interface Check {
   readonly rates: Float64Array;
 }
 
-export interface WorthOptions {
+export interface UtilityOptions {
   /** Number of this PoP. */
   readonly pop: number;
   /** Maximum number of tracked resources. */
@@ -134,13 +140,13 @@ export interface WorthOptions {
  * and which resources are copied before clients request them. Worth is computed on demand, so it reflects changes of
  * demand and holders immediately. Times are in seconds.
  */
-export class Worth {
+export class Utility {
   readonly weights = new RateWeights();
-  readonly copies = new CopyAccounts();
+  readonly copies = new ReplicationAccounts();
   readonly trends = new Trends();
   readonly uses = new UseForecast();
   readonly retention: Retention;
-  readonly #options: WorthOptions;
+  readonly #options: UtilityOptions;
   /** Requests of clients at this PoP. */
   readonly counts: DecayingCounts;
   readonly #requests: Uint32Array;
@@ -153,7 +159,7 @@ export class Worth {
   /** Announcements whose first request is awaited. */
   #announced = new Map<number, AnnouncedDemand[]>();
   /** Parts that were not copied for lack of trust. Requests for them restore it, for example after a crawl. */
-  readonly #doubted = new BoundedMap<number, CopyOrder>(DOUBTED_MAX);
+  readonly #doubted = new BoundedMap<number, ReplicationOrder>(DOUBTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
   /** Whether the region of this PoP is in an off-peak window. */
@@ -162,7 +168,7 @@ export class Worth {
   readonly #ownCounts = new Float64Array(SPEEDS);
   readonly #clusterCounts = new Float64Array(SPEEDS);
 
-  constructor(options: WorthOptions) {
+  constructor(options: UtilityOptions) {
     this.#options = options;
     this.retention = new Retention(options.surroundings.storage);
     this.counts = new DecayingCounts(options.capacity);
@@ -222,26 +228,26 @@ export class Worth {
   }
 
   /** Adds a resource to the visit of a client, and returns its companions that should be copied now. */
-  visit(resource: number, client: number, now: number): CopyOrder[] {
+  visit(resource: number, client: number, now: number): ReplicationOrder[] {
     const { cluster, pop } = this.#options;
     const before = this.#visits.add(client, resource, now);
     if (!before) return [];
     if (this.#recent(resource, now) <= NEW_REQUESTS_MAX) this.trends.visited(resource, before, now);
-    cluster.companions.addVisits(resource);
-    for (const leader of before) cluster.companions.add(pop, leader, resource);
-    const orders: CopyOrder[] = [];
+    cluster.coRequested.addVisits(resource);
+    for (const leader of before) cluster.coRequested.add(pop, leader, resource);
+    const orders: ReplicationOrder[] = [];
     const trust = this.copies.trustIn('companions');
     const isWasteful = this.copies.isMostlyUnused('companions');
-    cluster.companions.forEach(resource, pop, cluster.maxFaulty, (companion, follows, visits) => {
+    cluster.coRequested.forEach(resource, pop, cluster.maxFaulty, (coRequest, follows, visits) => {
       // Crawlers leave countless pairs that never recur.
       if (visits < 2 && isWasteful) return;
       const order = {
-        resource: companion,
+        resource: coRequest,
         kind: 'companions',
         reporter: 0,
         chance: trust * follows,
       } as const;
-      if (!before.includes(companion) && !this.#refusal(order)) orders.push(order);
+      if (!before.includes(coRequest) && !this.#refusal(order)) orders.push(order);
     });
     return orders;
   }
@@ -263,7 +269,7 @@ export class Worth {
   }
 
   /** Returns an order if demand at other PoPs justifies a copy now. */
-  demandElsewhere(resource: number, now: number): CopyOrder | undefined {
+  demandElsewhere(resource: number, now: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
     // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
@@ -292,12 +298,12 @@ export class Worth {
     resources: readonly number[],
     now: number,
     bytesOf = (resource: number) => this.#options.surroundings.sizeOf(resource),
-  ): CopyOrder[] {
+  ): ReplicationOrder[] {
     const ranked = resources
       .map((resource) => ({ resource, kind, reporter: 0, chance: this.#chanceSoon(resource, now) }))
       .filter((order) => !this.#refusal(order) && !this.#purges.isPurgedTooOften(order.resource))
-      .map((order) => ({ order, worth: this.savedPerByte(order.resource, now) }))
-      .sort((a, b) => b.worth - a.worth);
+      .map((order) => ({ order, utility: this.savedPerByte(order.resource, now) }))
+      .sort((a, b) => b.utility - a.utility);
     let room = WARM_SHARE * this.#options.surroundings.storage;
     return ranked.flatMap(({ order }) => {
       const bytes = bytesOf(order.resource) + METADATA_BYTES;
@@ -308,7 +314,7 @@ export class Worth {
   }
 
   /** Replaces all announcements. Returns the resources that should be copied now. */
-  announce(announced: readonly AnnouncedDemand[], now: number): CopyOrder[] {
+  announce(announced: readonly AnnouncedDemand[], now: number): ReplicationOrder[] {
     const open = announced.filter(({ resource, start }) => {
       const requestedAt = now - this.counts.silence(resource, now);
       if (Math.abs(now - start) > ANNOUNCED_S) return false;
@@ -322,7 +328,7 @@ export class Worth {
    * Raises the worth of a resource for which `reporter` expects `requests` at each PoP, and returns an order if they
    * justify a copy. Burst reports and summaries of a PoP share one volume limit, so a faulty PoP gains no extra weight.
    */
-  burst(resource: number, reporter: number, requests: number, now: number): CopyOrder | undefined {
+  burst(resource: number, reporter: number, requests: number, now: number): ReplicationOrder | undefined {
     const trust = this.copies.trustIn('burst', reporter);
     this.#options.cluster.add(reporter, [[resource, trust * Math.min(requests, BURST_REQUESTS_MAX)]], now);
     const chance = trust * (1 - Math.exp(-requests));
@@ -331,7 +337,7 @@ export class Worth {
   }
 
   /** Notes that a resource rises at `reporter`. Returns an order if clients here tend to follow those of that PoP. */
-  rising(resource: number, reporter: number, now: number): CopyOrder | undefined {
+  rising(resource: number, reporter: number, now: number): ReplicationOrder | undefined {
     // Demand that was here before says nothing about who follows whom.
     if (this.#recent(resource, now) >= 1 / 2) return undefined;
     const chance = this.copies.trustIn('burst', reporter) * this.trends.chance(reporter);
@@ -341,12 +347,12 @@ export class Worth {
   }
 
   /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
-  part(resource: number, kind: PartKind, site: number): CopyOrder | undefined {
+  part(resource: number, kind: PartKind, site: number): ReplicationOrder | undefined {
     return this.#named({ resource, kind, reporter: site }, (trust) => trust);
   }
 
   /** Returns an order if a file that lies ahead on a trail of the PoP `reporter` should be copied from a peer. */
-  onTrail(resource: number, reporter: number, chance: number): CopyOrder | undefined {
+  inSequence(resource: number, reporter: number, chance: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     const peer = surroundings.nearestPeer(resource);
     if (!peer || (isNear(peer) && surroundings.isKeptElsewhere?.(resource))) return undefined;
@@ -358,7 +364,7 @@ export class Worth {
     resource: number,
     reporter: number,
     { rate, dailyRate, mayOrder }: Borrowed,
-  ): CopyOrder | undefined {
+  ): ReplicationOrder | undefined {
     this.#borrowed[resource] = rate;
     if (!mayOrder) return undefined;
     // A copy that the next busy hours will need is cheaper now.
@@ -374,7 +380,7 @@ export class Worth {
   }
 
   /** Records that a copy was ordered. */
-  copied(order: CopyOrder, now: number): void {
+  copied(order: ReplicationOrder, now: number): void {
     const size = this.#options.surroundings.sizeOf(order.resource);
     this.copies.add(order.resource, order, size, order.until ?? protectionOf(order.kind, now));
   }
@@ -395,7 +401,7 @@ export class Worth {
   }
 
   /** Explains why the resource was copied, or else the strongest reason to copy it. */
-  explainCopy(resource: number, now: number): CopyExplanation {
+  explainCopy(resource: number, now: number): ReplicationExplanation {
     const copy = this.copies.get(resource);
     if (copy) {
       const { kind, trust } = copy.account;
@@ -417,7 +423,7 @@ export class Worth {
   }
 
   /** The worth by which replicas are evicted: infinite for copies that are still protected. */
-  worth(resource: number, now: number): number {
+  utility(resource: number, now: number): number {
     const isProtected = now < (this.copies.get(resource)?.protectedUntil ?? 0);
     return isProtected ? Number.POSITIVE_INFINITY : this.savedPerByte(resource, now);
   }
@@ -469,7 +475,10 @@ export class Worth {
   }
 
   /** Returns the order for a resource that content names, if it passes with the trust in its reporter. */
-  #named(named: Omit<CopyOrder, 'chance'>, chanceWith: (trust: number) => number): CopyOrder | undefined {
+  #named(
+    named: Omit<ReplicationOrder, 'chance'>,
+    chanceWith: (trust: number) => number,
+  ): ReplicationOrder | undefined {
     const order = { ...named, chance: chanceWith(this.copies.trustIn(named.kind, named.reporter)) };
     const refusal = this.#refusal(order);
     if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) }))
@@ -481,7 +490,7 @@ export class Worth {
     return 1 - Math.exp(-this.expected(resource, now) * WARM_AHEAD_S);
   }
 
-  #demandOrder(resource: number, now: number): CopyOrder {
+  #demandOrder(resource: number, now: number): ReplicationOrder {
     this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
     const stay = this.retention.stayOfCopy((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
     const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
@@ -524,17 +533,17 @@ export class Worth {
 
   /** Whether a copy of the resource is in the store, or is worth enough to stay there. */
   #wouldLast(resource: number, now: number): boolean {
-    const least = this.retention.lastingWorth(now);
+    const least = this.retention.lastingUtility(now);
     return least === 0 || !!this.copies.get(resource) || this.savedPerByte(resource, now) >= least;
   }
 
-  #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): CopyOrder {
+  #announcementOrder({ resource, reporter, requests, start }: AnnouncedDemand): ReplicationOrder {
     const chance = this.copies.trustIn('announcement', reporter) * (1 - Math.exp(-requests));
     return { resource, kind: 'announcement', reporter, chance, until: start + ANNOUNCED_S };
   }
 
   /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
-  #refusal({ resource, kind, reporter, chance }: CopyOrder): CopyRefusal | undefined {
+  #refusal({ resource, kind, reporter, chance }: ReplicationOrder): ReplicationRefusal | undefined {
     const { surroundings } = this.#options;
     // A soft purge leaves the replica in the store.
     const completes = kind === 'purge' || (kind === 'announcement' && surroundings.isPartial?.(resource));

@@ -1,6 +1,6 @@
 import type { PopId } from '../core/ids.ts';
 import { CHUNK_BYTES } from '../core/ports/blobs.ts';
-import { isNear, type Source } from '../placement/miss-cost.ts';
+import { type FetchSource, isNear } from '../placement/miss-cost.ts';
 import { INLINE_BYTES } from './messages.ts';
 
 /** Time for which large bodies may occupy the connection to a peer, ms. Purges and votes wait behind them. */
@@ -19,7 +19,7 @@ export class InlineBodies {
    * Returns `ReplicaRequest.inlineBytes` for a body of this size; pass it to `release` after the call. A near PoP gets
    * none, because a second request costs less than the work of the main threads.
    */
-  reserve(pop: PopId, source: Source, size: number): number | undefined {
+  reserve(pop: PopId, source: FetchSource, size: number): number | undefined {
     if (isNear(source)) return undefined;
     const pending = this.pending(pop) + size;
     if (size <= INLINE_BYTES || size > CHUNK_BYTES || pending * source.byteMs > OCCUPIED_MS)

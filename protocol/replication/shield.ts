@@ -5,7 +5,7 @@ import type { Replica } from '../core/replica.ts';
 import { messageCodec } from '../core/wire/codec.ts';
 import { replicaFields } from '../core/wire/http-metadata.ts';
 import { bytes, siteId, text, uint } from '../core/wire/schemas.ts';
-import type { Source } from '../placement/miss-cost.ts';
+import type { FetchSource } from '../placement/miss-cost.ts';
 import { KEY_MAX } from './messages.ts';
 
 /** Maximum part of a body in one reply, bytes. */
@@ -19,8 +19,8 @@ type Fields = Replica['headers'];
 /** A GET that a PoP leaves to another one, which is on its way to the origin. */
 export interface ShieldedRequest {
   readonly key: ResourceKey;
-  /** The rules that have shaped the request; see `Ruling.recipe`. */
-  readonly recipe: string;
+  /** The rules that have shaped the request; see `EffectiveRules.configHash`. */
+  readonly configHash: string;
   readonly headers: Fields;
 }
 
@@ -71,12 +71,14 @@ export const SHIELD_PROTOCOL = streamProtocol({
     ]),
     ({ id, step }: ShieldCall) => [
       id,
-      typeof step === 'string' ? step : [step.key, step.recipe, step.headers],
+      typeof step === 'string' ? step : [step.key, step.configHash, step.headers],
     ],
     ([id, step]): ShieldCall => ({
       id,
       step:
-        typeof step === 'string' ? step : { key: step[0] as ResourceKey, recipe: step[1], headers: step[2] },
+        typeof step === 'string'
+          ? step
+          : { key: step[0] as ResourceKey, configHash: step[1], headers: step[2] },
     }),
   ),
   reply: messageCodec(
@@ -109,7 +111,7 @@ export const SHIELD_PROTOCOL = streamProtocol({
   ),
 });
 
-export type OriginTime = Pick<Source, 'firstByteMs' | 'roundTripMs'>;
+export type OriginTime = Pick<FetchSource, 'firstByteMs' | 'roundTripMs'>;
 
 /** Asks a PoP how far the origin of a site is from it. The reply is `undefined` if it cannot be a shield. */
 export const ORIGIN_TIME_PROTOCOL = streamProtocol({

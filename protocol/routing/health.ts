@@ -1,4 +1,4 @@
-export type Health = 'up' | 'sick';
+export type RoutingHealth = 'up' | 'sick';
 
 export interface HysteresisOptions {
   /** Number of consecutive failures after which the state is `sick`. Default 3. */
@@ -14,7 +14,7 @@ export interface HysteresisOptions {
 export class Hysteresis {
   readonly #failures: number;
   readonly #successes: number;
-  #health: Health | undefined;
+  #health: RoutingHealth | undefined;
   #streak = 0;
 
   constructor(options: HysteresisOptions = {}) {
@@ -23,12 +23,12 @@ export class Hysteresis {
   }
 
   /** `sick` until the first check. */
-  get health(): Health {
+  get health(): RoutingHealth {
     return this.#health ?? 'sick';
   }
 
   /** Records the result of a check. Returns the new state. */
-  record(ok: boolean): Health {
+  record(ok: boolean): RoutingHealth {
     if (this.#health === undefined) {
       this.#health = ok ? 'up' : 'sick';
       return this.#health;

@@ -1,6 +1,12 @@
 import type { RuleRate } from '../cluster/charter/rate.ts';
 import { isNamed, type RuledRequest } from './conditions.ts';
-import { type CompiledRule, filledIn, type Ruling, rulingOfKey, withoutQuery } from './effective-rules.ts';
+import {
+  type CompiledRule,
+  type EffectiveRules,
+  effectiveRulesOfKey,
+  filledIn,
+  withoutQuery,
+} from './effective-rules.ts';
 import { isCanonicalKey } from './key.ts';
 import { type KeyedSite, keyingOf } from './keying.ts';
 import { actsInOwnName } from './origins.ts';
@@ -13,14 +19,14 @@ export type Action =
   | { readonly kind: 'bypass'; readonly rule: CompiledRule; readonly isForCredentials?: boolean };
 
 /** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
-export function actionOf(ruling: Ruling, request: RuledRequest): Action | undefined {
-  const { responders, bypassers, overruledBy } = ruling;
+export function actionOf(effectiveRules: EffectiveRules, request: RuledRequest): Action | undefined {
+  const { responders, bypassers, overruledBy } = effectiveRules;
   const responder = firstHolding(responders, request);
   const status = responder?.settings.respond;
   if (responder && status) return { kind: 'respond', rule: responder, status };
   const bypasser = firstHolding(bypassers, request);
   if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
-  if (overruledBy && sendsCredentials(ruling, request))
+  if (overruledBy && sendsCredentials(effectiveRules, request))
     return { kind: 'bypass', rule: overruledBy, isForCredentials: true };
   return undefined;
 }
@@ -32,7 +38,7 @@ export interface Limiter {
 }
 
 /** Returns the limit for a request, if it has one. It applies unless a rule responds. */
-export function limiterOf({ limiters }: Ruling, request: RuledRequest): Limiter | undefined {
+export function limiterOf({ limiters }: EffectiveRules, request: RuledRequest): Limiter | undefined {
   const rule = firstHolding(limiters, request);
   const rate = rule?.settings.rate;
   return rule && rate ? { rule, rate } : undefined;
@@ -45,7 +51,7 @@ function firstHolding(rules: readonly CompiledRule[], request: RuledRequest): Co
 }
 
 /** Whether the client's Authorization shapes the origin's response. */
-function sendsCredentials({ settings }: Ruling, { raw }: RuledRequest): boolean {
+function sendsCredentials({ settings }: EffectiveRules, { raw }: RuledRequest): boolean {
   for (let at = 0; at < raw.length; at += 2) {
     if (isNamed(raw[at]!, 'authorization'))
       return (
@@ -58,11 +64,11 @@ function sendsCredentials({ settings }: Ruling, { raw }: RuledRequest): boolean 
 }
 
 /** Whether any request for the URL can get an action, or be refused for its rate. */
-export const mayAct = ({ responders, bypassers, limiters }: Ruling): boolean =>
+export const mayAct = ({ responders, bypassers, limiters }: EffectiveRules): boolean =>
   responders.length > 0 || bypassers.length > 0 || limiters.length > 0;
 
 /** Whether every GET of a canonical target gets an action, so that no client could use a stored response. */
-export function alwaysActs({ responders, bypassers }: Ruling, target: string): boolean {
+export function alwaysActs({ responders, bypassers }: EffectiveRules, target: string): boolean {
   const request = { method: 'GET', query: queryOf(target), address: '', raw: [] };
   const always = (rules: readonly CompiledRule[], setting: 'respond' | 'bypass'): boolean => {
     for (const { tests, settings } of shortlistOf(rules, request)) {
@@ -98,5 +104,5 @@ export function locationOf(rule: CompiledRule, target: string, query: string): s
  */
 export function isNeverCached(site: KeyedSite, key: string): boolean {
   const url = key.replace(/#.*/s, '');
-  return alwaysActs(rulingOfKey(site, key), url) || !isCanonicalKey(url, keyingOf(site));
+  return alwaysActs(effectiveRulesOfKey(site, key), url) || !isCanonicalKey(url, keyingOf(site));
 }

@@ -3,7 +3,7 @@ import type { Site } from '../cluster/charter/charter.ts';
 import { PresageError } from '../core/errors.ts';
 import { actionOf, limiterOf } from './actions.ts';
 import type { RuledRequest } from './conditions.ts';
-import { type Ruling, rulesOf, rulingOf, withoutQuery } from './effective-rules.ts';
+import { type EffectiveRules, effectiveRulesOf, rulesOf, withoutQuery } from './effective-rules.ts';
 import { routesOf } from './origins.ts';
 
 /** The settings that decide who gets a response, and from where. */
@@ -31,14 +31,19 @@ export function checkReadings(site: Site, host: string, target: string, request:
   // Origins resolve hidden dot segments in too many ways to try them all.
   if (hidesDotSegment(target) && (guardsPaths(site) || readings.map(withSeparators).some(leavesRoot)))
     refuse('The path has an encoded dot segment');
-  const [literal, ...others] = readings.map((path) => rulingOf(site, host, path));
-  const isAnswered = (ruling: Ruling) => actionOf(ruling, request)?.kind === 'respond';
+  const [literal, ...others] = readings.map((path) => effectiveRulesOf(site, host, path));
+  const isAnswered = (effectiveRules: EffectiveRules) =>
+    actionOf(effectiveRules, request)?.kind === 'respond';
   if (!literal || isAnswered(literal)) return;
-  const differs = ({ settings }: Ruling) =>
+  const differs = ({ settings }: EffectiveRules) =>
     GUARDS.some((name) => !isDeepStrictEqual(settings[name], literal.settings[name]));
-  const isLimited = (ruling: Ruling) =>
-    ![undefined, limiterOf(literal, request)?.rule].includes(limiterOf(ruling, request)?.rule);
-  if (others.some((ruling) => isAnswered(ruling) || differs(ruling) || isLimited(ruling)))
+  const isLimited = (effectiveRules: EffectiveRules) =>
+    ![undefined, limiterOf(literal, request)?.rule].includes(limiterOf(effectiveRules, request)?.rule);
+  if (
+    others.some(
+      (effectiveRules) => isAnswered(effectiveRules) || differs(effectiveRules) || isLimited(effectiveRules),
+    )
+  )
     refuse('The origin could read this path as one with other rules');
 }
 

@@ -1,4 +1,4 @@
-import { type Conditions, REQUEST_CONDITIONS, type RequestCondition } from '../cluster/charter/rule.ts';
+import { REQUEST_CONDITIONS, type RequestCondition, type RuleConditions } from '../cluster/charter/rule.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
 import { addressBytes, networkSet } from '../core/networks.ts';
 import {
@@ -138,7 +138,7 @@ const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['hold
 };
 
 /** Compiles the request conditions of a rule. */
-export const testsOf = (conditions: Conditions): Test[] =>
+export const testsOf = (conditions: RuleConditions): Test[] =>
   REQUEST_CONDITIONS.flatMap((kind) => {
     const entries = conditions[kind];
     return entries ? [{ kind, entries, holds: TESTS[kind](entries) }] : [];

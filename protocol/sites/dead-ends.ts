@@ -1,6 +1,6 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import { locationOf } from './actions.ts';
-import { type CompiledRule, type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
+import { type CompiledRule, effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
 
 /** Browsers give up after this many redirects. */
 const REDIRECTS_MAX = 20;
@@ -44,7 +44,7 @@ function follow(site: HostedSite, host: string, path: string): DeadEnd | undefin
   let url = new URL(`http://${host}${path}`);
   for (let hops = 0; ; hops += 1) {
     const { hostname, pathname, search } = url;
-    const rule = rulingOf(site, hostname, pathname).responders.find(takesEveryGet);
+    const rule = effectiveRulesOf(site, hostname, pathname).responders.find(takesEveryGet);
     const status = rule?.settings.respond;
     if (!rule || !status || !coversAll(rule)) return undefined;
     if (status >= 400 || hops === REDIRECTS_MAX) return { rule: rule.name, status };

@@ -23,9 +23,9 @@ import { RuleIndex, type UrlConditions } from './rule-index.ts';
 import { candidateOf, isShadowKey } from './shadow-rules.ts';
 
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
-const RULINGS_MAX = 256;
+const COMBINATIONS_MAX = 256;
 /** Length of a recipe that is not empty, hex digits. */
-export const RECIPE_LENGTH = 16;
+export const CONFIG_HASH_LENGTH = 16;
 
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
 export type RuledSite = Pick<Site, 'rules' | 'preset' | 'clientAddress' | 'trial'>;
@@ -39,7 +39,7 @@ export interface CompiledRule extends UrlConditions {
 }
 
 /** Where a setting, or some entries of a table, come from. */
-export interface Source {
+export interface SettingSource {
   readonly setting: SettingName;
   /** The entries of a table that this rule decides. */
   readonly entries?: readonly string[];
@@ -47,10 +47,10 @@ export interface Source {
 }
 
 /** What the rules of a site decide for a host and path. */
-export interface Ruling {
+export interface EffectiveRules {
   /** The settings that do not depend on the request. `actionOf` decides `bypass` and `respond`, and `limiterOf` `rate`. */
   readonly settings: Settings;
-  readonly sources: readonly Source[];
+  readonly sources: readonly SettingSource[];
   /** Names of the rules that decide something for every request. */
   readonly names: readonly string[];
   /** The rules that may decide `respond`, `bypass` and `rate` for a request, in order. Mostly empty. */
@@ -65,11 +65,11 @@ export interface Ruling {
   /** The path for the origin, without a query, if `rewrite` applies. */
   readonly rewritten: string | undefined;
   /** Hash of the settings that shape the origin's response; empty if there are none. */
-  readonly recipe: string;
+  readonly configHash: string;
 }
 
 /** The ruling of a URL that no rule matches. */
-export const NO_RULING: Ruling = {
+export const NO_RULES: EffectiveRules = {
   settings: {},
   sources: [],
   names: [],
@@ -78,7 +78,7 @@ export const NO_RULING: Ruling = {
   limiters: [],
   overruledBy: undefined,
   rewritten: undefined,
-  recipe: '',
+  configHash: '',
 };
 
 /** The rules that have the same conditions on the URL, each with its position. */
@@ -90,7 +90,7 @@ interface Compiled {
   readonly groups: readonly Group[];
   readonly index: RuleIndex;
   /** Rulings by the positions of the matching groups. */
-  readonly rulings: BoundedMap<string, Ruling>;
+  readonly combinations: BoundedMap<string, EffectiveRules>;
 }
 
 const compiledSites = new WeakMap<RuledSite, Compiled>();
@@ -112,7 +112,11 @@ function compiled(site: RuledSite): Compiled {
   if (!known) {
     const byUrl = Map.groupBy(rulesOf(site).entries(), ([, { host, path }]) => JSON.stringify([host, path]));
     const groups = [...byUrl.values()].map(groupOf);
-    known = { groups, index: new RuleIndex(groups), rulings: new BoundedMap(RULINGS_MAX + groups.length) };
+    known = {
+      groups,
+      index: new RuleIndex(groups),
+      combinations: new BoundedMap(COMBINATIONS_MAX + groups.length),
+    };
     compiledSites.set(site, known);
   }
   return known;
@@ -142,9 +146,9 @@ function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
  * @param host canonical; the port does not count
  * @param target canonical; the query does not count
  */
-export function rulingOf(site: RuledSite, host: string, target: string): Ruling {
-  if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULING;
-  const { groups, index, rulings } = compiled(site);
+export function effectiveRulesOf(site: RuledSite, host: string, target: string): EffectiveRules {
+  if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULES;
+  const { groups, index, combinations } = compiled(site);
   const path = withoutQuery(target);
   const comparable = comparablePath(path);
   const name = host.includes(':') ? host.replace(/:\d+$/, '') : host;
@@ -161,19 +165,19 @@ export function rulingOf(site: RuledSite, host: string, target: string): Ruling 
     positions += String.fromCharCode(position);
     matching.push(group);
   }
-  let ruling = rulings.get(positions);
-  if (!ruling) {
+  let effectiveRules = combinations.get(positions);
+  if (!effectiveRules) {
     const members = matching.flatMap((group) => group.members).sort(([a], [b]) => a - b);
-    ruling = combine(members.map(([, rule]) => rule));
-    rulings.set(positions, ruling);
+    effectiveRules = combine(members.map(([, rule]) => rule));
+    combinations.set(positions, effectiveRules);
   }
-  return ruling.settings.rewrite === undefined ? ruling : withRewrite(ruling, path);
+  return effectiveRules.settings.rewrite === undefined ? effectiveRules : withRewrite(effectiveRules, path);
 }
 
-/** Like `rulingOf`, for the key of a resource or of one of its slices. Rules in trial apply only to a `shadowKey`. */
-export function rulingOfKey(site: RuledSite, key: string): Ruling {
+/** Like `effectiveRulesOf`, for the key of a resource or of one of its slices. Rules in trial apply only to a `shadowKey`. */
+export function effectiveRulesOfKey(site: RuledSite, key: string): EffectiveRules {
   const slash = key.indexOf('/');
-  return rulingOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
+  return effectiveRulesOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
 }
 
 /** Removes the query, and the number of a slice. */
@@ -184,7 +188,7 @@ export function withoutQuery(target: string): string {
 
 /** Returns the rule that decides a setting or its `entry`, or else the first one that contributes to its table. */
 export const deciderOf = (
-  { sources }: Pick<Ruling, 'sources'>,
+  { sources }: Pick<EffectiveRules, 'sources'>,
   name: SettingName,
   entry?: string,
 ): CompiledRule | undefined =>
@@ -192,10 +196,10 @@ export const deciderOf = (
     ({ setting, entries }) => setting === name && (entry === undefined || entries?.includes(entry)),
   )?.rule;
 
-function combine(matching: readonly CompiledRule[]): Ruling {
-  if (matching.length === 0) return NO_RULING;
+function combine(matching: readonly CompiledRule[]): EffectiveRules {
+  if (matching.length === 0) return NO_RULES;
   const values: Record<string, unknown> = {};
-  const sources: Source[] = [];
+  const sources: SettingSource[] = [];
   for (const setting of SETTING_NAMES) {
     const { isTable, isPerRequest, belongsTo } = SETTINGS[setting];
     if (isPerRequest) continue;
@@ -233,7 +237,7 @@ function combine(matching: readonly CompiledRule[]): Ruling {
     limiters: candidates(matching, 'rate'),
     overruledBy,
     rewritten: undefined,
-    recipe: recipeOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
+    configHash: configHashOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
   };
 }
 
@@ -249,34 +253,34 @@ function candidates(
 }
 
 /** A site that moves to other servers keeps its stored responses. */
-function withoutSiteOrigin(settings: Settings, sources: readonly Source[]): Settings {
-  const isMoved = ({ setting, rule }: Source) =>
+function withoutSiteOrigin(settings: Settings, sources: readonly SettingSource[]): Settings {
+  const isMoved = ({ setting, rule }: SettingSource) =>
     (setting === 'origin' || setting === 'originHost') && rule.name === SITE_RULE;
   const moved: string[] = sources.filter(isMoved).map(({ setting }) => setting);
   return Object.fromEntries(Object.entries(settings).filter(([name]) => !moved.includes(name)));
 }
 
 /** Stored replicas and signatures contain the result, so it must stay the same for the settings of a release. */
-function recipeOf(settings: Settings, isOverruled: boolean): string {
+function configHashOf(settings: Settings, isOverruled: boolean): string {
   const parts = SETTING_NAMES.toSorted().flatMap((name) => {
     const part =
-      settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).recipe?.(settings[name]);
+      settings[name] === undefined ? undefined : (SETTINGS[name] as Setting).configHash?.(settings[name]);
     return part === undefined ? [] : [[name, part]];
   });
   return parts.length === 0 && !isOverruled ? '' : digest([isOverruled, parts]);
 }
 
-const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, RECIPE_LENGTH);
+const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts)).slice(0, CONFIG_HASH_LENGTH);
 
 /** Returns a template with the texts that the stars of a rule's `path` match. */
 export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
   withCaptures(template, capturesOf(rule.path?.wanted ?? [], path));
 
-function withRewrite(ruling: Ruling, path: string): Ruling {
-  const rule = deciderOf(ruling, 'rewrite')!;
-  const rewritten = filledIn(ruling.settings.rewrite!, rule, path).replace(/^\/*/, '/');
+function withRewrite(effectiveRules: EffectiveRules, path: string): EffectiveRules {
+  const rule = deciderOf(effectiveRules, 'rewrite')!;
+  const rewritten = filledIn(effectiveRules.settings.rewrite!, rule, path).replace(/^\/*/, '/');
   // A star can take part of a segment: `/img*` turns `/img../secret` into `/files/../secret`.
   if (/\/\.\.?(?:[/;]|$)/.test(comparablePath(rewritten)))
-    return { ...ruling, responders: [{ ...rule, settings: { respond: 400 } }] };
-  return { ...ruling, rewritten, recipe: digest([ruling.recipe, rewritten]) };
+    return { ...effectiveRules, responders: [{ ...rule, settings: { respond: 400 } }] };
+  return { ...effectiveRules, rewritten, configHash: digest([effectiveRules.configHash, rewritten]) };
 }

@@ -1,6 +1,14 @@
 /** Checks of conditions on headers, by what clients really send. */
 
-import { type Check, checkName, checkPair, firstOf, pasted, unless, withColon } from './misspellings.ts';
+import {
+  checkName,
+  checkPair,
+  firstOf,
+  pasted,
+  type SpellingCheck,
+  unless,
+  withColon,
+} from './misspellings.ts';
 
 const NAMES =
   'user-agent referer authorization accept-language accept-encoding content-type cache-control x-forwarded-for x-forwarded-proto x-requested-with'.split(
@@ -17,7 +25,7 @@ const lettersOf = (name: string): string =>
   [...name.toLowerCase().replace(/[_-]/g, '').replace(/(.)\1/g, '$1')].sort().join('');
 const BY_LETTERS = new Map(NAMES.map((name) => [lettersOf(name), name]));
 
-export const checkHeaderName: Check = firstOf(
+export const checkHeaderName: SpellingCheck = firstOf(
   checkName,
   unless('is not how this header is spelled', (name) => {
     const plain = name.replace(/^(?:\$?http_|(?:req\.)?http\.)(.*)/i, (_, rest: string) =>
@@ -29,11 +37,11 @@ export const checkHeaderName: Check = firstOf(
 );
 
 const objectTo =
-  (form: RegExp, why: string): Check =>
+  (form: RegExp, why: string): SpellingCheck =>
   (entry) =>
     form.test(entry) ? { why } : undefined;
 
-export const checkHeader: Check = firstOf(
+export const checkHeader: SpellingCheck = firstOf(
   pasted,
   withColon,
   checkPair(checkHeaderName),

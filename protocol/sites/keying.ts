@@ -1,6 +1,6 @@
 import type { Site } from '../cluster/charter/charter.ts';
 import { pairOf } from './conditions.ts';
-import { type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
+import { effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
 import type { Keying } from './key.ts';
 import { covers, listed, patternOf, urlPatternOf } from './patterns.ts';
 
@@ -14,7 +14,7 @@ export function keyingOf(site: KeyedSite): Keying {
   let keying = keyings.get(site);
   if (!keying) {
     const queryRule: Keying['queryRule'] = (host, path) => {
-      const names = rulingOf(site, host, path).settings.key?.query;
+      const names = effectiveRulesOf(site, host, path).settings.key?.query;
       const list = names && listed(names, urlPatternOf);
       return list && ((name) => covers(list, name));
     };

@@ -7,7 +7,7 @@ export interface Misspelling {
 }
 
 /** Judges an entry without its `!`. */
-export type Check = (entry: string) => Misspelling | undefined;
+export type SpellingCheck = (entry: string) => Misspelling | undefined;
 
 /** Maximum number of entries that alternatives such as `{a,b}` are expanded to. */
 const EXPANDED_MAX = 16;
@@ -23,7 +23,7 @@ const METHODS =
 
 /** Returns the first finding of several checks. Its proposals pass the later ones too. */
 export const firstOf =
-  (...checks: readonly Check[]): Check =>
+  (...checks: readonly SpellingCheck[]): SpellingCheck =>
   (entry) => {
     for (const [at, check] of checks.entries()) {
       const found = check(entry);
@@ -37,7 +37,7 @@ export const firstOf =
 
 /** Objects to an entry that `corrected` changes. */
 export const unless =
-  (why: string, corrected: (entry: string) => string | readonly string[]): Check =>
+  (why: string, corrected: (entry: string) => string | readonly string[]): SpellingCheck =>
   (entry) => {
     const meant = [corrected(entry)].flat().filter((one) => one !== '');
     return meant.length === 1 && meant[0] === entry ? undefined : { why, meant };
@@ -62,7 +62,7 @@ export const pasted = firstOf(
   unless('has an entity of HTML', (entry) => entry.replaceAll('&amp;', '&')),
 );
 
-const several = (separator: RegExp): Check =>
+const several = (separator: RegExp): SpellingCheck =>
   unless('is one entry, and not a list', (entry) => entry.split(separator));
 
 /** Expands the first `{a,b}` or `(a|b)`, and then the others. */
@@ -88,7 +88,7 @@ const withoutRegex = (entry: string): string =>
     .replace(/\\(?=[./-])|^\^|\$$/g, '')
     .replace(/\*{2,}/g, (stars) => (entry.includes(stars) ? stars : '*'));
 
-export const checkPath: Check = firstOf(
+export const checkPath: SpellingCheck = firstOf(
   pasted,
   alternatives,
   unless('has a host, which belongs in `host`', (path) =>
@@ -121,7 +121,7 @@ export const checkPath: Check = firstOf(
 );
 
 /** The name of a cookie, parameter or header, which may have stars. */
-export const checkName: Check = firstOf(
+export const checkName: SpellingCheck = firstOf(
   pasted,
   alternatives,
   several(/\s*[,;|&]\s*(?=.)|\s+/),
@@ -136,7 +136,7 @@ export const checkName: Check = firstOf(
   unless(NO_REGEX, (name) => withoutRegex(name).replace(/(?<=[_-]|^)\.\*/g, '*')),
 );
 
-const checkValue: Check = firstOf(
+const checkValue: SpellingCheck = firstOf(
   unless('has blanks, quotes or invisible characters, which count', (value) =>
     value === ''
       ? [value]
@@ -155,7 +155,7 @@ const checkValue: Check = firstOf(
 
 /** Checks `name` or `name=value`. */
 export const checkPair =
-  (name: Check): Check =>
+  (name: SpellingCheck): SpellingCheck =>
   (entry) => {
     const [, key = '', operator = '', value = ''] =
       /^(.*?)([!~^$]?=+!?|(?<=\w)(?:!?~|[<>]=?(?=\d))|$)(.*)$/s.exec(entry) ?? [];
@@ -174,15 +174,15 @@ export const checkPair =
     return found && { why: found.why, meant };
   };
 
-export const withColon: Check = unless('has a colon, but a value follows an equals sign', (entry) =>
+export const withColon: SpellingCheck = unless('has a colon, but a value follows an equals sign', (entry) =>
   entry.replace(/^([^:=]+):\s*/, '$1='),
 );
 
 /** Names of cookies and parameters can have a colon, so this objects only to one before a plain value. */
-const withColonBeforeValue: Check = (entry) =>
+const withColonBeforeValue: SpellingCheck = (entry) =>
   /^\w+:(?:\d+|true|false|\*)$/.test(entry) ? withColon(entry) : undefined;
 
-export const checkCookie: Check = firstOf(
+export const checkCookie: SpellingCheck = firstOf(
   pasted,
   unless('has the name of the header', (entry) => entry.replace(/^cookie:\s*/i, '')),
   several(/;\s*(?=.)|,\s*(?=[^\s,=]+=)/),
@@ -190,7 +190,7 @@ export const checkCookie: Check = firstOf(
   checkPair(checkName),
 );
 
-export const checkParameter: Check = firstOf(
+export const checkParameter: SpellingCheck = firstOf(
   pasted,
   several(/(?<=.)&(?=.)|,\s*(?=[^\s,=]+=)/),
   withColonBeforeValue,
@@ -198,7 +198,7 @@ export const checkParameter: Check = firstOf(
 );
 
 /** An entry of `dropParameters`. */
-export const checkDropped: Check = firstOf(
+export const checkDropped: SpellingCheck = firstOf(
   checkName,
   unless('has a value, but only names are compared', (name) => name.replace(/=.*/s, '')),
   (name) =>
@@ -208,20 +208,20 @@ export const checkDropped: Check = firstOf(
 );
 
 /** An entry of `allow`. */
-export const checkPop: Check = firstOf(pasted, several(/\s*[,;|]\s*|\s+/), (name) =>
+export const checkPop: SpellingCheck = firstOf(pasted, several(/\s*[,;|]\s*|\s+/), (name) =>
   name !== '*' && /^!|\*/.test(name)
     ? { why: 'is no name of a PoP, and patterns have no meaning here' }
     : undefined,
 );
 
-export const checkMethod: Check = (method) => {
+export const checkMethod: SpellingCheck = (method) => {
   if (/^(?:ALL|ANY)$/.test(method)) return { why: 'is no method', meant: ['*'] };
   const meant = METHODS.filter((known) => method.includes(known) || known.startsWith(method));
   const isSlip = !method.includes('*') && !METHODS.includes(method) && meant.length > 0;
   return isSlip ? { why: 'is no usual method', meant } : undefined;
 };
 
-export const checkNetwork: Check = firstOf(
+export const checkNetwork: SpellingCheck = firstOf(
   unless('is one address, which /32 would say', (text) =>
     text === '0.0.0.0' ? ['0.0.0.0/0', '::/0'] : text.replace(/^(?:\d+\.){3}0$/, '$&/24'),
   ),
@@ -233,19 +233,19 @@ export const checkNetwork: Check = firstOf(
   ),
 );
 
-export const checkHostPattern: Check = firstOf(
+export const checkHostPattern: SpellingCheck = firstOf(
   unless('has a final dot, which requests lose', (host) => host.replace(/\.+$/, '')),
   unless('starts with a dot', (host) => (host[0] === '.' ? [host.slice(1), `*${host}`] : host)),
 );
 
 /** A text that Presage sends as it is. */
-export const checkLiteral: Check = (text) => {
+export const checkLiteral: SpellingCheck = (text) => {
   const [variable] = NGINX_VARIABLE.exec(text) ?? [];
   return variable ? { why: `has ${variable}, which is sent as it is` } : undefined;
 };
 
 /** `location` or `rewrite`. */
-export const checkTemplate: Check = firstOf(
+export const checkTemplate: SpellingCheck = firstOf(
   unless('is sent as it is, because only $1 to $9 have a meaning', (template) =>
     template
       .replace(/\$\{([1-9])\}|\\([1-9])|\{(?:R:)?([1-9])\}|%([1-9])(?![\da-fA-F])/g, '$$$1$2$3$4')
@@ -259,7 +259,7 @@ export const checkTemplate: Check = firstOf(
 );
 
 /** A valid URL of an origin. */
-export const checkOrigin: Check = firstOf(
+export const checkOrigin: SpellingCheck = firstOf(
   unless('has two schemes', (url) => url.replace(/^https?:\/\/(?=https?:\/)/, '')),
   unless('is used as it is, and the path of each request is appended', (url) =>
     url.replace(/\/?(?:\*|\$\d|\$(?:request_)?uri);?$|;$/, ''),

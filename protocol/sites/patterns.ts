@@ -5,13 +5,13 @@
 export type Pattern = readonly string[];
 
 /** The entries of a list in a rule, apart from its exceptions. */
-export interface Listed<T> {
+export interface PatternList<T> {
   readonly wanted: readonly T[];
   readonly excepted: readonly T[];
 }
 
 /** Compiles a list in which a leading `!` makes an exception. */
-export const listed = <T>(entries: readonly string[], compile: (entry: string) => T): Listed<T> => ({
+export const listed = <T>(entries: readonly string[], compile: (entry: string) => T): PatternList<T> => ({
   wanted: entries.filter((entry) => entry[0] !== '!').map((entry) => compile(entry)),
   excepted: entries.filter((entry) => entry[0] === '!').map((entry) => compile(entry.slice(1))),
 });
@@ -21,7 +21,7 @@ export const listed = <T>(entries: readonly string[], compile: (entry: string) =
  * list of only exceptions holds if no item matches any of them.
  */
 export function holds<T, I>(
-  list: Listed<T>,
+  list: PatternList<T>,
   items: readonly I[],
   fits: (entry: T, item: I) => boolean,
 ): boolean {
@@ -72,7 +72,7 @@ export function matches(pattern: Pattern, text: string, spans?: number[]): boole
 }
 
 /** Whether a list of patterns holds for one text. */
-export const covers = (list: Listed<Pattern>, text: string): boolean => holds(list, [text], matches);
+export const covers = (list: PatternList<Pattern>, text: string): boolean => holds(list, [text], matches);
 
 /** Returns a path as patterns see it: decoded, and with repeated slashes merged. */
 export function comparablePath(path: string): string {

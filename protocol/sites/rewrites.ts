@@ -1,4 +1,4 @@
-import { type RuledSite, rulesOf, rulingOf } from './effective-rules.ts';
+import { effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
 import { escapeText } from './key.ts';
 import { capturesOf, comparablePath, matches, type Pattern, urlPatternOf } from './patterns.ts';
 
@@ -34,7 +34,7 @@ export function pathBeforeRewrite(
       .map((part, at) => stars[at] + part)
       .join('')
       .replace(/^[/\\]*/, '/');
-    const { rewritten } = rulingOf(site, host, candidate);
+    const { rewritten } = effectiveRulesOf(site, host, candidate);
     if (rewritten !== undefined && comparablePath(rewritten) === comparable) return candidate;
   }
   return undefined;

@@ -1,11 +1,11 @@
-import type { Conditions } from '../cluster/charter/rule.ts';
+import type { RuleConditions } from '../cluster/charter/rule.ts';
 import { literalParameters, parameterTexts, type RuledRequest } from './conditions.ts';
-import type { Listed, Pattern } from './patterns.ts';
+import type { Pattern, PatternList } from './patterns.ts';
 
 /** The conditions of a rule on its URL. */
 export interface UrlConditions {
-  readonly host: Listed<Pattern> | undefined;
-  readonly path: Listed<Pattern> | undefined;
+  readonly host: PatternList<Pattern> | undefined;
+  readonly path: PatternList<Pattern> | undefined;
 }
 
 /** Number of rules up to which trying each is faster than searching. */
@@ -85,7 +85,7 @@ export class RuleIndex {
 const byParameter = new WeakMap<object, Map<string, number[]>>();
 
 /** Leaves out of a long list the rules that need a parameter which the request lacks, as redirects of `/?p=1` do. */
-export function shortlistOf<R extends { readonly written: Conditions }>(
+export function shortlistOf<R extends { readonly written: RuleConditions }>(
   rules: readonly R[],
   request: RuledRequest,
 ): readonly R[] {

@@ -2,7 +2,7 @@
 
 import { CONDITIONS, type Rule } from '../cluster/charter/rule.ts';
 import { SETTING_NAMES, SETTINGS, type SettingName } from '../cluster/charter/rule-settings.ts';
-import { type RuledSite, rulingOf } from './effective-rules.ts';
+import { effectiveRulesOf, type RuledSite } from './effective-rules.ts';
 import {
   capturesOf,
   comparablePath,
@@ -82,7 +82,7 @@ export function isLoop(site: RuledSite, hosts: ReadonlySet<string>, rule: Rule):
     url = url && URL.parse(withCaptures(location, capturesOf(paths.wanted, url.pathname)), url.href);
     if (!url || !covers(paths, comparablePath(url.pathname))) return false;
     if (url.host !== first?.host && !hosts.has(url.host)) return false;
-    const [responder] = rulingOf(site, url.host, url.pathname).responders;
+    const [responder] = effectiveRulesOf(site, url.host, url.pathname).responders;
     if (responder?.name !== rule.name || responder.tests.length > 0) return false;
   }
   return true;

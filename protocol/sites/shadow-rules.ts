@@ -16,12 +16,12 @@ export const isShadowKey = (key: string): boolean => key.endsWith(SHADOW);
 export const withoutShadow = (key: ResourceKey): ResourceKey =>
   isShadowKey(key) ? (key.slice(0, -SHADOW.length) as ResourceKey) : key;
 
-type TriedSite = Pick<Site, 'rules' | 'trial'>;
+type ShadowedSite = Pick<Site, 'rules' | 'trial'>;
 
-const candidates = new WeakMap<TriedSite, TriedSite>();
+const candidates = new WeakMap<ShadowedSite, ShadowedSite>();
 
 /** Returns a site as it would be if its rules in trial were switched on. Memoized. */
-export function candidateOf<S extends TriedSite>(site: S): S {
+export function candidateOf<S extends ShadowedSite>(site: S): S {
   if (!site.trial) return site;
   let candidate = candidates.get(site);
   if (!candidate) {
@@ -45,7 +45,7 @@ export function trialsOf({ trial }: Pick<Site, 'trial'>): Map<string, readonly R
 const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
 
 /** Returns the name of the trial to which a rule of the candidate belongs, if it is not live. */
-export function trialOfRule(site: Site, rule: Rule): string | undefined {
+export function shadowOfRule(site: Site, rule: Rule): string | undefined {
   let known = owners.get(site);
   if (!known) {
     known = new Map([...trialsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const)));
@@ -56,4 +56,4 @@ export function trialOfRule(site: Site, rule: Rule): string | undefined {
 
 /** Returns rules of the candidate as an operator would write them: with `trial = true` unless they are live. */
 export const markedRules = (site: Site, rules: readonly Rule[]): Rule[] =>
-  rules.map((rule) => (trialOfRule(site, rule) === undefined ? rule : { ...rule, trial: true }));
+  rules.map((rule) => (shadowOfRule(site, rule) === undefined ? rule : { ...rule, trial: true }));

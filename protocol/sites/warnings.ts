@@ -5,7 +5,6 @@ import { CONDITIONS, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
 import { networkSet, parseNetwork } from '../core/networks.ts';
 import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
-  type Check,
   checkCookie,
   checkDropped,
   checkHostPattern,
@@ -18,6 +17,7 @@ import {
   checkPath,
   checkPop,
   checkTemplate,
+  type SpellingCheck,
 } from './misspellings.ts';
 import { matches, patternOf } from './patterns.ts';
 import { isLoop, shadowsIn } from './rule-order.ts';
@@ -51,7 +51,7 @@ const quoted = (text: string): string =>
   );
 
 /** Checks the entries of a key. With `hasExceptions`, a leading `!` is no part of an entry. */
-function* checked(key: string, entries: readonly string[] = [], check: Check, hasExceptions = true) {
+function* checked(key: string, entries: readonly string[] = [], check: SpellingCheck, hasExceptions = true) {
   for (const entry of entries) {
     const mark = hasExceptions && entry[0] === '!' ? '!' : '';
     const { why, meant = [] } = check(entry.slice(mark.length)) ?? {};
@@ -96,12 +96,12 @@ function* ofFields(site: CheckedSite): Iterable<string> {
     : 'origin is no base URL such as "https://origin.example.net:8443". It may have no blanks, query or credentials, which belong in `originAuth`, and its port must be below 65536.';
 }
 
-const checkSiteHost: Check = (host) => {
+const checkSiteHost: SpellingCheck = (host) => {
   const meant = host === '_' ? '*' : host.replace(/^\.+|\.+$|\.(?=\.)/g, '');
   return meant === host ? undefined : { why: 'matches no request; list each name in full', meant: [meant] };
 };
 
-function hostCheckOf(names: ReadonlySet<string>): Check {
+function hostCheckOf(names: ReadonlySet<string>): SpellingCheck {
   const isServed = (entry: string) =>
     names.has('*') ||
     names.has(entry) ||
@@ -149,7 +149,7 @@ function withinNetwork(outer: string): (entry: string) => boolean {
 }
 
 /** Checks what is wrong with a path only because of its site or its rule. */
-function checkPathOf(rule: Rule, path: string, hosts: ReadonlySet<string>): ReturnType<Check> {
+function checkPathOf(rule: Rule, path: string, hosts: ReadonlySet<string>): ReturnType<SpellingCheck> {
   const [, host = '', rest = ''] = /^\*\.?([^/]+)(\/.*)/.exec(path) ?? [];
   if (hosts.has(host) || hosts.has(`www.${host}`))
     return { why: 'has a host, which belongs in `host`', meant: [rest] };

@@ -104,7 +104,7 @@ export function summaryOf(pop: number, self: PopId, epoch: number, epochMs: numb
         state: 'up',
       },
       rateSums: [],
-      companions: resources.slice(0, 200).map((_, n) => [n, (n * 7 + 1) % resources.length, 3] as const),
+      coRequested: resources.slice(0, 200).map((_, n) => [n, (n * 7 + 1) % resources.length, 3] as const),
     },
     pops,
   );

@@ -1,7 +1,7 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto';
 import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
-import { AGREEMENT_TOPIC } from '../../protocol/consensus/agreement/messages.ts';
+import { CONSENSUS_TOPIC } from '../../protocol/consensus/agreement/messages.ts';
 import type { GossipTopic } from '../../protocol/core/ports/gossip.ts';
 import { SUMMARY_TOPIC } from '../../protocol/demand/summary.ts';
 import { founderOf, Member } from '../integration/consensus/agreement/member.ts';
@@ -136,7 +136,7 @@ class Pops {
     for (const member of this.#members) {
       const network = await member.connect([...this.#command.bootstrap, ...addresses]);
       addresses.push(...member.addresses());
-      network.gossip.subscribe(AGREEMENT_TOPIC, () => ({ verdict: 'ignore', code: 'ACTOR_STOPPED' }));
+      network.gossip.subscribe(CONSENSUS_TOPIC, () => ({ verdict: 'ignore', code: 'ACTOR_STOPPED' }));
       network.gossip.subscribe(SUMMARY_TOPIC, (_author, { sequence }) => {
         this.#heard.set(sequence, (this.#heard.get(sequence) ?? 0) + 1);
         return { verdict: 'accept' };
@@ -211,11 +211,11 @@ if (process.send) {
       case 'count': {
         const { user, system } = process.cpuUsage();
         const bytes: Bytes = {
-          agreeGossip: copies.bytes(AGREEMENT_TOPIC),
+          agreeGossip: copies.bytes(CONSENSUS_TOPIC),
           summaryGossip: copies.bytes(SUMMARY_TOPIC),
           agreeStreams: pops?.streamBytes() ?? 0,
         };
-        const messages: Messages = { said: pops?.said() ?? 0, copies: copies.copies(AGREEMENT_TOPIC) };
+        const messages: Messages = { said: pops?.said() ?? 0, copies: copies.copies(CONSENSUS_TOPIC) };
         const rssMiB = Math.round(process.memoryUsage().rss / 2 ** 20);
         return say({ type: 'counted', bytes, messages, cpuMs: (user + system) / 1_000, rssMiB });
       }

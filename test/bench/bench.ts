@@ -51,7 +51,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   plan: () => import('./plan.ts'),
   agree: () => import('./agree.ts'),
   scale: () => import('./scale.ts'),
-  worth: () => import('./worth.ts'),
+  utility: () => import('./utility.ts'),
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
   redirects: () => import('./redirects.ts'),

@@ -107,7 +107,7 @@ function fold(history: History, { trace, names }: NamedTrace, from: number, now:
       capacities: { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' },
       resources: [...resources.values()],
       rateSums: [],
-      companions: [],
+      coRequested: [],
     };
     history.add(summary);
   });

@@ -88,7 +88,7 @@ function trained(samples: readonly Sample[]): Float64Array {
 }
 
 /** Backtests as the daemon does: trains on two weeks except the last day, then forecasts that day six hours ahead. */
-export function networkTrial(samples: readonly Sample[], shift: number): NetworkEvaluation {
+export function networkBacktest(samples: readonly Sample[], shift: number): NetworkEvaluation {
   const series = samples.map(({ id, values }) => {
     const end = values.length - shift;
     return { id, startMs: 0, stepMs: 3_600_000, values: values.slice(end - 14 * 24, end) };

@@ -3,7 +3,7 @@ import { predictSeries } from '../../forecasting/series/prediction.ts';
 import { bursts } from './forecast-bursts.ts';
 import { absent, m4Hourly, nabCounts, nasaHourly, type Sample, shopCounts, summed } from './forecast-data.ts';
 import { presage, row, SHIFTS, scoreM4 } from './forecast-m4.ts';
-import { modelLine, modelTable, networkTrial } from './forecast-models.ts';
+import { modelLine, modelTable, networkBacktest } from './forecast-models.ts';
 import { countProbabilities, poissonDeviance, spreadCoverage } from './forecast-scores.ts';
 
 /** `node test/bench/forecast-tables.ts [models|network|counts|shop|bursts]…` prints tables of forecast accuracy. */
@@ -24,7 +24,7 @@ function network(): void {
   const samples = m4Hourly();
   if (samples === undefined) return void say(absent('m4-hourly-train.csv'));
   for (const shift of [0, 100, 200]) {
-    const trial = networkTrial(samples, shift);
+    const trial = networkBacktest(samples, shift);
     const gain = (100 * (trial.without - trial.with)) / trial.without;
     say(
       `  two weeks, shift ${shift}: error ${trial.without.toFixed(4)} of the mean without the neural network, ` +

@@ -1,5 +1,5 @@
 import { byLongitude } from '../../node/cli/simulation/longitudes.ts';
-import { type Listed, withPublished } from '../../node/cli/simulation/published.ts';
+import { type PublishedListing, withPublished } from '../../node/cli/simulation/published.ts';
 import { type Trace, TraceBuilder, topLevelDomain } from '../../node/cli/simulation/trace.ts';
 import { type Random, seededRandom } from '../../protocol/core/ports/random.ts';
 import { readLog } from './traces.ts';
@@ -87,7 +87,7 @@ export function publishingSite({ countries, sizes, start, pops }: Audience, site
   const everyone = countries.reduce((sum, { total }) => sum + total, 0);
   const builder = new TraceBuilder();
   const listed = countries.slice(0, site.families).flatMap((first, family) => {
-    const files: (Listed & { readonly appeal: number })[] = [];
+    const files: (PublishedListing & { readonly appeal: number })[] = [];
     for (let at = start; at < end; at += (exponential(random) * 24 * HOUR_S) / site.filesPerDay) {
       const bytes = sizes[Math.floor(random.float() * sizes.length)] ?? 1;
       const index = `site/${family}/`;

@@ -3,7 +3,7 @@ import { fields, bytes as formatBytes } from '../../node/platform/terminal.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, scratch, until } from '../e2e/daemon.ts';
 import { FileOrigin, MIB } from '../support/file-origin.ts';
-import { BASE, missesOn, progressOn, publish, release, sizesOf, sumsOf } from '../system/preload/stage.ts';
+import { BASE, missesOn, preload, progressOn, publish, sizesOf, sumsOf } from '../system/preload/stage.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
 export const USAGE = 'npm run bench -- release [--files N] [--mib N] [--pops N] [--json]';
@@ -36,7 +36,7 @@ export async function run({ json, flags }: BenchOptions): Promise<BenchResult> {
 
     const startedAt = performance.now();
     const seconds = () => Math.round((performance.now() - startedAt) / 100) / 10;
-    const command = release(first, ['-', '--base', BASE, '--wait'], sumsOf(files));
+    const command = preload(first, ['-', '--base', BASE, '--wait'], sumsOf(files));
     let hasEnded = false;
     void command.then(() => {
       hasEnded = true;

@@ -124,7 +124,7 @@ export class ObjectPeer {
       fetchSlice: async () => undefined,
       refresh: async () => undefined,
       fetched: async () => undefined,
-      isDoubted: () => false,
+      isLocalOnly: () => false,
       isUncacheable: () => false,
     });
   }

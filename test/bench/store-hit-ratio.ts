@@ -30,12 +30,12 @@ class ExactCache {
     this.#budget = budget;
   }
 
-  store(key16: Key16, size: number, worthOf: (key16: Key16) => number): void {
+  store(key16: Key16, size: number, utilityOf: (key16: Key16) => number): void {
     this.sizes.set(key16, size);
     this.#bytes += size;
     if (this.#bytes <= this.#budget) return;
-    const ranked = [...this.sizes].map(([key, bytes]) => ({ key, bytes, worth: worthOf(key) }));
-    for (const { key, bytes } of ranked.sort((a, b) => a.worth - b.worth)) {
+    const ranked = [...this.sizes].map(([key, bytes]) => ({ key, bytes, utility: utilityOf(key) }));
+    for (const { key, bytes } of ranked.sort((a, b) => a.utility - b.utility)) {
       if (this.#bytes <= this.#budget) return;
       this.sizes.delete(key);
       this.#bytes -= bytes;
@@ -84,7 +84,7 @@ async function storeResponse({ replicas, blobs }: Store, key: ResourceKey, size:
 async function replay(trace: Trace, pop: number, budget: number, dataDir: string) {
   let now = 0;
   const { store, region } = await openPop(dataDir, budget, { speed: 1, now: () => now, at: () => now });
-  const { worth } = store.replicas.catalogue;
+  const { utility } = store.replicas.catalogue;
   const exact = new ExactCache(budget);
   const hits = { ours: 0, exact: 0 };
   for (const [index, resource] of trace.resource.entries()) {
@@ -92,14 +92,14 @@ async function replay(trace: Trace, pop: number, budget: number, dataDir: string
     now = 1_000 * trace.at[index]!;
     const key = `site/${resource}` as ResourceKey;
     const [key16, size] = [key16Of(key, SECRET), trace.sizes[resource]!];
-    worth.request([
+    utility.request([
       { key16, site: SITE, region, size, bytes: size, clientPrefix: 0, at: now, shareable: false },
     ]);
     if (store.replicas.catalogue.has(key16)) hits.ours += 1;
     // As in the daemon, a response that cannot be stored is a miss the next time.
     else await storeResponse(store, key, size).catch(() => undefined);
     if (exact.sizes.has(key16)) hits.exact += 1;
-    else exact.store(key16, size, (stored) => worth.of({ key16: stored }, now));
+    else exact.store(key16, size, (stored) => utility.of({ key16: stored }, now));
   }
   for (const part of [store.replicas, store.blobs, store.database]) await part.close();
   return hits;

@@ -2,11 +2,11 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { rpcClient } from '../../node/admin/rpc/client.ts';
-import { Clients } from '../../node/cli/demo/cluster/clients.ts';
-import { Cluster } from '../../node/cli/demo/cluster/cluster.ts';
+import { DemoClients } from '../../node/cli/demo/cluster/clients.ts';
+import { DemoCluster } from '../../node/cli/demo/cluster/cluster.ts';
 import { ORIGIN_PACE, startOrigin } from '../../node/cli/demo/cluster/origin.ts';
 import { demandTime, pause, play } from '../../node/cli/demo/cluster/player.ts';
-import { Resolver } from '../../node/cli/demo/cluster/resolver.ts';
+import { DemoResolver } from '../../node/cli/demo/cluster/resolver.ts';
 import { DEMO_HOST, itemAt, type LoadRequest } from '../../node/cli/demo/load/load.ts';
 import { zipfLoad } from '../../node/cli/demo/load/zipf.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
@@ -38,7 +38,7 @@ function createLoad() {
   return { files: [...files.values()], requests: load.sort((a, b) => a.at - b.at) };
 }
 
-async function tellStory({ pops }: Cluster): Promise<void> {
+async function tellStory({ pops }: DemoCluster): Promise<void> {
   const rpc = rpcClient(join(itemAt(pops, 0).options.directory, 'data'));
   await pause(90_000);
   await rpc.call('purge', { prefix: `${DEMO_HOST}/shop/` });
@@ -80,7 +80,7 @@ async function takeScreenshots(link: string, into: string): Promise<void> {
 const { files, requests } = createLoad();
 const origin = startOrigin({ seed: 1, pace: ORIGIN_PACE, files });
 const originPort = await origin.remote.listen('127.0.0.1');
-const cluster = await Cluster.prepare(
+const cluster = await DemoCluster.prepare(
   {
     pops: POPS,
     originPort,
@@ -98,9 +98,9 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exi
 
 const done = new AbortController();
 const servers = cluster.pops.map(({ options }) => ({ address: '127.0.0.1', port: options.ports.dns }));
-const resolvers = servers.map(() => new Resolver(servers));
+const resolvers = servers.map(() => new DemoResolver(servers));
 const ports = new Map(cluster.pops.map(({ address, options }) => [address, options.ports.http]));
-const clients = new Clients({ ports }, { resolvers });
+const clients = new DemoClients({ ports }, { resolvers });
 try {
   await Promise.all([cluster.start(done.signal), ...resolvers.map((resolver) => resolver.open())]);
   const link = await itemAt(cluster.pops, 0).dashboardLink();

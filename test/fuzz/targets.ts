@@ -7,9 +7,9 @@ import { joiningTargets } from './targets/joining.ts';
 import { listenerTargets } from './targets/listeners.ts';
 import { operationTargets } from './targets/operations.ts';
 import { originTargets } from './targets/origins.ts';
-import { releaseTargets } from './targets/preload.ts';
+import { preloadTargets } from './targets/preload.ts';
 import { scannerTargets } from './targets/scanners.ts';
-import { trailTargets } from './targets/sequences.ts';
+import { sequenceTargets } from './targets/sequences.ts';
 import { servedTargets } from './targets/served.ts';
 import { signalTargets } from './targets/signals.ts';
 import { signedTargets } from './targets/signed.ts';
@@ -32,6 +32,6 @@ export const TARGETS: readonly Target[] = [
   ...scannerTargets,
   ...servedTargets,
   ...certificateTargets,
-  ...releaseTargets,
-  ...trailTargets,
+  ...preloadTargets,
+  ...sequenceTargets,
 ];

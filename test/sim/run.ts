@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util';
 import { readFaults, runClusters } from './cluster/run.ts';
-import { runAgreement } from './consensus/run.ts';
+import { runConsensus } from './consensus/run.ts';
 import { runOperations } from './operations/run.ts';
 import { runRules } from './rules/run.ts';
 
@@ -56,7 +56,7 @@ const options = {
   pops: optional('pops'),
   verbose: values.verbose,
 };
-if (values.world === 'agreement') process.exitCode = runAgreement(options) > 0 ? 1 : 0;
+if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;
 else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
 else if (values.world === 'rules') {
   const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Delivery } from '../../node/admin/rpc/results/delivery.ts';
+import type { PurgeDelivery } from '../../node/admin/rpc/results/delivery.ts';
 import type { Journal } from './journal.ts';
 import { POPS, type Pops } from './pops.ts';
 import { FOLDERS, HOST, pathOf, popularId, RESOURCES, type Site, TAGS } from './site.ts';
@@ -57,7 +57,7 @@ export class Purges {
     for (const each of ids) versions[each] = (versions[each] ?? 0) + 1;
     const params = { ...scope, soft: randomInt(4) === 0, wait: true, timeoutMs: 45_000 };
     const daemon = this.#pops.at(issuer);
-    const { acknowledged, missing, tookMs } = await daemon.rpc<Delivery>('purge', params);
+    const { acknowledged, missing, tookMs } = await daemon.rpc<PurgeDelivery>('purge', params);
     const names = acknowledged.map(({ name }) => name);
     for (const [pop, oldest] of this.#oldest.entries()) {
       if (names.includes(`pop${pop}`)) for (const each of ids) oldest[each] = versions[each] ?? 0;

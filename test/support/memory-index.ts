@@ -68,8 +68,8 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     return true;
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.length, recipe };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.length, configHash };
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {
@@ -79,7 +79,7 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
       key: ticket.key,
       key16: ticket.key16,
       site: ticket.site,
-      recipe: ticket.recipe || undefined,
+      configHash: ticket.configHash || undefined,
       fence: new Map([[this.#pop, ticket.ordinal]]),
       version: { time: response.receivedAt, counter: this.#counter++, pop: this.#pop },
       group: 0,

@@ -41,5 +41,5 @@ export const steadyMinute = (minute: number, files: number): Summary => ({
     regions: REGIONS.map((region) => ({ region, count: COUNT, bytes: COUNT })),
   })),
   rateSums: [],
-  companions: [],
+  coRequested: [],
 });

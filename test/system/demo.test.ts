@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { HeldPromise } from '../../node/cli/demo/report/promises.ts';
-import type { Report } from '../../node/cli/demo/report/report.ts';
+import type { DemoReport } from '../../node/cli/demo/report/report.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 
 const PRESAGE = join(import.meta.dirname, '../../node/presage.ts');
@@ -56,7 +56,7 @@ describe('presage demo', () => {
     const log = join(directory, 'access.log');
     await writeFile(log, combinedLog(400));
     const { code, stdout, stderr } = await run(['--log', log, '--pops', '3', '--speed', '300', '--json']);
-    const report = JSON.parse(stdout) as Report & { promises: HeldPromise[] };
+    const report = JSON.parse(stdout) as DemoReport & { promises: HeldPromise[] };
     expect(report, stderr).toMatchObject({ load: 'log', requests: 400, pops: 3, decisionsIdentical: true });
     expect(report.purgeMs).toBeGreaterThan(0);
     expect(report.originBytes).toBeGreaterThan(0);

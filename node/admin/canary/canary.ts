@@ -1,6 +1,6 @@
-import { changedSites, hasNewRoutes, trialSites } from '../../../protocol/admin/canary/canary-sites.ts';
+import { canarySites, changedSites, hasNewRoutes } from '../../../protocol/admin/canary/canary-sites.ts';
 import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
-import type { Effect, Preview, TrialReport } from '../../../protocol/admin/canary/reports.ts';
+import type { CanaryReport, Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { judge, type SiteFigures, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -8,19 +8,19 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
-import { type Counted, PERIOD_MS, RecentCounts } from './recent-counts.ts';
+import { type CountedResponses, PERIOD_MS, RecentCounts } from './recent-counts.ts';
 
 /** Time after its last call at which a run of `apply` counts as dead, real ms. */
 export const HOLD_MS = 10_000;
 /** Time after which a trial without a confirmation ends in any case, real ms. */
-const TRIAL_LIMIT_MS = 58_000;
+const CANARY_LIMIT_MS = 58_000;
 /** Interval between two verdicts, real ms. */
 const JUDGE_MS = 250;
 /** Time after which a request without a response counts as stuck, real ms. */
 const STUCK_MS = 3_000;
 const STEP_REQUESTS = 100;
 
-export interface TrialsDeps extends Counted, Pick<World, 'clock' | 'log'> {
+export interface CanaryDeps extends CountedResponses, Pick<World, 'clock' | 'log'> {
   /** Returns the sites of the charter in effect. */
   standing(): readonly Site[];
   /** Serves clients with these sites, or again with those of the charter. */
@@ -30,7 +30,7 @@ export interface TrialsDeps extends Counted, Pick<World, 'clock' | 'log'> {
   unreachable(before: readonly Site[], after: readonly Site[]): Promise<Preview['unreachable']>;
 }
 
-interface Trial {
+interface CanaryRun {
   readonly next: readonly Site[];
   readonly sites: readonly string[];
   /** The number of stuck requests at the start, for each site with new origins. */
@@ -39,30 +39,30 @@ interface Trial {
   /** Monotonic ms. */
   readonly startedAt: number;
   readonly durationMs: number;
-  report: TrialReport;
+  report: CanaryReport;
 }
 
 interface Hold {
   readonly run: string;
   /** Monotonic ms. */
   until: number;
-  trial?: Trial;
+  trial?: CanaryRun;
 }
 
 /**
  * A PoP's part in `presage apply`: it predicts the effect of new sites, is held by one run at a time, and tries the sites
  * on its clients. A trial exists only in memory. It ends when clients suffer, or when the run falls silent.
  */
-export class Trials {
-  readonly #deps: TrialsDeps;
+export class Canary {
+  readonly #deps: CanaryDeps;
   readonly #counts: RecentCounts;
   #standing: readonly Site[];
   #hold: Hold | undefined;
   /** The trial whose sites are being served. */
-  #serving: Trial | undefined;
+  #serving: CanaryRun | undefined;
   #cancel: () => void = () => undefined;
 
-  constructor(deps: TrialsDeps) {
+  constructor(deps: CanaryDeps) {
     this.#deps = deps;
     this.#counts = new RecentCounts(deps);
     this.#standing = deps.standing();
@@ -81,7 +81,7 @@ export class Trials {
   }
 
   /** Reserves this PoP for `run`, or extends that. Returns the state of its trial. Throws `CHANGE_BUSY`. */
-  hold(run: string): TrialReport | null {
+  hold(run: string): CanaryReport | null {
     const now = this.#deps.clock.monotonic();
     this.#expire(now);
     this.#hold ??= { run, until: now };
@@ -137,7 +137,7 @@ export class Trials {
     this.#serving = hold.trial;
     sample.isPaused = true;
     log.info('trial of a new charter started', { sites, durationMs });
-    serve(trialSites(before, next, run));
+    serve(canarySites(before, next, run));
     this.#schedule();
   }
 
@@ -181,7 +181,7 @@ export class Trials {
     });
   }
 
-  #review(trial: Trial): void {
+  #review(trial: CanaryRun): void {
     const now = this.#deps.clock.monotonic();
     const elapsedMs = Math.round(now - trial.startedAt);
     const { sites, expected, stuckBefore } = trial;
@@ -193,7 +193,7 @@ export class Trials {
     const state = isFinal ? 'passed' : 'running';
     trial.report = { ...trial.report, state, elapsedMs, during: figuresIn([during], sites) };
     if (reasons.length > 0) this.#fail(reasons);
-    else if (elapsedMs >= TRIAL_LIMIT_MS) this.#fail(['it was not confirmed in time']);
+    else if (elapsedMs >= CANARY_LIMIT_MS) this.#fail(['it was not confirmed in time']);
     else this.#expire(now);
   }
 

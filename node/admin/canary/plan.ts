@@ -8,7 +8,7 @@ import type { Difference } from './difference.ts';
 import { assess } from './risks.ts';
 
 /** All that `presage apply` knows about a change before it is made. */
-export interface Plan {
+export interface ChangePlan {
   /** Empty if there is nothing to do. */
   readonly differences: Difference[];
   readonly effect: Effect;
@@ -25,7 +25,12 @@ export const NO_PREVIEW: Preview = {
   unreachable: [],
 };
 
-export function planOf(before: Charter, after: Charter, differences: Difference[], preview: Preview): Plan {
+export function planOf(
+  before: Charter,
+  after: Charter,
+  differences: Difference[],
+  preview: Preview,
+): ChangePlan {
   const { effect } = preview;
   if (differences.length === 0) return { differences, effect, risks: [], warnings: [], changesSites: false };
   const { risks, warnings } = assess(before.sites, after.sites, preview);

@@ -1,4 +1,4 @@
-import type { Figures } from '../../../protocol/admin/canary/reports.ts';
+import type { CanaryFigures } from '../../../protocol/admin/canary/reports.ts';
 import type { RequestSample } from '../../../protocol/admin/canary/sample.ts';
 import { figuresOf, type SiteFigures } from '../../../protocol/admin/canary/verdict.ts';
 import type { ResponseCounts } from '../../../protocol/admin/monitoring/response-counts.ts';
@@ -7,18 +7,18 @@ import type { ResponseCounts } from '../../../protocol/admin/monitoring/response
 export const PERIOD_MS = 5_000;
 const PERIODS = 12;
 
-export interface Counted {
+export interface CountedResponses {
   readonly responses: ResponseCounts;
   readonly sample: RequestSample;
 }
 
 /** Divides the counts of a PoP's responses into periods, with which a trial is compared. */
 export class RecentCounts {
-  readonly #counted: Counted;
-  #periods: Map<string, Figures>[] = [];
+  readonly #counted: CountedResponses;
+  #periods: Map<string, CanaryFigures>[] = [];
   #mark: SiteFigures = new Map();
 
-  constructor(counted: Counted) {
+  constructor(counted: CountedResponses) {
     this.#counted = counted;
   }
 
@@ -28,8 +28,8 @@ export class RecentCounts {
   }
 
   /** Returns the counts of the period that has not ended yet. */
-  open(totals = this.#totals()): Map<string, Figures> {
-    const gained = new Map<string, Figures>();
+  open(totals = this.#totals()): Map<string, CanaryFigures> {
+    const gained = new Map<string, CanaryFigures>();
     for (const [site, now] of totals) {
       const then = this.#mark.get(site);
       if (now.requests > (then?.requests ?? 0))

@@ -11,9 +11,9 @@ import type { ActiveCharter } from '../../cluster/charter.ts';
 import { writePrivate } from '../../cluster/files.ts';
 import { SITE_KEYS, standaloneCharter } from '../../cluster/standalone.ts';
 import { type Explained, explainConfig } from '../../config/config.ts';
-import type { Trials } from './canary.ts';
+import type { Canary } from './canary.ts';
 import { type Difference, differencesOf } from './difference.ts';
-import { NO_PREVIEW, type Plan, planOf } from './plan.ts';
+import { type ChangePlan, NO_PREVIEW, planOf } from './plan.ts';
 
 type Table = Explained['table'];
 
@@ -26,7 +26,7 @@ const isSame = (a: Table, b: Table): boolean => JSON.stringify(a) === JSON.strin
 
 export interface SiteFileDeps extends Pick<World, 'log' | 'metrics'> {
   readonly charters: ActiveCharter;
-  readonly trials: Trials;
+  readonly canary: Canary;
   readonly privateKey: KeyObject;
 }
 
@@ -70,8 +70,8 @@ export class SiteFile {
   }
 
   /** Throws `CONFIG_INVALID`. */
-  async plan(content: Table, requests?: readonly SampledRequest[]): Promise<Plan & { file: string }> {
-    const { charters, trials } = this.#deps;
+  async plan(content: Table, requests?: readonly SampledRequest[]): Promise<ChangePlan & { file: string }> {
+    const { charters, canary } = this.#deps;
     const { file } = this.#explained;
     if (file === undefined) {
       const remedy = 'Start it with `presage start --config FILE`.';
@@ -80,7 +80,7 @@ export class SiteFile {
     const [before, after] = [charters.current(), this.#charterOf(this.#explain(content))];
     const settings = this.#settingsChangedBy(content);
     const differences = [...settings, ...differencesOf(before, after)];
-    const preview = differences.length > 0 ? await trials.preview(after.sites, requests) : NO_PREVIEW;
+    const preview = differences.length > 0 ? await canary.preview(after.sites, requests) : NO_PREVIEW;
     const plan = planOf(before, after, differences, preview);
     const keys = settings.map(({ key }) => key).join(', ');
     if (keys)
@@ -90,17 +90,17 @@ export class SiteFile {
 
   /** Throws `CONFIG_INVALID` or `CHANGE_BUSY`. */
   async try(run: string, content: Table, durationMs: number): Promise<void> {
-    const { trials } = this.#deps;
+    const { canary } = this.#deps;
     const { sites } = this.#charterOf(this.#explain(content));
-    trials.hold(run);
+    canary.hold(run);
     const written = this.#written();
     if (written) await writePrivate(this.#unconfirmed, JSON.stringify({ written, inEffect: this.#inEffect }));
-    await trials.try(run, sites, durationMs);
+    await canary.try(run, sites, durationMs);
   }
 
   /** Loads the file, which must have this content by now. Throws `CHANGE_BUSY`. */
   async confirm(run: string, content: Table): Promise<void> {
-    this.#deps.trials.checkHold(run);
+    this.#deps.canary.checkHold(run);
     if (!isSame(this.#written() ?? {}, content))
       throw new PresageError('CHANGE_BUSY', `${this.#explained.file} has been changed meanwhile`);
     if (!this.#load(content)) throw new PresageError('CONFIG_INVALID', this.#problems[0]?.what);

@@ -1,17 +1,17 @@
-import type { History } from '../rpc/methods/history.ts';
+import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesResult as Sites } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { CheckResults as Checks } from '../rpc/results/checks.ts';
 
-export type { PopRow, Problem } from '../rpc/methods/overview.ts';
-export type { Checks, History, Overview, Sites, Spread };
+export type { OverviewProblem, PopRow } from '../rpc/methods/overview.ts';
+export type { Checks, HistoryResult, Overview, Sites, Spread };
 
 interface Named {
   readonly name: string;
 }
 
-export interface Purge {
+export interface PurgeRow {
   readonly at: number;
   readonly kind: 'url' | 'tag' | 'prefix' | 'site';
   readonly target: string;
@@ -27,11 +27,11 @@ export interface Purge {
  */
 export interface Api {
   overview: { params: Record<string, never>; result: Overview };
-  history: { params: { pop?: string; spanMs: number }; result: History };
+  history: { params: { pop?: string; spanMs: number }; result: HistoryResult };
   sites: { params: { site?: string; match?: string; limit?: number; spanMs: number }; result: Sites };
   checks: { params: { site?: string }; result: Checks };
   spread: { params: { resource?: string }; result: { resources: Spread[] } };
-  purges: { params: { limit: number }; result: { purges: Purge[]; unreachable: string[] } };
+  purges: { params: { limit: number }; result: { purges: PurgeRow[]; unreachable: string[] } };
   purge: { params: { url?: string; tag?: string; prefix?: string; soft: boolean }; result: unknown };
   announce: { params: { url: string; at: number; expect?: number; region?: string }; result: unknown };
   drain: { params: { pop: string; reason: string; forMs?: number; wait: false }; result: unknown };

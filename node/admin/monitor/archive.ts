@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { asReport1 } from '../../../protocol/admin/monitoring/messages.ts';
-import { type Bucket, TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
+import { type TrafficBucket, TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Database, Table, TableWrite } from '../../../protocol/core/ports/database.ts';
 import { recordTable } from '../../storage/record-table.ts';
@@ -18,7 +18,7 @@ const TRAFFIC = recordTable(
 /** Keeps the history of traffic and the states of PoPs in the database. */
 export class Archive {
   readonly #members: Table<SavedMember>;
-  readonly #traffic: Table<Bucket>;
+  readonly #traffic: Table<TrafficBucket>;
 
   constructor(database: Database) {
     this.#members = database.table(MEMBERS);
@@ -26,7 +26,7 @@ export class Archive {
   }
 
   async loadHistory(): Promise<TrafficHistory> {
-    const buckets: [string, Bucket][] = [];
+    const buckets: [string, TrafficBucket][] = [];
     for await (const entry of this.#traffic.entries()) buckets.push(entry);
     return new TrafficHistory(buckets);
   }
@@ -36,7 +36,7 @@ export class Archive {
   }
 
   async save(
-    buckets: [string, Bucket][],
+    buckets: [string, TrafficBucket][],
     members: ReadonlyMap<PopId, SavedMember>,
     removed: PopId[],
   ): Promise<void> {

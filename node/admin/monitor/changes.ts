@@ -7,7 +7,7 @@ import type { ActiveCharter } from '../../cluster/charter.ts';
 const CHANGES_MAX = 100;
 
 /** A charter or configuration that has taken effect on this PoP. */
-export interface Change {
+export interface RecordedChange {
   /** Such as "charter 5". */
   readonly name: string;
   /** Monotonic ms. */
@@ -20,7 +20,7 @@ export type Charters = Pick<ActiveCharter, 'current' | 'terms' | 'watch'>;
 
 /** Remembers the changes since the start, oldest first. */
 export class ChangeLog {
-  readonly #changes: Change[] = [];
+  readonly #changes: RecordedChange[] = [];
   readonly #startedAt: number;
 
   constructor(charters: Charters, clock: Clock) {
@@ -35,7 +35,7 @@ export class ChangeLog {
     });
   }
 
-  get all(): readonly Change[] {
+  get all(): readonly RecordedChange[] {
     return this.#changes;
   }
 
@@ -45,14 +45,14 @@ export class ChangeLog {
   }
 
   /** The last change of each site. */
-  get latest(): ReadonlyMap<string, Change> {
+  get latest(): ReadonlyMap<string, RecordedChange> {
     return new Map(
       this.#changes.flatMap((change) => [...change.sites].map((site) => [site, change] as const)),
     );
   }
 
   /** Returns the last change of a site up to a monotonic time. */
-  lastOf(site: string, until = Number.POSITIVE_INFINITY): Change | undefined {
+  lastOf(site: string, until = Number.POSITIVE_INFINITY): RecordedChange | undefined {
     return this.#changes.findLast(({ at, sites }) => at <= until && sites.has(site));
   }
 }

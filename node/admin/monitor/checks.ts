@@ -1,10 +1,10 @@
 import { isPlain } from '../../../protocol/admin/advice/path-pattern.ts';
 import {
   CHECKS_PROTOCOL,
+  type CheckFinding,
   type ChecksReport,
   type ChecksRequest,
   COVERED_MAX,
-  type Finding,
   NAMED_MAX,
   RULES_MAX,
   type RuleReport,
@@ -15,8 +15,8 @@ import {
   PROOFS,
   type Results,
   ruleAgainst,
+  type ShadowVerdict,
   untestedIn,
-  type Verdict,
   verdictOf,
 } from '../../../protocol/admin/checks/verdict.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -26,8 +26,8 @@ import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { trialsOf } from '../../../protocol/sites/shadow-rules.ts';
-import type { CheckResults, FindingRow, RuleTrialRow, SpotCheckRow } from '../rpc/results/checks.ts';
-import type { Parts } from './parts.ts';
+import type { CheckResults, FindingRow, ShadowRuleRow, SpotCheckRow } from '../rpc/results/checks.ts';
+import type { MonitorParts } from './parts.ts';
 
 /** `status` waits for this, also when a peer hangs, real ms. */
 const DEADLINE_MS = 1_500;
@@ -35,7 +35,7 @@ const DEADLINE_MS = 1_500;
 const PROBLEMS_MAX = 3;
 
 type Needs = Pick<
-  Parts,
+  MonitorParts,
   'audience' | 'clock' | 'edge' | 'nameOf' | 'network' | 'operator' | 'peers' | 'streams'
 >;
 
@@ -99,7 +99,7 @@ export function summarize(
     trials: sites.flatMap((site) => {
       const tried = byRule(site, true);
       return [...trialsOf(site)].map(([name, rules]) =>
-        trialRow(site.id, name, rules, tried.get(name) ?? [], silentAt(site)),
+        shadowRow(site.id, name, rules, tried.get(name) ?? [], silentAt(site)),
       );
     }),
     spotChecks: sites
@@ -131,19 +131,19 @@ function extentOf(rules: readonly Rule[], reports: readonly RuleReport[], silent
   };
 }
 
-function trialRow(
+function shadowRow(
   site: string,
   rule: string,
   rules: readonly Rule[],
   reports: readonly RuleReport[],
   silent: number,
-): RuleTrialRow {
+): ShadowRuleRow {
   const results = merged(reports);
   const { counts, findings } = results;
   const extent = extentOf(rules, reports, silent);
   const verdict = verdictOf(results, extent.uncomparedUrls + extent.missingPops > 0);
   const end = 'remove `trial = true`, or `--trial on`';
-  const advice: Record<Verdict, string> = {
+  const advice: Record<ShadowVerdict, string> = {
     wrong: 'Do not switch it on, unless you want these differences. Correct it; the trial then starts again.',
     'not-proven':
       counts.different + extent.uncomparedUrls > 0
@@ -181,7 +181,7 @@ function spotRow(site: string, rule: string, { counts, findings }: Results): Spo
   };
 }
 
-function findingRow(finding: Finding): FindingRow {
+function findingRow(finding: CheckFinding): FindingRow {
   const { cause, pattern, examples } = finding;
   const path = cause === 'request' ? [pattern] : [...new Set(examples.map(withoutQuery))].filter(isPlain);
   return { ...finding, what: describeCause(finding), remedy: ruleAgainst(finding, path) ?? null };

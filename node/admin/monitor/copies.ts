@@ -1,13 +1,13 @@
-import type { CopyReport } from '../../../protocol/admin/monitoring/messages.ts';
+import type { ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import { counted, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
 import type { Copy } from '../rpc/methods/spread.ts';
-import type { PopState } from './pops.ts';
+import type { MonitoredPopState } from './pops.ts';
 
 /** One resource at one PoP. `report` is undefined if the PoP has not replied. */
 export interface Placement {
-  readonly pop: Pick<PopState, 'name' | 'region' | 'state' | 'since'>;
-  readonly report: CopyReport | undefined;
+  readonly pop: Pick<MonitoredPopState, 'name' | 'region' | 'state' | 'since'>;
+  readonly report: ReplicationReport | undefined;
 }
 
 const BEST_FIRST: readonly Copy['state'][] = ['ahead', 'held', 'pulling', 'missing', 'unneeded', 'unknown'];
@@ -15,7 +15,7 @@ const BEST_FIRST: readonly Copy['state'][] = ['ahead', 'held', 'pulling', 'missi
 const unknown = (label: string): Copy => ({ state: 'unknown', label, copiedAt: null, usedAt: null });
 
 /** Returns how long before its first request a copy arrived, ms. */
-const leadOf = (report: CopyReport | undefined): number | undefined =>
+const leadOf = (report: ReplicationReport | undefined): number | undefined =>
   report?.state === 'ahead' && report.copied && report.used
     ? Math.max(0, report.used.at - report.copied.at)
     : undefined;

@@ -20,7 +20,7 @@ export type SavedMember = v.InferOutput<typeof savedMember>;
 /** Maximum number of reports of one PoP that wait for the history. */
 const UNTAKEN_MAX = 8;
 
-export interface Member extends SavedMember {
+export interface MonitoredPop extends SavedMember {
   /** Until this time, the PoP counts as up even without a connection. */
   upUntil: number;
   /** Until this time, its report is current. */
@@ -28,18 +28,18 @@ export interface Member extends SavedMember {
 }
 
 /** Tracks which PoPs are up. In large clusters, most PoPs have no direct connection, so recent reports count too. */
-export class Members {
-  readonly #members = new Map<PopId, Member>();
+export class MonitoredPops {
+  readonly #members = new Map<PopId, MonitoredPop>();
   /** The rates that each PoP has reported since the last `takeRates`. */
   readonly #untaken = new Map<PopId, Figures[]>();
-  readonly #changed: (pop: PopId, member: Member | undefined) => void;
+  readonly #changed: (pop: PopId, member: MonitoredPop | undefined) => void;
 
   /** `changed` is called when a PoP is lost or returns, and without a member when it is removed. */
-  constructor(changed: (pop: PopId, member: Member | undefined) => void) {
+  constructor(changed: (pop: PopId, member: MonitoredPop | undefined) => void) {
     this.#changed = changed;
   }
 
-  get all(): ReadonlyMap<PopId, Readonly<Member>> {
+  get all(): ReadonlyMap<PopId, Readonly<MonitoredPop>> {
     return this.#members;
   }
 
@@ -78,10 +78,10 @@ export class Members {
     Object.assign(this.#members.get(pop) ?? {}, { upUntil: 0, currentUntil: 0 });
   }
 
-  /** Adds and removes PoPs, and finds out which are lost. A new PoP has `patienceMs` to connect. */
-  update(known: ReadonlySet<PopId>, connected: ReadonlySet<PopId>, now: number, patienceMs: number): void {
+  /** Adds and removes PoPs, and finds out which are lost. A new PoP has `maxWaitMs` to connect. */
+  update(known: ReadonlySet<PopId>, connected: ReadonlySet<PopId>, now: number, maxWaitMs: number): void {
     for (const pop of known)
-      if (!this.#members.has(pop)) this.add(pop, { isUp: true, since: now }, now + patienceMs);
+      if (!this.#members.has(pop)) this.add(pop, { isUp: true, since: now }, now + maxWaitMs);
     for (const [pop, member] of this.#members) {
       const isUp = connected.has(pop) || now < member.upUntil;
       if (!known.has(pop)) {

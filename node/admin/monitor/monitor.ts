@@ -6,16 +6,16 @@ import { COPIES_PROTOCOL } from '../../../protocol/admin/monitoring/messages.ts'
 import { SITES_PROTOCOL, type SitesRequest } from '../../../protocol/admin/monitoring/site-messages.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
-import type { History } from '../rpc/methods/history.ts';
+import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { CheckResults } from '../rpc/results/checks.ts';
 import type { Reported } from '../rpc/results/clients.ts';
 import { clusterChecks, ownChecks } from './checks.ts';
-import type { Parts } from './parts.ts';
-import { type Message, Recorder, type RecorderMessage, type Survey } from './recorder.ts';
-import { CopyLog } from './replication-log.ts';
+import type { MonitorParts } from './parts.ts';
+import { type MonitorSurvey, Recorder, type RecorderInput, type RecorderMessage } from './recorder.ts';
+import { ReplicationLog } from './replication-log.ts';
 import { SiteReporter } from './site-reporter.ts';
 
 /** Longest wait for the recorder, which may still be loading its history, and for its last write, real ms. */
@@ -27,8 +27,8 @@ const STOP_MS = 5_000;
  * failures must restart nothing else.
  */
 export class Monitor {
-  readonly #parts: Parts;
-  readonly #copies: CopyLog;
+  readonly #parts: MonitorParts;
+  readonly #copies: ReplicationLog;
   readonly #sites: SiteReporter;
   readonly #actor: ActorRef<RecorderMessage>;
   readonly #supervisor: Supervisor;
@@ -37,18 +37,18 @@ export class Monitor {
   /** The running behavior, only to be read. */
   #recorder: Pick<Recorder, 'since' | 'peerProblems'> | undefined;
 
-  constructor(parts: Parts) {
+  constructor(parts: MonitorParts) {
     const { actors, events, streams, log } = parts;
     const { system } = actors;
     this.#parts = parts;
-    this.#copies = new CopyLog(parts);
+    this.#copies = new ReplicationLog(parts);
     this.#unsubscribe = events.subscribe((event) => this.#copies.record(event as PopEvent));
     streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
     this.#sites = new SiteReporter(parts);
     streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
     streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
-    system.run<RecorderMessage, Message>(this.#actor, (context) => {
+    system.run<RecorderMessage, RecorderInput>(this.#actor, (context) => {
       const recorder = new Recorder(parts, this.#copies, this.#sites, context);
       this.#recorder = recorder;
       return recorder;
@@ -79,7 +79,7 @@ export class Monitor {
     return clusterChecks(this.#parts, site);
   }
 
-  history(pop: string | undefined, spanMs: number): Promise<History> {
+  history(pop: string | undefined, spanMs: number): Promise<HistoryResult> {
     return this.#actor.ask((reply) => ({ type: 'history', pop, spanMs, reply }), LOAD_MS);
   }
 
@@ -102,7 +102,7 @@ export class Monitor {
 
   readonly #describe = (keys: Key16[]) => Promise.all(keys.map((key16) => this.#copies.describe(key16)));
 
-  #survey(): Promise<Survey> {
+  #survey(): Promise<MonitorSurvey> {
     return this.#actor.ask((reply) => ({ type: 'survey', reply }), LOAD_MS);
   }
 }

@@ -8,15 +8,15 @@ import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
 import { forecastErrors } from './forecast-errors.ts';
-import type { Parts } from './parts.ts';
-import type { PopState } from './pops.ts';
+import type { MonitorParts } from './parts.ts';
+import type { MonitoredPopState } from './pops.ts';
 import { clusterProblems, headlineOf } from './problems.ts';
 import { announcements, keyOf } from './resources.ts';
 
 /** Builds the result of the RPC method `overview`. `recentOf` returns the recent request rates of a PoP. */
 export async function overviewOf(
-  parts: Parts,
-  pops: readonly PopState[],
+  parts: MonitorParts,
+  pops: readonly MonitoredPopState[],
   recentOf: (name: string) => PopRow['recent'],
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
@@ -58,7 +58,7 @@ export async function overviewOf(
   };
 }
 
-function reportRow(parts: Parts, report: PopReport): PopRow['report'] {
+function reportRow(parts: MonitorParts, report: PopReport): PopRow['report'] {
   const { version, startedAt, load, diskBytes, diskBudget, freeBytes, nearestMs, rates } = report;
   const perRequest = (sum: number) => (Number.isFinite(sum / rates.requests) ? sum / rates.requests : null);
   return {
@@ -81,7 +81,7 @@ function reportRow(parts: Parts, report: PopReport): PopRow['report'] {
   };
 }
 
-function announcedEvent(parts: Parts, { key16, at, expect }: Announcement, pops: number) {
+function announcedEvent(parts: MonitorParts, { key16, at, expect }: Announcement, pops: number) {
   const { replicas } = parts.store;
   const holders =
     replicas.holders(key16, parts.peers.connected()).length + Number(replicas.catalogue.has(key16));

@@ -20,7 +20,7 @@ import type { Measurements } from './measurements.ts';
 import type { SiteFailures } from './site-failures.ts';
 
 /** The parts of the daemon that the monitor reads. Each of its files picks the ones that it needs. */
-export interface Parts extends World, Naming, Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog'> {
+export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' | 'drains' | 'purgeLog'> {
   readonly actors: Actors;
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };

@@ -5,11 +5,11 @@ import type { Drain } from '../../../protocol/routing/drains.ts';
 import { incompatibilityOf } from '../../p2p/network/incompatibility.ts';
 import type { PopRow } from '../rpc/methods/overview.ts';
 import { byName, popName } from '../rpc/results/names.ts';
-import type { Member, SavedMember } from './members.ts';
-import type { Parts } from './parts.ts';
+import type { MonitoredPop, SavedMember } from './members.ts';
+import type { MonitorParts } from './parts.ts';
 
 /** A PoP as this one sees it now. `report` is current, unless the PoP is lost. */
-export interface PopState
+export interface MonitoredPopState
   extends SavedMember,
     Pick<PopRow, 'name' | 'region' | 'state' | 'certificateExpires' | 'fallback'> {
   readonly id: PopId;
@@ -21,35 +21,37 @@ export interface PopState
 }
 
 type Needs = Pick<
-  Parts,
+  MonitorParts,
   'census' | 'clock' | 'drains' | 'identity' | 'nameOf' | 'network' | 'operator' | 'peers' | 'table'
 >;
 
 /** Returns all PoPs, sorted by name. */
-export function popStates(parts: Needs, members: ReadonlyMap<PopId, Member>): PopState[] {
+export function popStates(parts: Needs, members: ReadonlyMap<PopId, MonitoredPop>): MonitoredPopState[] {
   const { census, clock, drains, identity, network, peers } = parts;
   const connected = new Set([peers.self, ...peers.connected()]);
   const isServing = (id: PopId) => members.get(id)?.isUp === true && !drains.of(id);
-  const pops = [...members].map(([id, { isUp, since, report, lastOutage, currentUntil }]): PopState => {
-    const certificate = network?.certificateOf(id) ?? census.certificateOf(id);
-    const place = { id, name: popName(parts, id), region: certificate?.region ?? identity.region };
-    const drain = drains.of(id)?.body;
-    const state = drain ? 'drained' : isUp ? 'up' : 'lost';
-    const isCurrent = clock.now() < currentUntil;
-    return {
-      ...place,
-      isUp,
-      state,
-      drain,
-      lastOutage,
-      since: drain?.since ?? since,
-      report: isCurrent || state === 'lost' ? report : undefined,
-      isIndirect: isCurrent && members.size <= FULL_MESH && !connected.has(id),
-      incompatibility: incompatibilityOf(parts, id),
-      certificateExpires: certificate?.expiry ?? null,
-      fallback: fallbackOf(parts, place, isServing),
-    };
-  });
+  const pops = [...members].map(
+    ([id, { isUp, since, report, lastOutage, currentUntil }]): MonitoredPopState => {
+      const certificate = network?.certificateOf(id) ?? census.certificateOf(id);
+      const place = { id, name: popName(parts, id), region: certificate?.region ?? identity.region };
+      const drain = drains.of(id)?.body;
+      const state = drain ? 'drained' : isUp ? 'up' : 'lost';
+      const isCurrent = clock.now() < currentUntil;
+      return {
+        ...place,
+        isUp,
+        state,
+        drain,
+        lastOutage,
+        since: drain?.since ?? since,
+        report: isCurrent || state === 'lost' ? report : undefined,
+        isIndirect: isCurrent && members.size <= FULL_MESH && !connected.has(id),
+        incompatibility: incompatibilityOf(parts, id),
+        certificateExpires: certificate?.expiry ?? null,
+        fallback: fallbackOf(parts, place, isServing),
+      };
+    },
+  );
   return byName(pops);
 }
 

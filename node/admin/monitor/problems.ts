@@ -2,14 +2,18 @@ import { PROBLEMS } from '../../../protocol/core/problems.ts';
 import { CANNOT_FOLLOW } from '../../p2p/network/incompatibility.ts';
 import { counted, decimal, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
-import type { Overview, Problem } from '../rpc/methods/overview.ts';
+import type { Overview, OverviewProblem } from '../rpc/methods/overview.ts';
 import { type FailingSite, failingSitesOf, failureLines, NO_SITE_FAILS } from '../rpc/results/clients.ts';
-import type { PopState } from './pops.ts';
+import type { MonitoredPopState } from './pops.ts';
 
 const MINUTE_MS = 60_000;
 
 /** Returns one row per cause, the most serious first. `self` is the name of this PoP. */
-export function clusterProblems(pops: readonly PopState[], self: string, now: number): Problem[] {
+export function clusterProblems(
+  pops: readonly MonitoredPopState[],
+  self: string,
+  now: number,
+): OverviewProblem[] {
   const lost = pops.filter(({ state }) => state === 'lost');
   const running = pops.filter(({ isUp }) => isUp);
   const reported = running.flatMap(
@@ -34,7 +38,7 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
     ...(isIsolated(pops) ? [isolation(lost, self, quorum)] : losses),
     ...incompatible.map(leftBehind),
     // A row has one sentence, so PoPs share it only if all details are equal.
-    ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): Problem => {
+    ...[...Map.groupBy(causes, ({ what }) => what).values()].map((group): OverviewProblem => {
       const { what, since, effect, remedy } = group.reduce((a, b) => (b.since < a.since ? b : a));
       const names = group.map(({ name }) => name);
       return { severity: 'warning', pops: names, what: `${listed(names)}: ${what}`, since, effect, remedy };
@@ -44,13 +48,13 @@ export function clusterProblems(pops: readonly PopState[], self: string, now: nu
   ];
 }
 
-const failingSites = (pops: readonly PopState[], now: number): FailingSite[] =>
+const failingSites = (pops: readonly MonitoredPopState[], now: number): FailingSite[] =>
   failingSitesOf(
     pops.flatMap(({ name, isUp, report }) => (isUp && report ? [{ name, problems: report.problems }] : [])),
     now,
   );
 
-const failure = ({ site, what, remedy, since, pops }: FailingSite, all: number): Problem => ({
+const failure = ({ site, what, remedy, since, pops }: FailingSite, all: number): OverviewProblem => ({
   severity: 'failing',
   ...(site !== '' && { site }),
   pops,
@@ -61,10 +65,14 @@ const failure = ({ site, what, remedy, since, pops }: FailingSite, all: number):
 });
 
 /** If all other PoPs seem lost, the fault is more likely here. */
-const isIsolated = (pops: readonly PopState[]): boolean =>
+const isIsolated = (pops: readonly MonitoredPopState[]): boolean =>
   pops.filter(({ isUp }) => isUp).length === 1 && pops.filter(({ state }) => state === 'lost').length > 1;
 
-const isolation = (lost: readonly PopState[], self: string, consequences: readonly string[]): Problem => ({
+const isolation = (
+  lost: readonly MonitoredPopState[],
+  self: string,
+  consequences: readonly string[],
+): OverviewProblem => ({
   severity: 'lost',
   pops: [self, ...lost.map(({ name }) => name)],
   what: `${self} reaches no other PoP`,
@@ -73,7 +81,10 @@ const isolation = (lost: readonly PopState[], self: string, consequences: readon
   remedy: `Check the network and the clock of ${self}. Another PoP can show whether the rest of the cluster is well.`,
 });
 
-function loss({ name, region, since, fallback }: PopState, consequences: readonly string[]): Problem {
+function loss(
+  { name, region, since, fallback }: MonitoredPopState,
+  consequences: readonly string[],
+): OverviewProblem {
   const delay = fallback?.extraMs ? ` and wait ${fallback.extraMs} ms longer` : '';
   const detour = fallback
     ? `Clients in ${region} go to ${fallback.name}${delay}.`
@@ -88,7 +99,7 @@ function loss({ name, region, since, fallback }: PopState, consequences: readonl
   };
 }
 
-const leftBehind = ({ name, since, incompatibility }: PopState): Problem => ({
+const leftBehind = ({ name, since, incompatibility }: MonitoredPopState): OverviewProblem => ({
   severity: 'warning',
   pops: [name],
   what: `${name} ${CANNOT_FOLLOW}`,
@@ -97,7 +108,7 @@ const leftBehind = ({ name, since, incompatibility }: PopState): Problem => ({
   remedy: 'Upgrade the older PoP, or stop it.',
 });
 
-const brokenLink = ({ name, since }: PopState, self: string): Problem => ({
+const brokenLink = ({ name, since }: MonitoredPopState, self: string): OverviewProblem => ({
   severity: 'warning',
   pops: [name],
   what: `${self} has no connection to ${name}`,
@@ -106,7 +117,7 @@ const brokenLink = ({ name, since }: PopState, self: string): Problem => ({
   remedy: 'Check the firewall and the route between them.',
 });
 
-function maintenance({ name, since, drain, isUp, report }: PopState, now: number): Problem {
+function maintenance({ name, since, drain, isUp, report }: MonitoredPopState, now: number): OverviewProblem {
   const reason = drain?.reason ? `Reason: “${drain.reason}”. ` : '';
   const rate = report?.rates.requests;
   const left = rate ? `${decimal(rate)} requests per second are left.` : 'It reports no requests.';
@@ -124,8 +135,8 @@ function maintenance({ name, since, drain, isUp, report }: PopState, now: number
 
 /** Answers in a few short sentences whether clients are served, and whether everything else is all right. */
 export function headlineOf(
-  pops: readonly PopState[],
-  problems: readonly Problem[],
+  pops: readonly MonitoredPopState[],
+  problems: readonly OverviewProblem[],
   now: number,
 ): Overview['headline'] {
   const [first] = problems;
@@ -160,7 +171,7 @@ export function headlineOf(
   };
 }
 
-function lastEvent(pops: readonly PopState[], now: number): string {
+function lastEvent(pops: readonly MonitoredPopState[], now: number): string {
   const [last] = pops
     .flatMap(({ name, lastOutage }) => (lastOutage ? [{ name, ...lastOutage }] : []))
     .sort((a, b) => b.to - a.to);

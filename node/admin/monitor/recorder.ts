@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ActorContext, Behavior, Reply } from '../../../actors/kernel/actor.ts';
+import type { ActorContext, ActorReply, Behavior } from '../../../actors/kernel/actor.ts';
 import { subscribe } from '../../../actors/kernel/gossip.ts';
 import { begin, type Steps, wait } from '../../../actors/kernel/steps.ts';
 import { popReport, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
@@ -7,14 +7,14 @@ import { TrafficHistory } from '../../../protocol/admin/monitoring/traffic-histo
 import { FULL_MESH } from '../../../protocol/cluster/membership/topology.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import type { History } from '../rpc/methods/history.ts';
+import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Reported } from '../rpc/results/clients.ts';
 import { popName } from '../rpc/results/names.ts';
 import { Archive } from './archive.ts';
-import { Members } from './members.ts';
-import type { Parts } from './parts.ts';
-import { type PopState, popStates } from './pops.ts';
-import type { CopyLog } from './replication-log.ts';
+import { MonitoredPops } from './members.ts';
+import type { MonitorParts } from './parts.ts';
+import { type MonitoredPopState, popStates } from './pops.ts';
+import type { ReplicationLog } from './replication-log.ts';
 import { onOwnClock, Reporter } from './reporter.ts';
 import type { SiteReporter } from './site-reporter.ts';
 
@@ -26,36 +26,36 @@ const FIRST_REPORT_MS = 2_000;
 const PATIENCE = 3;
 const RECENT_MS = 15 * 60_000;
 
-export interface Survey {
-  readonly pops: PopState[];
+export interface MonitorSurvey {
+  readonly pops: MonitoredPopState[];
   /** The requests of the last `RECENT_MS`. */
   readonly requests: ReturnType<TrafficHistory['requests']>;
 }
 
 export type RecorderMessage =
-  | { readonly type: 'survey'; readonly reply: Reply<Survey> }
+  | { readonly type: 'survey'; readonly reply: ActorReply<MonitorSurvey> }
   | {
       readonly type: 'history';
       readonly pop: string | undefined;
       readonly spanMs: number;
-      readonly reply: Reply<History>;
+      readonly reply: ActorReply<HistoryResult>;
     };
 
 /** Public messages, and the private ones that only the actor itself can send. */
-export type Message =
+export type RecorderInput =
   | RecorderMessage
   | { readonly type: 'peer'; readonly pop: PopId; readonly isUp: boolean }
   | { readonly type: 'round' };
 
 /** Gossips the report of this PoP and records those of all others, so that the history of a lost PoP stays available. */
-export class Recorder implements Behavior<Message> {
-  readonly #parts: Parts;
-  readonly #context: ActorContext<Message>;
+export class Recorder implements Behavior<RecorderInput> {
+  readonly #parts: MonitorParts;
+  readonly #context: ActorContext<RecorderInput>;
   readonly #archive: Archive;
   readonly #reporter: Reporter;
-  readonly #copies: CopyLog;
+  readonly #copies: ReplicationLog;
   readonly #sites: SiteReporter;
-  readonly #members: Members;
+  readonly #members: MonitoredPops;
   readonly #removed: PopId[] = [];
   readonly #loaded: Promise<void>;
   readonly #unwatch: () => void;
@@ -63,7 +63,12 @@ export class Recorder implements Behavior<Message> {
   #recordedAt: number;
   #saving: Promise<unknown> | undefined;
 
-  constructor(parts: Parts, copies: CopyLog, sites: SiteReporter, context: ActorContext<Message>) {
+  constructor(
+    parts: MonitorParts,
+    copies: ReplicationLog,
+    sites: SiteReporter,
+    context: ActorContext<RecorderInput>,
+  ) {
     const { clock, events, gossip, peers, store } = parts;
     this.#parts = parts;
     this.#context = context;
@@ -71,7 +76,7 @@ export class Recorder implements Behavior<Message> {
     this.#reporter = new Reporter(parts);
     this.#copies = copies;
     this.#sites = sites;
-    this.#members = new Members((pop, member) => {
+    this.#members = new MonitoredPops((pop, member) => {
       if (member)
         events.emit('peer', { pop, name: popName(parts, pop), state: member.isUp ? 'back' : 'lost' });
       else this.#removed.push(pop);
@@ -79,7 +84,7 @@ export class Recorder implements Behavior<Message> {
     this.#recordedAt = clock.now();
     subscribe(context, gossip, REPORT_TOPIC, (author, report) => {
       if (report.at !== undefined) parts.clocks.reported(author, report.at);
-      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now() + this.#patienceMs);
+      this.#members.reported(author, onOwnClock(report, clock.now()), clock.now() + this.#maxWaitMs);
       return { verdict: 'accept' };
     });
     this.#unwatch = peers.watch((pop, isUp) => context.send({ type: 'peer', pop, isUp }));
@@ -88,7 +93,7 @@ export class Recorder implements Behavior<Message> {
     context.pipe(this.#loaded, () => context.schedule(FIRST_REPORT_MS, { type: 'round' }));
   }
 
-  receive(message: Message): void {
+  receive(message: RecorderInput): void {
     switch (message.type) {
       case 'survey':
         this.#context.pipe(this.#loaded, () => message.reply.ok(this.#survey()));
@@ -137,7 +142,7 @@ export class Recorder implements Behavior<Message> {
     return Math.max(INTERVAL_MS, INTERVAL_PER_POP_MS * (this.#parts.network?.known().length ?? 0));
   }
 
-  get #patienceMs(): number {
+  get #maxWaitMs(): number {
     return PATIENCE * this.#intervalMs;
   }
 
@@ -152,7 +157,7 @@ export class Recorder implements Behavior<Message> {
   }
 
   *#load(): Steps {
-    const upUntil = this.#parts.clock.now() + this.#patienceMs;
+    const upUntil = this.#parts.clock.now() + this.#maxWaitMs;
     const stored = this.#archive.loadMembers()[Symbol.asyncIterator]();
     for (let next = yield* wait(stored.next()); !next.done; next = yield* wait(stored.next()))
       this.#members.add(...next.value, upUntil);
@@ -160,7 +165,7 @@ export class Recorder implements Behavior<Message> {
     this.#history = yield* wait(this.#archive.loadHistory());
   }
 
-  #survey(): Survey {
+  #survey(): MonitorSurvey {
     this.#updateMembers();
     return {
       pops: popStates(this.#parts, this.#members.all),
@@ -172,7 +177,7 @@ export class Recorder implements Behavior<Message> {
     const { census, clock, network, peers } = this.#parts;
     const known = new Set([peers.self, ...census.others()]);
     const connected = new Set([...known].filter((pop) => pop === peers.self || network?.isLinked(pop)));
-    this.#members.update(known, connected, Math.floor(clock.now()), this.#patienceMs);
+    this.#members.update(known, connected, Math.floor(clock.now()), this.#maxWaitMs);
   }
 
   *#round(): Steps {
@@ -185,7 +190,7 @@ export class Recorder implements Behavior<Message> {
   *#report(): Steps {
     const { clock, gossip, peers } = this.#parts;
     const report = yield* wait(this.#reporter.next(this.#copies.bursts()));
-    this.#members.reported(peers.self, report, clock.now() + this.#patienceMs);
+    this.#members.reported(peers.self, report, clock.now() + this.#maxWaitMs);
     // Peers would penalize this PoP for a report that they reject, so it is validated first.
     yield* wait(gossip.publish(REPORT_TOPIC, v.parse(popReport, report)));
   }
@@ -197,7 +202,7 @@ export class Recorder implements Behavior<Message> {
     const taken = [...this.#members.takeRates(now)];
     const rates = new Map(taken.map(([pop, figures]) => [popName(this.#parts, pop), figures]));
     // The clock may have jumped.
-    const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#patienceMs), now, rates);
+    const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#maxWaitMs), now, rates);
     this.#recordedAt = now;
     this.#saving = this.#archive.save(buckets, this.#members.all, this.#removed.splice(0));
     yield* wait(this.#saving);

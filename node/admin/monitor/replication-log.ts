@@ -1,15 +1,15 @@
-import type { CopierStatus } from '../../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../../actors/placement/replicator.ts';
 import {
   AMOUNT_MAX,
-  type CopyReport,
   type PopReport,
+  type ReplicationReport,
   ROWS_MAX,
 } from '../../../protocol/admin/monitoring/messages.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { isSlice, type Key16 } from '../../../protocol/core/ids.ts';
 import type { PopEvent } from '../../../protocol/core/ports/events.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
-import type { Parts } from './parts.ts';
+import type { MonitorParts } from './parts.ts';
 
 const COPIES_MAX = 10_000;
 /** Time for which a burst is listed after it was last seen, ms. */
@@ -17,12 +17,12 @@ const BURST_MS = 15 * 60_000;
 
 const FAILURES = { failed: 'copy failed', 'name-unknown': 'URL unknown', 'not-storable': 'not storable' };
 
-type Needs = Pick<Parts, 'actors' | 'clock' | 'puller' | 'store'>;
+type Needs = Pick<MonitorParts, 'actors' | 'clock' | 'puller' | 'store'>;
 
 /** Remembers recent bursts and copies at this PoP, and describes the state of a resource here. */
-export class CopyLog {
+export class ReplicationLog {
   readonly #parts: Needs;
-  readonly #copies = new BoundedMap<Key16, Pick<CopyReport, 'copied' | 'used'>>(COPIES_MAX);
+  readonly #copies = new BoundedMap<Key16, Pick<ReplicationReport, 'copied' | 'used'>>(COPIES_MAX);
   readonly #bursts = new BoundedMap<Key16, { first: PopReport['bursts'][number]; lastAt: number }>(ROWS_MAX);
 
   constructor(parts: Needs) {
@@ -38,7 +38,7 @@ export class CopyLog {
       this.#bursts.set(key16, { first, lastAt: at });
     } else if (type === 'mirror') {
       // The order is closed already if a client requested the resource while it was arriving.
-      const order = store.replicas.explainWorth(data.key16)?.copy;
+      const order = store.replicas.explainUtility(data.key16)?.copy;
       const copied = order ? { at, kind: order.kind, chance: order.chance } : null;
       this.#copies.set(data.key16, { copied, used: null });
     } else if (type === 'mirror-used') {
@@ -52,31 +52,31 @@ export class CopyLog {
     return [...this.#bursts.values()].filter(({ lastAt }) => lastAt > oldest).map(({ first }) => first);
   }
 
-  async describe(key16: Key16): Promise<CopyReport> {
+  async describe(key16: Key16): Promise<ReplicationReport> {
     const { replicas } = this.#parts.store;
     const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
     const { copied = null, used = null } = this.#copies.get(key16) ?? {};
-    const isUnused = this.#parts.store.worth.isUnusedCopy(key16);
+    const isUnused = this.#parts.store.utility.isUnusedCopy(key16);
     const isAhead = isUnused || (used !== null && stored.some(({ source }) => source !== 'client'));
-    const worth = replicas.explainWorth(key16);
+    const utility = replicas.explainUtility(key16);
     return {
       ...(stored.length > 0 ? { state: isAhead ? 'ahead' : 'held', detail: '' } : await this.#absence(key16)),
       responses: stored.length,
       size: stored.length > 0 ? (replicas.catalogue.metadataOf(key16).size ?? 0) : 0,
       copied,
       used,
-      worth: worth
+      worth: utility
         ? {
-            requestsPerHour: worth.requestsPerHour,
-            savedMs: worth.savedMs,
-            value: perMiBHour(worth.worth),
-            lastEvicted: worth.lastEvicted === undefined ? null : perMiBHour(worth.lastEvicted),
+            requestsPerHour: utility.requestsPerHour,
+            savedMs: utility.savedMs,
+            value: perMiBHour(utility.utility),
+            lastEvicted: utility.lastEvicted === undefined ? null : perMiBHour(utility.lastEvicted),
           }
         : null,
     };
   }
 
-  async #absence(key16: Key16): Promise<Pick<CopyReport, 'state' | 'detail'>> {
+  async #absence(key16: Key16): Promise<Pick<ReplicationReport, 'state' | 'detail'>> {
     const { actors, puller, store } = this.#parts;
     const transfer = puller.progress().find((one) => one.key16 === key16);
     if (transfer)
@@ -84,14 +84,14 @@ export class CopyLog {
         state: 'pulling',
         detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % copied`,
       };
-    if (store.worth.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
-    const { result } = await actors.copier.ask<CopierStatus>(
+    if (store.utility.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
+    const { result } = await actors.replicator.ask<ReplicatorStatus>(
       (reply) => ({ type: 'status', key16, reply }),
       ASK_MS,
     );
     if (result === 'mirrored') return { state: 'unneeded', detail: 'evicted or purged' };
     if (result && result !== 'left-to-client') return { state: 'missing', detail: FAILURES[result] };
-    const { refusal, chance = 0 } = store.replicas.explainWorth(key16)?.copy ?? {};
+    const { refusal, chance = 0 } = store.replicas.explainUtility(key16)?.copy ?? {};
     if (refusal === 'too-large') return { state: 'missing', detail: 'no room' };
     if (refusal === 'not-worth-its-bytes') return { state: 'unneeded', detail: 'saves too little' };
     const isUnlikely = refusal === 'unlikely' && chance >= 0.01;
@@ -103,4 +103,4 @@ export class CopyLog {
 }
 
 /** Converts ms per byte and second. */
-const perMiBHour = (worth: number): number => Math.min(AMOUNT_MAX, worth * 3_600 * 2 ** 20 || 0);
+const perMiBHour = (utility: number): number => Math.min(AMOUNT_MAX, utility * 3_600 * 2 ** 20 || 0);

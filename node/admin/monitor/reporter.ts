@@ -12,10 +12,10 @@ import { PROBLEMS } from '../../../protocol/core/problems.ts';
 import { asSentence } from '../../platform/wording.ts';
 import type { Result } from '../rpc/methods/methods.ts';
 import { upcomingOf } from './measurements.ts';
-import type { Parts } from './parts.ts';
+import type { MonitorParts } from './parts.ts';
 
 type Needs = Pick<
-  Parts,
+  MonitorParts,
   | 'capacity'
   | 'clock'
   | 'edge'
@@ -52,7 +52,7 @@ export class Reporter {
     const growth =
       freeBytes === null ? 0 : this.#disk.add(clock.monotonic(), freeBytes, status.storage.diskBytes);
     this.#problems = reportedProblems(status, this.#problems);
-    const { copies } = store.worth;
+    const { copies } = store.utility;
     const roundTrips = peers.connected().flatMap((pop) => peers.roundTripMs(pop) ?? []);
     return {
       at: status.now,

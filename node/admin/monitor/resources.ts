@@ -6,8 +6,8 @@ import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Announcement } from '../../../protocol/demand/announcement.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import { keysOf } from '../rpc/results/names.ts';
-import { type Parts, realTime } from './parts.ts';
-import type { PopState } from './pops.ts';
+import { type MonitorParts, realTime } from './parts.ts';
+import type { MonitoredPopState } from './pops.ts';
 
 /** Maximum number of rising resources among which the rows are chosen. */
 const CANDIDATES_MAX = 50;
@@ -17,7 +17,7 @@ const SOON_MS = 3_600_000;
 const SEGMENT = /^(.*\/)[^/?]*\.(?:ts|m4s|m4a|m4v|aac|cmf[av]|vtt)(?:\?|$)/;
 
 /** Returns the announcements of all PoPs, earliest first, in real time. */
-export async function announcements(parts: Pick<Parts, 'actors' | 'demand'>): Promise<Announcement[]> {
+export async function announcements(parts: Pick<MonitorParts, 'actors' | 'demand'>): Promise<Announcement[]> {
   const all = await parts.actors.announcer.ask<readonly Announcement[]>(
     (reply) => ({ type: 'list', reply }),
     ASK_MS,
@@ -25,7 +25,7 @@ export async function announcements(parts: Pick<Parts, 'actors' | 'demand'>): Pr
   return all.map((one) => ({ ...one, at: realTime(parts, one.at) })).sort((a, b) => a.at - b.at);
 }
 
-export async function trends({ actors }: Pick<Parts, 'actors'>): Promise<readonly Trend[]> {
+export async function trends({ actors }: Pick<MonitorParts, 'actors'>): Promise<readonly Trend[]> {
   const trending = await actors.forecaster.ask<Trending>(
     (reply) => ({ type: 'trending', limit: CANDIDATES_MAX, region: undefined, reply }),
     ASK_MS,
@@ -35,7 +35,7 @@ export async function trends({ actors }: Pick<Parts, 'actors'>): Promise<readonl
 
 /** Returns the key of a resource, or its key16 for now while other PoPs are asked for the key in the background. */
 export function keyOf(
-  parts: Pick<Parts, 'audience' | 'names' | 'peers' | 'sites' | 'store' | 'streams'>,
+  parts: Pick<MonitorParts, 'audience' | 'names' | 'peers' | 'sites' | 'store' | 'streams'>,
   key16: Key16,
 ): string {
   const { audience, names, peers, store, streams } = parts;
@@ -53,7 +53,7 @@ export function keyOf(
 
 /** Signs that the demand for resources rises. */
 export interface Signs {
-  readonly pops: readonly PopState[];
+  readonly pops: readonly MonitoredPopState[];
   readonly trends: readonly Trend[];
   readonly announcements: readonly Announcement[];
 }

@@ -1,12 +1,12 @@
-import type { Failure } from '../../../protocol/admin/monitoring/site-evidence.ts';
+import type { ObservedFailure } from '../../../protocol/admin/monitoring/site-evidence.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import { type DeadEnd, deadEndOf } from '../../../protocol/sites/dead-ends.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
-import type { Witness } from '../../http/witness.ts';
+import type { SiteObserver } from '../../http/witness.ts';
 import { counted } from '../../platform/terminal.ts';
-import { type Change, ChangeLog, type Charters } from './changes.ts';
+import { ChangeLog, type Charters, type RecordedChange } from './changes.ts';
 
 /** A failure that begins within this time after a change is said to follow it, real ms. */
 const FOLLOWS_MS = 10_000;
@@ -16,7 +16,7 @@ const REMOVED_MS = 60 * 60_000;
 /** Maximum number of failing sites that are problems of their own. A report has room for few. */
 const NAMED_MAX = 4;
 
-export interface SiteFailure extends Failure {
+export interface SiteFailure extends ObservedFailure {
   readonly site: string;
   /** Set if the site has lost this host. */
   readonly host?: string;
@@ -26,7 +26,7 @@ export interface SiteFailure extends Failure {
 
 export interface FailureParts {
   readonly clock: Clock;
-  readonly edge: { readonly witness: Pick<Witness, 'sites' | 'hosts'> };
+  readonly edge: { readonly witness: Pick<SiteObserver, 'sites' | 'hosts'> };
   readonly operator: { readonly charters: Charters };
   readonly sites: Pick<Sites, 'ofHost'>;
 }
@@ -97,7 +97,7 @@ export class SiteFailures {
     const evidence = edge.witness.sites.get(site);
     const failure = evidence?.failure(this.changes.lastOf(site)?.at, clock.monotonic());
     if (!evidence || !failure) return undefined;
-    const follows = ({ at }: Change) =>
+    const follows = ({ at }: RecordedChange) =>
       failure.rule !== undefined || failure.since - at < FOLLOWS_MS || evidence.originGoodAt < at;
     const change = this.changes.lastOf(site, failure.since);
     return { ...failure, site, change: change && follows(change) ? change.name : undefined };

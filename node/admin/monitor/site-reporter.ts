@@ -1,8 +1,8 @@
 import { AMOUNT_MAX, SENTENCE_MAX } from '../../../protocol/admin/monitoring/messages.ts';
 import {
   emptyTally,
+  type ResponseTally,
   TALLIED,
-  type Tally,
   talliesBetween,
 } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
@@ -12,18 +12,18 @@ import {
   type SitesRequest,
 } from '../../../protocol/admin/monitoring/site-messages.ts';
 import { mainOriginsOf } from '../../../protocol/sites/origins.ts';
-import type { Parts } from './parts.ts';
+import type { MonitorParts } from './parts.ts';
 import { describeFailure } from './site-failures.ts';
 
-type Needs = Pick<Parts, 'clock' | 'edge' | 'failures' | 'operator'>;
+type Needs = Pick<MonitorParts, 'clock' | 'edge' | 'failures' | 'operator'>;
 
-const valuesOf = (tally: Tally): number[] => TALLIED.map((name) => Math.min(AMOUNT_MAX, tally[name]));
+const valuesOf = (tally: ResponseTally): number[] => TALLIED.map((name) => Math.min(AMOUNT_MAX, tally[name]));
 
 /** Records the responses of this PoP by site, and describes them to the PoP whose operator asks. */
 export class SiteReporter {
   readonly #parts: Needs;
   readonly #history = new SiteHistory();
-  #totals: ReadonlyMap<string, Tally> = new Map();
+  #totals: ReadonlyMap<string, ResponseTally> = new Map();
   /** Monotonic ms. */
   #recordedAt: number;
 

@@ -1,4 +1,9 @@
-import { NO_SITE, sumOf, type Tally, tallyOf } from '../../../protocol/admin/monitoring/response-counts.ts';
+import {
+  NO_SITE,
+  type ResponseTally,
+  sumOf,
+  tallyOf,
+} from '../../../protocol/admin/monitoring/response-counts.ts';
 import { stepsFor } from '../../../protocol/admin/monitoring/site-history.ts';
 import {
   SITES_PROTOCOL,
@@ -7,28 +12,28 @@ import {
 } from '../../../protocol/admin/monitoring/site-messages.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SiteRow, SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
-import type { Parts } from './parts.ts';
-import type { PopState } from './pops.ts';
+import type { MonitorParts } from './parts.ts';
+import type { MonitoredPopState } from './pops.ts';
 
 const DEADLINE_MS = 3_000;
 /** Fewest steps in a history, so that the chart of a new PoP has an axis. */
 const STEPS_MIN = 6;
 
-type Needs = Pick<Parts, 'clock' | 'failures' | 'operator' | 'peers' | 'streams'>;
+type Needs = Pick<MonitorParts, 'clock' | 'failures' | 'operator' | 'peers' | 'streams'>;
 type PopRow = SitesReport['rows'][number] & { readonly pop: string };
 
-const asTally = (values: readonly number[]): Tally => tallyOf((_, index) => values[index] ?? 0);
+const asTally = (values: readonly number[]): ResponseTally => tallyOf((_, index) => values[index] ?? 0);
 
 /** Builds the result of the RPC method `sites`. `own` returns the report of this PoP. */
 export async function sitesOf(
   parts: Needs,
-  pops: readonly Pick<PopState, 'id' | 'name'>[],
+  pops: readonly Pick<MonitoredPopState, 'id' | 'name'>[],
   own: (request: SitesRequest) => SitesReport,
   { site: wanted, match = '', limit, spanMs }: SitesQuery,
 ): Promise<SitesResult> {
   const { clock, failures, operator, peers, streams } = parts;
   const connected = new Set(peers.connected());
-  const ask = (id: PopState['id'], request: SitesRequest) => {
+  const ask = (id: MonitoredPopState['id'], request: SitesRequest) => {
     if (id === peers.self) return own(request);
     if (!connected.has(id) || !streams.speaks(id, SITES_PROTOCOL)) return undefined;
     return streams.call(id, SITES_PROTOCOL, request, { deadlineMs: DEADLINE_MS }).catch(() => undefined);

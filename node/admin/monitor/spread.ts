@@ -1,14 +1,14 @@
 import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import { TIMELINE_MINUTES, type Timeline } from '../../../forecasting/demand/timeline.ts';
-import { COPIES_PROTOCOL, type CopyReport } from '../../../protocol/admin/monitoring/messages.ts';
+import { COPIES_PROTOCOL, type ReplicationReport } from '../../../protocol/admin/monitoring/messages.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { fileName } from '../../platform/wording.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import { keysOf, resourceOf } from '../rpc/results/names.ts';
 import { answerOf, copyAt, copyIn, type Placement } from './copies.ts';
-import { type Parts, realTime } from './parts.ts';
-import type { PopState } from './pops.ts';
+import { type MonitorParts, realTime } from './parts.ts';
+import type { MonitoredPopState } from './pops.ts';
 import { announcements, keyOf, risingResources, type Signs, trends } from './resources.ts';
 import { storyOf } from './story.ts';
 
@@ -16,9 +16,9 @@ const DEADLINE_MS = 3_000;
 
 /** Builds the result of the RPC method `spread`. `describe` returns the state of resources at this PoP. */
 export async function spreadOf(
-  parts: Parts,
-  pops: readonly PopState[],
-  describe: (keys: Key16[]) => Promise<CopyReport[]>,
+  parts: MonitorParts,
+  pops: readonly MonitoredPopState[],
+  describe: (keys: Key16[]) => Promise<ReplicationReport[]>,
   wanted: string | undefined,
 ): Promise<Spread[]> {
   const { clock, peers, streams } = parts;
@@ -53,7 +53,7 @@ export async function spreadOf(
 }
 
 async function assemble(
-  parts: Parts,
+  parts: MonitorParts,
   resource: { readonly key16: Key16; readonly key: string; readonly siblings: number },
   signs: Signs,
   placements: readonly Placement[],
@@ -115,7 +115,7 @@ function demandOf(timeline: Timeline | undefined, announced: readonly { minute: 
 }
 
 async function storedHere(
-  parts: Pick<Parts, 'demand' | 'store' | 'edge'>,
+  parts: Pick<MonitorParts, 'demand' | 'store' | 'edge'>,
   key16: Key16,
 ): Promise<Spread['stored']> {
   const [replica] = await parts.store.replicas.load(key16);

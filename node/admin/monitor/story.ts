@@ -5,7 +5,7 @@ import { listed } from '../../platform/wording.ts';
 import { COPY_REASONS } from '../rpc/methods/explain.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { Placement } from './copies.ts';
-import { type Parts, realTime } from './parts.ts';
+import { type MonitorParts, realTime } from './parts.ts';
 import type { Signs } from './resources.ts';
 
 type Story = Spread['story'];
@@ -18,7 +18,7 @@ const earliest = (events: Story, count: number): Story =>
 
 /** Returns the events that brought a resource to where it is, oldest first. */
 export function storyOf(
-  parts: Pick<Parts, 'demand' | 'operator'>,
+  parts: Pick<MonitorParts, 'demand' | 'operator'>,
   key16: Key16,
   { timelines, decided, planned }: ForecastExplanation,
   signs: Signs,
@@ -41,7 +41,7 @@ export function storyOf(
 }
 
 function signEvents(
-  parts: Pick<Parts, 'demand'>,
+  parts: Pick<MonitorParts, 'demand'>,
   key16: Key16,
   { pops, trends, announcements }: Signs,
 ): Story {

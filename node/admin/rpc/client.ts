@@ -7,7 +7,7 @@ import { socketPath } from './socket.ts';
 const RESPONSE_BYTES_MAX = 256 << 20;
 const TIMEOUT_MS = 30_000;
 
-export interface CallOptions {
+export interface RpcCallOptions {
   /** Time until the call fails with `ASK_TIMEOUT`, real ms; 30 s by default, plus the parameter `timeoutMs`. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
@@ -15,9 +15,9 @@ export interface CallOptions {
 
 export interface RpcClient {
   /** Throws the error of the daemon, `RPC_UNREACHABLE` if no daemon runs, or `ASK_TIMEOUT`. */
-  call<M extends MethodName>(method: M, params: Call<M>, options?: CallOptions): Promise<Result<M>>;
+  call<M extends MethodName>(method: M, params: Call<M>, options?: RpcCallOptions): Promise<Result<M>>;
   /** Returns the response to `GET path`, such as `/metrics`. */
-  get(path: string, options?: CallOptions): Promise<string>;
+  get(path: string, options?: RpcCallOptions): Promise<string>;
 }
 
 /** Creates a client for the daemon of a data directory. Each call opens a connection to its Unix socket. */
@@ -42,7 +42,7 @@ function send(
   path: string,
   body: string | undefined,
   dataDir: string,
-  options: CallOptions,
+  options: RpcCallOptions,
 ): Promise<string> {
   const { promise, resolve, reject } = Promise.withResolvers<string>();
   const timeoutMs = options.timeoutMs ?? TIMEOUT_MS;

@@ -27,7 +27,7 @@ const HEADERS_MS = 10_000;
 /** Time that responses in progress get to finish when the server closes, ms. */
 const CLOSE_MS = 500;
 
-export interface Health {
+export interface ProbeHealth {
   readonly ready: boolean;
   /** Why the PoP is not ready, without details. */
   readonly reason?: string | undefined;
@@ -40,7 +40,7 @@ export interface RpcParts {
   readonly events: EventHub;
   readonly metrics: MetricsRegistry;
   readonly log: Log;
-  health(): Health;
+  health(): ProbeHealth;
 }
 
 export interface RpcOptions {

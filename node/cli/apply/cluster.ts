@@ -6,8 +6,8 @@ import {
   type CharterStanding,
   COMMIT_CALL,
   HOLD_CALL,
+  PRELOAD_CALL,
   PREVIEW_CALL,
-  RELEASE_CALL,
   STANDING_CALL,
   TRY_CALL,
 } from '../../../protocol/admin/operator/change-calls.ts';
@@ -19,8 +19,8 @@ import { NO_PREVIEW, planOf } from '../../admin/canary/plan.ts';
 import type { Answer, Link } from '../../p2p/operator/link.ts';
 import { renewDue } from '../../p2p/operator/renewal.ts';
 import type { FoundPop } from '../../p2p/operator/survey.ts';
-import { isOperator, type Signer, saveCharter, savedVersion, signTable } from './signer.ts';
-import type { Committed, Target } from './target.ts';
+import { type CharterSigner, isOperator, saveCharter, savedVersion, signTable } from './signer.ts';
+import type { ApplyTarget, Committed } from './target.ts';
 
 /** Number of PoPs that a run holds. Two runs exclude each other if both can reach one of them. */
 const HOLDERS = 3;
@@ -52,15 +52,15 @@ const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
   answers.flatMap((answer) => (answer.error ? [] : [answer]));
 
 /** Changes the charter of a cluster. The signed charter leaves this machine only after its trial. */
-export class ClusterTarget implements Target {
+export class ClusterTarget implements ApplyTarget {
   readonly #link: Link;
-  readonly #signer: Signer;
+  readonly #signer: CharterSigner;
   readonly #change: ClusterChange;
   readonly #held = new Set<FoundPop>();
   #planned: Planned | undefined;
   #trier: FoundPop | undefined;
 
-  constructor(link: Link, signer: Signer, change: ClusterChange) {
+  constructor(link: Link, signer: CharterSigner, change: ClusterChange) {
     this.#link = link;
     this.#signer = signer;
     this.#change = change;
@@ -194,7 +194,7 @@ export class ClusterTarget implements Target {
     const held = [...this.#held];
     this.#held.clear();
     await Promise.allSettled(
-      held.map((pop) => this.#link.call(pop, RELEASE_CALL, this.#change.run, BRIEF_MS)),
+      held.map((pop) => this.#link.call(pop, PRELOAD_CALL, this.#change.run, BRIEF_MS)),
     );
   }
 

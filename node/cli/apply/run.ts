@@ -1,23 +1,23 @@
-import type { TrialReport } from '../../../protocol/admin/canary/reports.ts';
+import type { CanaryReport } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { hitWarnings, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
 import { coded, codeOf } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { HOLD_MS } from '../../admin/canary/canary.ts';
-import type { Plan } from '../../admin/canary/plan.ts';
-import type { Committed, Target } from './target.ts';
+import type { ChangePlan } from '../../admin/canary/plan.ts';
+import type { ApplyTarget, Committed } from './target.ts';
 
 /** Intervals at which the hold is extended, and the trial is watched, ms. */
 const EXTEND_MS = HOLD_MS / 4;
 const WATCH_MS = 500;
 
-export interface RunOptions {
+export interface ApplyRunOptions {
   readonly clock: Clock;
   readonly dryRun: boolean;
   readonly force: boolean;
   /** Undefined for no trial. */
-  readonly trialMs: number | undefined;
+  readonly canaryMs: number | undefined;
   /** Longest wait for another run, ms. */
   readonly waitMs: number;
   readonly requests: readonly SampledRequest[] | undefined;
@@ -25,28 +25,32 @@ export interface RunOptions {
   readonly signal: AbortSignal;
 }
 
-export type Trial = TrialReport & { readonly pop: string };
+export type CanaryRun = CanaryReport & { readonly pop: string };
 
-export interface RunResult extends Omit<Plan, 'changesSites'>, Committed {
+export interface RunResult extends Omit<ChangePlan, 'changesSites'>, Committed {
   readonly outcome: 'applied' | 'unchanged' | 'planned' | 'refused' | 'rolled-back' | 'incomplete';
   readonly previousVersion: number | null;
   readonly warnings: string[];
-  readonly trial: Trial | null;
+  readonly trial: CanaryRun | null;
   /** Names of the PoPs whose certificates were renewed. */
   readonly renewed: readonly string[];
 }
 
 /** Learns of each step as it happens. */
-export interface Progress {
+export interface ApplyProgress {
   waiting(): void;
-  planned(plan: Plan, version: number | null): void;
+  planned(plan: ChangePlan, version: number | null): void;
   /** `report` is undefined at the start. */
-  trying(pop: string, durationMs: number, report?: TrialReport): void;
-  tried(trial: Trial): void;
+  trying(pop: string, durationMs: number, report?: CanaryReport): void;
+  tried(trial: CanaryRun): void;
 }
 
 /** Takes a change through its steps, and closes the target. Nothing has changed if it throws. */
-export async function runChange(target: Target, options: RunOptions, progress: Progress): Promise<RunResult> {
+export async function runChange(
+  target: ApplyTarget,
+  options: ApplyRunOptions,
+  progress: ApplyProgress,
+): Promise<RunResult> {
   let stopExtending: (() => void) | undefined;
   let extended = Promise.resolve();
   const keepExtending = (): void => {
@@ -69,7 +73,11 @@ export async function runChange(target: Target, options: RunOptions, progress: P
   }
 }
 
-async function steps(target: Target, options: RunOptions, progress: Progress): Promise<RunResult> {
+async function steps(
+  target: ApplyTarget,
+  options: ApplyRunOptions,
+  progress: ApplyProgress,
+): Promise<RunResult> {
   // 1 and 2: the difference, and its effect.
   const { version, changesSites, ...plan } = await target.plan(options.requests);
   progress.planned({ ...plan, changesSites }, version);
@@ -79,9 +87,9 @@ async function steps(target: Target, options: RunOptions, progress: Progress): P
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
   // 3: the trial.
-  const { trialMs } = options;
+  const { canaryMs } = options;
   const trial =
-    changesSites && trialMs !== undefined ? await runTrial(target, trialMs, options, progress) : null;
+    changesSites && canaryMs !== undefined ? await runCanary(target, canaryMs, options, progress) : null;
   if (trial) progress.tried(trial);
   if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
 
@@ -103,7 +111,11 @@ async function steps(target: Target, options: RunOptions, progress: Progress): P
   };
 }
 
-async function waitForHold(target: Target, { clock, waitMs }: RunOptions, progress: Progress): Promise<void> {
+async function waitForHold(
+  target: ApplyTarget,
+  { clock, waitMs }: ApplyRunOptions,
+  progress: ApplyProgress,
+): Promise<void> {
   const deadline = clock.monotonic() + waitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
@@ -116,18 +128,18 @@ async function waitForHold(target: Target, { clock, waitMs }: RunOptions, progre
   }
 }
 
-async function runTrial(
-  target: Target,
+async function runCanary(
+  target: ApplyTarget,
   durationMs: number,
-  { clock, signal }: RunOptions,
-  progress: Progress,
-): Promise<Trial> {
+  { clock, signal }: ApplyRunOptions,
+  progress: ApplyProgress,
+): Promise<CanaryRun> {
   const pop = await target.try(durationMs);
   progress.trying(pop, durationMs);
   const none = sumOfFigures([]);
-  let last: TrialReport = { state: 'running', elapsedMs: 0, before: none, during: none, reasons: [] };
+  let last: CanaryReport = { state: 'running', elapsedMs: 0, before: none, during: none, reasons: [] };
   let heardAt = clock.monotonic();
-  const failed = (reason: string): Trial => ({ ...last, pop, state: 'failed', reasons: [reason] });
+  const failed = (reason: string): CanaryRun => ({ ...last, pop, state: 'failed', reasons: [reason] });
   while (last.state === 'running') {
     await sleep(clock, WATCH_MS);
     if (signal.aborted) return failed('the command was interrupted');

@@ -16,12 +16,12 @@ import { inFile } from '../../cluster/toml-issues.ts';
 import { ClusterLink } from '../../p2p/operator/link.ts';
 
 /** The key with which a run of `presage apply` connects and signs. */
-export type Signer = OperatorFiles | CharterKey;
+export type CharterSigner = OperatorFiles | CharterKey;
 
-export const isOperator = (signer: Signer): signer is OperatorFiles => 'directory' in signer;
+export const isOperator = (signer: CharterSigner): signer is OperatorFiles => 'directory' in signer;
 
 /** Throws `CLUSTER_UNREACHABLE` or `OPERATOR_REFUSED`. */
-export function connect(signer: Signer, via: readonly string[] | undefined): Promise<ClusterLink> {
+export function connect(signer: CharterSigner, via: readonly string[] | undefined): Promise<ClusterLink> {
   if (isOperator(signer)) return ClusterLink.open(signer, { via });
   checkDelegation({ ...signer, key: popIdOf(signer.key) }, Date.now(), () => false);
   return ClusterLink.connect(signer, via ?? signer.addresses);
@@ -29,7 +29,7 @@ export function connect(signer: Signer, via: readonly string[] | undefined): Pro
 
 /** Signs the table of `file` as `version`. `known` are the cluster's charters, the newest first. */
 export function signTable(
-  signer: Signer,
+  signer: CharterSigner,
   { file, table }: { readonly file: string; readonly table: Record<string, unknown> },
   version: number,
   known: readonly Charter[],
@@ -47,14 +47,14 @@ export function signTable(
 }
 
 /** Returns the version of the signed charter in the operator's directory, which a PoP may yet be given; or 0. */
-export async function savedVersion(signer: Signer): Promise<number> {
+export async function savedVersion(signer: CharterSigner): Promise<number> {
   if (!isOperator(signer)) return 0;
   const saved = await loadCharter(join(signer.directory, CHARTER_FILE), signer).catch(() => undefined);
   return saved?.terms.version ?? 0;
 }
 
 /** Keeps the charter in the operator's directory current, for `sign` and for new PoPs. Throws `STORE_IO`. */
-export async function saveCharter(signer: Signer, { terms, encoded }: SignedCharter): Promise<void> {
+export async function saveCharter(signer: CharterSigner, { terms, encoded }: SignedCharter): Promise<void> {
   if (isOperator(signer) && (await savedVersion(signer)) < terms.version)
     await writePrivate(join(signer.directory, CHARTER_FILE), toPem('CHARTER', encoded));
 }

@@ -4,10 +4,10 @@ import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { type RpcClient, rpcClient } from '../../admin/rpc/client.ts';
 import type { TomlFile } from '../../config/toml.ts';
-import type { Committed, Target } from './target.ts';
+import type { ApplyTarget, Committed } from './target.ts';
 
 /** Changes a standalone PoP on this machine. A file other than its own replaces that after the trial. */
-export class StandaloneTarget implements Target {
+export class StandaloneTarget implements ApplyTarget {
   readonly #client: RpcClient;
   readonly #run: string;
   readonly #file: string;

@@ -1,6 +1,6 @@
-import type { TrialReport } from '../../../protocol/admin/canary/reports.ts';
+import type { CanaryReport } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
-import type { Plan } from '../../admin/canary/plan.ts';
+import type { ChangePlan } from '../../admin/canary/plan.ts';
 
 export interface Committed {
   /** The version of the charter in effect; null for a standalone PoP. */
@@ -13,15 +13,17 @@ export interface Committed {
 }
 
 /** What one run of `presage apply` changes: a cluster, or a standalone PoP. Any step may throw `CHANGE_BUSY`. */
-export interface Target {
+export interface ApplyTarget {
   /** Keeps other runs out for `HOLD_MS`. */
   hold(): Promise<void>;
   /** Compares the file with what is in effect. Without `requests`, the PoPs use their samples. */
-  plan(requests: readonly SampledRequest[] | undefined): Promise<Plan & { readonly version: number | null }>;
+  plan(
+    requests: readonly SampledRequest[] | undefined,
+  ): Promise<ChangePlan & { readonly version: number | null }>;
   /** Starts the trial, and returns the name of its PoP. */
   try(durationMs: number): Promise<string>;
   /** Returns null if the PoP has forgotten the trial. */
-  watch(): Promise<TrialReport | null>;
+  watch(): Promise<CanaryReport | null>;
   /** Puts the file into effect. If it is unchanged, only helps PoPs that lag behind. */
   commit(): Promise<Committed>;
   /** Renews the certificates of the PoPs that are due, and returns their names. */

@@ -1,8 +1,8 @@
-import type { Effect, Figures } from '../../../protocol/admin/canary/reports.ts';
+import type { CanaryFigures, Effect } from '../../../protocol/admin/canary/reports.ts';
 import type { Difference } from '../../admin/canary/difference.ts';
-import type { Plan } from '../../admin/canary/plan.ts';
+import type { ChangePlan } from '../../admin/canary/plan.ts';
 import { counted, percent, span, table } from '../../platform/terminal.ts';
-import type { RunResult, Trial } from './run.ts';
+import type { CanaryRun, RunResult } from './run.ts';
 
 /** Maximum number of lines of one list. `--json` has all. */
 const LINES_MAX = 60;
@@ -36,7 +36,7 @@ function effectLines({ requests, sites, shifts }: Effect): string[] {
 }
 
 export function planLines(
-  { differences, effect, risks, changesSites }: Plan,
+  { differences, effect, risks, changesSites }: ChangePlan,
   version: number | null,
 ): string[] {
   if (differences.length === 0) return [];
@@ -48,12 +48,12 @@ export function planLines(
   ];
 }
 
-export function trialLines({ pop, state, elapsedMs, before, during, reasons }: Trial): string[] {
+export function trialLines({ pop, state, elapsedMs, before, during, reasons }: CanaryRun): string[] {
   if (state === 'failed')
     return [`The trial on ${pop} failed after ${span(elapsedMs)}:`, ...indented(reasons)];
   if (during.requests === 0)
     return [`${pop} had no traffic for the changed sites, so the trial has shown nothing.`];
-  const row = (name: string, { requests, hits, redirects, clientErrors, serverErrors }: Figures) => [
+  const row = (name: string, { requests, hits, redirects, clientErrors, serverErrors }: CanaryFigures) => [
     name,
     number(requests),
     ...[hits, redirects, clientErrors, serverErrors].map((count) => percent(count / requests)),

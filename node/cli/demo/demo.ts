@@ -12,7 +12,7 @@ import { promises } from './report/promises.ts';
 import { type RunOptions, report } from './report/report.ts';
 import { details, summary } from './report/text.ts';
 import { View } from './report/view.ts';
-import { Run } from './run.ts';
+import { DemoRun } from './run.ts';
 
 export interface DemoOptions {
   /** Request log to replay: combined, tab-separated or JSON lines. */
@@ -67,7 +67,7 @@ export async function demo(
   const interrupted = new AbortController();
   const interrupt = () => interrupted.abort(new PresageError('CANCELLED'));
   for (const signal of SIGNALS) process.on(signal, interrupt);
-  const run = new Run(settings, { signal: interrupted.signal, view: new View(io.stderr) });
+  const run = new DemoRun(settings, { signal: interrupted.signal, view: new View(io.stderr) });
   const abandon = () => run.abandon();
   process.on('exit', abandon);
   let code = BROKEN;

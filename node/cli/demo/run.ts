@@ -1,25 +1,25 @@
 import type { Thread } from '../../../forecasting/workers/thread.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { bytes } from '../../platform/terminal.ts';
-import { type ClientResult, Clients } from './cluster/clients.ts';
-import { Cluster } from './cluster/cluster.ts';
+import { type ClientResult, DemoClients } from './cluster/clients.ts';
+import { DemoCluster } from './cluster/cluster.ts';
 import { DecisionLog } from './cluster/decision-log.ts';
 import type { FeedEvent } from './cluster/event-feed.ts';
 import { ORIGIN_PACE, type Origin, startOrigin } from './cluster/origin.ts';
 import { demandTime, play } from './cluster/player.ts';
-import type { Pop } from './cluster/pop.ts';
-import { Resolver } from './cluster/resolver.ts';
-import { purgeTrial } from './drills/purge.ts';
-import { restartTrial } from './drills/restart.ts';
-import { trialTargets } from './drills/targets.ts';
+import type { DemoPop } from './cluster/pop.ts';
+import { DemoResolver } from './cluster/resolver.ts';
+import { purgeDrill } from './drills/purge.ts';
+import { restartDrill } from './drills/restart.ts';
+import { drillTargets } from './drills/targets.ts';
 import { ExpectedContent } from './load/content.ts';
 import { DEMO_HOST, itemAt } from './load/load.ts';
 import { LOOPBACK, places, roundTripMs } from './load/places.ts';
-import type { Findings, MirrorRecord, RunOptions } from './report/report.ts';
+import type { DemoFindings, MirrorRecord, RunOptions } from './report/report.ts';
 import type { View } from './report/view.ts';
 
 /** One run of the demo: starts the origin, the cluster and the clients, plays the load, then runs the trials. */
-export class Run {
+export class DemoRun {
   readonly #options: RunOptions;
   readonly #signal: AbortSignal;
   readonly #view: View;
@@ -27,10 +27,10 @@ export class Run {
   readonly #decisions = new DecisionLog();
   readonly #wrong: string[] = [];
   readonly #expected: ExpectedContent;
-  readonly #resolvers: Resolver[] = [];
+  readonly #resolvers: DemoResolver[] = [];
   readonly #origin: Thread<Origin>;
-  #cluster: Cluster | undefined;
-  #clients: Clients | undefined;
+  #cluster: DemoCluster | undefined;
+  #clients: DemoClients | undefined;
   #hasShownBurst = false;
 
   constructor(options: RunOptions, dependencies: { readonly signal: AbortSignal; readonly view: View }) {
@@ -48,17 +48,17 @@ export class Run {
   }
 
   /** Runs the demo. Throws `CANCELLED` if the signal is aborted. */
-  async findings(): Promise<Findings> {
+  async findings(): Promise<DemoFindings> {
     const startedAt = Date.now();
     const cluster = await this.#start();
     const clients = await this.#connect(cluster);
     const played = await this.#play(cluster, clients);
-    const trials = await this.#trials(cluster, clients);
+    const drills = await this.#drills(cluster, clients);
     const exits = await cluster.stop();
     return {
       ...this.#options,
       ...played,
-      ...trials,
+      ...drills,
       wrongResponses: this.#wrong,
       decisions: this.#decisions.compare(),
       crashes: cluster.crashes,
@@ -81,11 +81,11 @@ export class Run {
     for (const pop of this.#cluster?.pops ?? []) pop.abandon();
   }
 
-  async #start(): Promise<Cluster> {
+  async #start(): Promise<DemoCluster> {
     const { load, speed, pops, planning, epochMs, storageBytes } = this.#options;
     const originPort = await this.#origin.remote.listen(LOOPBACK);
     const time = demandTime(load.start, Date.now(), speed);
-    this.#cluster = await Cluster.prepare(
+    this.#cluster = await DemoCluster.prepare(
       { pops, originPort, time, epochMs, storageBytes, agree: planning === 'agreed' },
       { onEvent: (pop, event) => this.#onEvent(pop, event) },
     );
@@ -97,23 +97,23 @@ export class Run {
     return this.#cluster;
   }
 
-  async #connect(cluster: Cluster): Promise<Clients> {
+  async #connect(cluster: DemoCluster): Promise<DemoClients> {
     for (const region of places(this.#options.pops).keys()) {
       const nearestFirst = cluster.pops.toSorted(
         (a, b) => roundTripMs(region, a.options.region) - roundTripMs(region, b.options.region),
       );
-      const resolver = new Resolver(
+      const resolver = new DemoResolver(
         nearestFirst.map(({ options }) => ({ address: LOOPBACK, port: options.ports.dns })),
       );
       await resolver.open();
       this.#resolvers.push(resolver);
     }
     const ports = new Map(cluster.pops.map(({ address, options }) => [address, options.ports.http]));
-    this.#clients = new Clients({ ports }, { resolvers: this.#resolvers });
+    this.#clients = new DemoClients({ ports }, { resolvers: this.#resolvers });
     return this.#clients;
   }
 
-  async #play({ pops }: Cluster, clients: Clients) {
+  async #play({ pops }: DemoCluster, clients: DemoClients) {
     const { load, speed } = this.#options;
     const before = await itemAt(pops, 0).state();
     const results: ClientResult[] = [];
@@ -148,24 +148,24 @@ export class Run {
     };
   }
 
-  async #trials({ pops }: Cluster, clients: Clients) {
+  async #drills({ pops }: DemoCluster, clients: DemoClients) {
     const { load, seed } = this.#options;
     // The live event is over, so the trials use the other files.
     const traffic = load.requests.filter(({ path }) => load.files.get(path)?.publishedMs === undefined);
-    const { path, tag, tagged, restartPath } = trialTargets(load.files, traffic);
+    const { path, tag, tagged, restartPath } = drillTargets(load.files, traffic);
     const change = (changed: string) => this.#origin.remote.change(changed);
     const context = { pops, clients, expected: this.#expected, change };
     this.#view.step('Popular files change and are purged. No PoP may serve the old ones again.');
     const purges = [
-      await purgeTrial('url', path, [path], context),
-      await purgeTrial('tag', tag, tagged, context),
+      await purgeDrill('url', path, [path], context),
+      await purgeDrill('tag', tag, tagged, context),
     ];
     this.#signal.throwIfAborted();
     const victim = itemAt(pops, pops.length - 1);
     this.#view.step(
       `The PoP ${victim.name} is killed and misses a purge. It must catch up when it restarts.`,
     );
-    const restart = await restartTrial(victim, restartPath, {
+    const restart = await restartDrill(victim, restartPath, {
       ...context,
       traffic,
       random: seededRandom(seed),
@@ -182,7 +182,7 @@ export class Run {
     this.#wrong.push(`${path} from ${pop}: status ${status}, version ${version ?? 'unknown'}`);
   }
 
-  #onEvent(pop: Pop, event: FeedEvent): void {
+  #onEvent(pop: DemoPop, event: FeedEvent): void {
     if (event.type === 'decision') this.#decisions.add(pop.name, event.data);
     if (event.type !== 'mirror') return;
     const { key, source, at } = event.data;

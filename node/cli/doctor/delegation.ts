@@ -7,7 +7,7 @@ import packet from 'dns-packet';
 import { addressBytes } from '../../platform/address.ts';
 import { type Finding, failure, ok, PROBE_MS, reasonOf, skipped, warning } from './finding.ts';
 
-export interface Lookup {
+export interface DnsLookup {
   readonly resolver: Resolver;
   /** Port of all name servers. */
   readonly port: number;
@@ -19,7 +19,7 @@ export interface Lookup {
  * Follows the delegation of a zone to each of its name servers. Queries the parent zone directly: a resolver would
  * return the records of the zone itself as long as one server works.
  */
-export async function checkDelegation(zone: string, lookup: Lookup): Promise<Finding[]> {
+export async function checkDelegation(zone: string, lookup: DnsLookup): Promise<Finding[]> {
   const referral = await queryParent(zone, lookup).catch(reasonOf);
   if (typeof referral === 'string') {
     return [
@@ -60,7 +60,7 @@ async function checkServer(
   zone: string,
   server: string,
   address: string,
-  { port, pops }: Lookup,
+  { port, pops }: DnsLookup,
 ): Promise<Finding> {
   const subject = `${zone} is delegated to ${server} (${address})`;
   const remedy =
@@ -81,7 +81,7 @@ async function checkServer(
 }
 
 /** Requests the NS records of a zone from the servers of the closest zone above it. */
-async function queryParent(zone: string, lookup: Lookup): Promise<packet.DecodedPacket> {
+async function queryParent(zone: string, lookup: DnsLookup): Promise<packet.DecodedPacket> {
   const labels = zone.split('.');
   for (let from = 1; from <= labels.length; from += 1) {
     const servers = await lookup.resolver.resolveNs(`${labels.slice(from).join('.')}.`).catch((error) => {
@@ -98,7 +98,7 @@ async function queryParent(zone: string, lookup: Lookup): Promise<packet.Decoded
   throw new Error('the resolver knows no name server for it');
 }
 
-async function addressesOf(name: string, { resolver }: Lookup): Promise<string[]> {
+async function addressesOf(name: string, { resolver }: DnsLookup): Promise<string[]> {
   const families = [resolver.resolve4(name), resolver.resolve6(name)];
   return (await Promise.all(families.map((addresses) => addresses.catch(() => [])))).flat();
 }

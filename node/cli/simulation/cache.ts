@@ -1,7 +1,7 @@
 import type { EvictionOrder } from './eviction-order.ts';
 
 /** The cache of one PoP, or of a shield. Times are in seconds. */
-export class Cache {
+export class SimulatedCache {
   /** Stored resources in no particular order. */
   readonly stored: number[] = [];
   readonly order: EvictionOrder;

@@ -6,7 +6,7 @@ import type { Trace } from './trace.ts';
 import type { ReplayTask, ReplayWorker } from './worker.ts';
 
 /** Result of one policy with one storage size. */
-export interface Outcome extends PolicyOutcome {
+export interface ReplayOutcome extends PolicyOutcome {
   /** Storage of each PoP, bytes. */
   readonly storage: number;
 }
@@ -55,11 +55,11 @@ export async function comparePolicies(
   storages: readonly number[],
   options: Omit<ReplayOptions, 'storage'>,
   report: (done: number) => void = () => undefined,
-): Promise<Outcome[]> {
+): Promise<ReplayOutcome[]> {
   const groups = JOBS.filter(([first]) => first !== WITHOUT_FORECASTS || trace.requests <= TWICE_MAX);
   const jobs = storages.flatMap((storage) => groups.map((policies) => ({ storage, policies })));
   const total = jobs.length;
-  const outcomes: Outcome[] = [];
+  const outcomes: ReplayOutcome[] = [];
   const running = new Set<Float64Array>();
   let finished = 0;
   const timer = setInterval(() => {
@@ -89,7 +89,7 @@ export async function comparePolicies(
   } finally {
     clearInterval(timer);
   }
-  const placeOf = ({ storage, policy }: Outcome) =>
+  const placeOf = ({ storage, policy }: ReplayOutcome) =>
     storages.indexOf(storage) * POLICIES.length + POLICIES.indexOf(policy);
   return outcomes.sort((a, b) => placeOf(a) - placeOf(b));
 }

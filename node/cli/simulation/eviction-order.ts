@@ -1,5 +1,5 @@
 import type { Random } from '../../../protocol/core/ports/random.ts';
-import { leastWorth } from '../../../protocol/placement/least-utility.ts';
+import { leastUtility } from '../../../protocol/placement/least-utility.ts';
 
 /** Decides which stored resource a PoP evicts. Resources are numbered. */
 export interface EvictionOrder {
@@ -108,7 +108,7 @@ export class GreedyDualSizeFrequency implements EvictionOrder {
   }
 
   victim(stored: readonly number[]): number | undefined {
-    return leastWorth(stored, this.#random, (resource) => this.#value[resource] ?? 0);
+    return leastUtility(stored, this.#random, (resource) => this.#value[resource] ?? 0);
   }
 
   evicted(resource: number): void {

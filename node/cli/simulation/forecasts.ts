@@ -27,7 +27,7 @@ const WINDOW = {
   tail: { requests: 0, bytes: 0 },
   capacities: { storageBudgetMiB: 0, storageFreeMiB: 0, fillKiBps: 0, load: 0, state: 'up' },
   rateSums: [],
-  companions: [],
+  coRequested: [],
 } as const;
 
 /**

@@ -1,8 +1,8 @@
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { familyOf, isFamily } from '../../../protocol/demand/publication.ts';
 import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
-import { accountOf, Families, type NewFile, type Scope } from '../../../protocol/placement/families.ts';
-import type { CopyOrder, Worth } from '../../../protocol/placement/utility.ts';
+import { accountOf, Families, type FamilyScope, type NewFile } from '../../../protocol/placement/families.ts';
+import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
 import { Forecasts, keyOf, resourceOf, SITE } from './forecasts.ts';
 import type { Contribution, Replay } from './replay.ts';
 import type { PublishedName } from './trace.ts';
@@ -20,14 +20,14 @@ const FIGURES = ['copies', 'bytes', 'uses', 'usedBytes', 'savedMs'] as const;
 /** Gives the replayed PoPs what the daemon knows in advance: forecasts, and the new files of indexes. */
 export class Foresight {
   readonly #replay: Replay;
-  readonly #pops: readonly Worth[];
+  readonly #pops: readonly Utility[];
   readonly #families: readonly Families[];
   readonly #forecasts: Forecasts | undefined;
   /** The totals of each PoP at the end of the warm-up. PoPs that were replaced since then stay in here. */
-  readonly #before = new Map<Worth, readonly Contribution[]>();
+  readonly #before = new Map<Utility, readonly Contribution[]>();
 
   /** `pops` may change when a PoP is replaced. */
-  constructor(replay: Replay, pops: readonly Worth[], epochS: number, hasForecasts: boolean) {
+  constructor(replay: Replay, pops: readonly Utility[], epochS: number, hasForecasts: boolean) {
     const { trace, options, now } = replay;
     this.#replay = replay;
     this.#pops = pops;
@@ -40,7 +40,7 @@ export class Foresight {
     if (options.warmUpS)
       replay.schedule(now + options.warmUpS, () => {
         this.#before.clear();
-        for (const worth of pops) this.#before.set(worth, totalsOf(worth));
+        for (const utility of pops) this.#before.set(utility, totalsOf(utility));
       });
   }
 
@@ -53,8 +53,8 @@ export class Foresight {
   /** The kinds of copies that were made. */
   contributions(): Contribution[] {
     const sums = COPY_KINDS.map((kind) => ({ kind, copies: 0, bytes: 0, uses: 0, usedBytes: 0, savedMs: 0 }));
-    for (const worth of new Set([...this.#before.keys(), ...this.#pops])) {
-      const [after, before] = [totalsOf(worth), this.#before.get(worth)];
+    for (const utility of new Set([...this.#before.keys(), ...this.#pops])) {
+      const [after, before] = [totalsOf(utility), this.#before.get(utility)];
       sums.forEach((sum, kind) => {
         for (const figure of FIGURES)
           sum[figure] += (after[kind]?.[figure] ?? 0) - (before?.[kind]?.[figure] ?? 0);
@@ -69,22 +69,23 @@ export class Foresight {
     const replay = this.#replay;
     replay.schedule(intervalS * (1 + Math.floor(replay.now / intervalS)), () => {
       this.#forecasts?.update(replay.now, (summary) => this.#families[0]?.counted(summary) ?? summary);
-      for (const [pop, worth] of this.#pops.entries()) this.#expect(pop, worth);
+      for (const [pop, utility] of this.#pops.entries()) this.#expect(pop, utility);
       this.#repeat(intervalS);
     });
   }
 
-  /** As `ReplicaWorth.expect`. */
-  #expect(pop: number, worth: Worth): void {
-    if (!this.#before.has(worth)) this.#before.set(worth, []);
+  /** As `ReplicaUtility.expect`. */
+  #expect(pop: number, utility: Utility): void {
+    if (!this.#before.has(utility)) this.#before.set(utility, []);
     const forecasts = this.#forecasts?.at(pop) ?? [];
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, rate }) => [resourceOf(key16), rate] as const);
-    worth.setForecasts(rates);
+    utility.setForecasts(rates);
     this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
-    this.#copyNewFiles(pop, worth, 'all');
-    for (const [resource] of rates) this.#copy(pop, worth, worth.demandElsewhere(resource, this.#replay.now));
+    this.#copyNewFiles(pop, utility, 'all');
+    for (const [resource] of rates)
+      this.#copy(pop, utility, utility.demandElsewhere(resource, this.#replay.now));
   }
 
   /** Publishes the names from `first` on, each at its time. */
@@ -99,32 +100,34 @@ export class Foresight {
         for (const families of this.#families) families.add(file);
         next += 1;
       }
-      for (const [pop, worth] of this.#pops.entries()) this.#copyNewFiles(pop, worth, 'added');
+      for (const [pop, utility] of this.#pops.entries()) this.#copyNewFiles(pop, utility, 'added');
       this.#publish(names, next);
     });
   }
 
-  /** As `ReplicaWorth.published`. */
-  #copyNewFiles(pop: number, worth: Worth, scope: Scope): void {
+  /** As `ReplicaUtility.published`. */
+  #copyNewFiles(pop: number, utility: Utility, scope: FamilyScope): void {
     const { now } = this.#replay;
     const families = this.#families[pop]!;
-    if (scope === 'all') for (const key16 of families.expire(now)) worth.outdated(resourceOf(key16));
-    for (const borrowed of families.estimate(scope, now, (key16) => worth.expected(resourceOf(key16), now))) {
+    if (scope === 'all') for (const key16 of families.expire(now)) utility.outdated(resourceOf(key16));
+    for (const borrowed of families.estimate(scope, now, (key16) =>
+      utility.expected(resourceOf(key16), now),
+    )) {
       const { key16, family } = borrowed.file;
-      const order = worth.published(resourceOf(key16), accountOf(family), borrowed);
+      const order = utility.published(resourceOf(key16), accountOf(family), borrowed);
       if (order) families.ordered(key16, now);
-      this.#copy(pop, worth, order);
+      this.#copy(pop, utility, order);
     }
   }
 
-  #copy(pop: number, worth: Worth, order: CopyOrder | undefined): void {
+  #copy(pop: number, utility: Utility, order: ReplicationOrder | undefined): void {
     if (!order) return;
     this.#replay.copy(pop, order.resource);
-    worth.copied(order, this.#replay.now);
+    utility.copied(order, this.#replay.now);
   }
 }
 
-const totalsOf = ({ copies }: Worth): Contribution[] =>
+const totalsOf = ({ copies }: Utility): Contribution[] =>
   COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
 
 const newFileOf = ({ at, resource, index, predecessor }: PublishedName): NewFile => ({

@@ -1,4 +1,4 @@
-import { FIRST_WINDOW_BYTES, fetchMs, type Source } from '../../../protocol/placement/miss-cost.ts';
+import { type FetchSource, FIRST_WINDOW_BYTES, fetchMs } from '../../../protocol/placement/miss-cost.ts';
 
 /** What Linux adds to a round trip for the retransmission timeout, s. */
 const TIMEOUT_MIN_S = 0.2;
@@ -11,7 +11,7 @@ export class OriginWindows {
   readonly #last = new Map<number, { readonly bytes: number; readonly idleSince: number }>();
 
   /** Records a fetch that starts at the time `at`, s. Returns its duration, ms. */
-  fetch(pop: number, origin: Source, size: number, at: number): number {
+  fetch(pop: number, origin: FetchSource, size: number, at: number): number {
     const { bytes = 0, idleSince = at } = this.#last.get(pop) ?? {};
     const halvings = Math.floor((at - idleSince) / (TIMEOUT_MIN_S + origin.roundTripMs / 1000));
     // A connection that is still busy cannot be used.

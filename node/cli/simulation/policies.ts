@@ -1,5 +1,5 @@
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
-import { leastWorth } from '../../../protocol/placement/least-utility.ts';
+import { leastUtility } from '../../../protocol/placement/least-utility.ts';
 import { fetchMs, sourceOfMiss } from '../../../protocol/placement/miss-cost.ts';
 import {
   type EvictionOrder,
@@ -198,7 +198,7 @@ export class Oracle implements Policy {
       stored: () => undefined,
       used: () => undefined,
       evicted: () => undefined,
-      victim: (stored) => leastWorth(stored, random, valueOfStored),
+      victim: (stored) => leastUtility(stored, random, valueOfStored),
     };
   }
 

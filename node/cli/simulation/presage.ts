@@ -1,17 +1,17 @@
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { clientBit } from '../../../protocol/demand/summary.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
-import { leastWorth } from '../../../protocol/placement/least-utility.ts';
+import { leastUtility } from '../../../protocol/placement/least-utility.ts';
 import { weightsOf } from '../../../protocol/placement/rate-weights.ts';
 import type { Sighting } from '../../../protocol/placement/sightings.ts';
-import { Worth } from '../../../protocol/placement/utility.ts';
+import { Utility } from '../../../protocol/placement/utility.ts';
 import type { Disruption } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
 import { Foresight, WITHOUT_FORECASTS } from './foresight.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Contribution, Policy, Replay } from './replay.ts';
-import { ReplayedTrails } from './sequences.ts';
+import { ReplayedSequences } from './sequences.ts';
 import { warmAfterPurge, warmNewPop } from './warming.ts';
 
 /** Default time between two exchanges of summaries, s. */
@@ -28,21 +28,21 @@ export class PresagePolicy implements Policy {
   readonly name: string;
   readonly upstream = 'peers';
   readonly isPresage = true;
-  readonly pops: Worth[] = [];
+  readonly pops: Utility[] = [];
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
   readonly #requests: Map<number, Sighting>[] = [];
   /** One for each PoP, if responses expire. */
   readonly #refreshes: Refreshes[] = [];
   /** For each PoP, creates the state of a new one in its place. */
-  readonly #createWorth: (() => Worth)[] = [];
+  readonly #createUtility: (() => Utility)[] = [];
   #parts: ReadonlyMap<number, ReadonlySet<number>> | undefined;
   /** Reports of rising resources that are on their way, oldest first. */
   readonly #rising: { readonly resource: number; readonly reporter: number; readonly at: number }[] = [];
   #epochEnd = 0;
   readonly #hasForecasts: boolean;
   #foresight: Foresight | undefined;
-  #trails: ReplayedTrails | undefined;
+  #sequences: ReplayedSequences | undefined;
 
   constructor({ hasForecasts = true } = {}) {
     this.name = hasForecasts ? 'presage' : WITHOUT_FORECASTS;
@@ -60,8 +60,8 @@ export class PresagePolicy implements Policy {
     this.#cluster ??= new ClusterDemand(capacity);
     this.#cluster.pops = trace.pops;
     const cluster = this.#cluster;
-    const createWorth = () =>
-      new Worth({
+    const createUtility = () =>
+      new Utility({
         pop,
         capacity,
         cluster,
@@ -77,8 +77,8 @@ export class PresagePolicy implements Policy {
           },
         },
       });
-    this.#createWorth.push(createWorth);
-    this.pops.push(createWorth());
+    this.#createUtility.push(createUtility);
+    this.pops.push(createUtility());
     this.#requests.push(new Map());
     if (options.lifetimeS) this.#refreshes.push(new Refreshes(pop, options.lifetimeS, capacity));
     const storedAt = new Float64Array(capacity);
@@ -88,7 +88,7 @@ export class PresagePolicy implements Policy {
       },
       used: () => undefined,
       victim: (stored) =>
-        leastWorth(stored, random, (resource) => this.pops[pop]!.worth(resource, replay.now)),
+        leastUtility(stored, random, (resource) => this.pops[pop]!.utility(resource, replay.now)),
       evicted: (resource) => this.pops[pop]!.evicted(resource, storedAt[resource] ?? 0, replay.now),
       cleared: () => undefined,
     };
@@ -96,12 +96,12 @@ export class PresagePolicy implements Policy {
 
   emptied(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void {
     const peers = this.pops.filter((_, other) => other !== pop);
-    if (kind === 'new-pop') this.pops[pop] = this.#createWorth[pop]!();
-    const worth = this.pops[pop]!;
-    if (kind === 'purge') for (const resource of lost) worth.purged(resource, replay.now);
+    if (kind === 'new-pop') this.pops[pop] = this.#createUtility[pop]!();
+    const utility = this.pops[pop]!;
+    if (kind === 'purge') for (const resource of lost) utility.purged(resource, replay.now);
     if (replay.options.warms === false) return;
-    if (kind === 'purge') warmAfterPurge(replay, pop, worth, lost);
-    else warmNewPop(replay, pop, worth, peers);
+    if (kind === 'purge') warmAfterPurge(replay, pop, utility, lost);
+    else warmNewPop(replay, pop, utility, peers);
   }
 
   advance(now: number, replay: Replay): void {
@@ -124,14 +124,14 @@ export class PresagePolicy implements Policy {
       this.#cluster?.sightings.add(sightings, now);
       requests.clear();
     });
-    const weights = weightsOf(this.pops.map((worth) => worth.weights.sums));
-    this.pops.forEach((worth, pop) => {
-      worth.weights.replace(weights);
-      for (const resource of worth.reported([...changed], now)) {
-        const order = worth.demandElsewhere(resource, now);
+    const weights = weightsOf(this.pops.map((utility) => utility.weights.sums));
+    this.pops.forEach((utility, pop) => {
+      utility.weights.replace(weights);
+      for (const resource of utility.reported([...changed], now)) {
+        const order = utility.demandElsewhere(resource, now);
         if (!order) continue;
         replay.copy(pop, resource);
-        worth.copied(order, now);
+        utility.copied(order, now);
       }
     });
   }
@@ -142,8 +142,8 @@ export class PresagePolicy implements Policy {
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
     this.#prefetch(pop, trace.referrer?.[index] ?? -1, resource, replay);
-    this.#trails ??= new ReplayedTrails(replay, this.pops);
-    this.#trails.requested(pop, trace.client[index] ?? 0, resource);
+    this.#sequences ??= new ReplayedSequences(replay, this.pops);
+    this.#sequences.requested(pop, trace.client[index] ?? 0, resource);
     this.#refreshes[pop]?.add(resource, now, 1);
     const { requests = 0, clients = [0, 0] } = this.#requests[pop]?.get(resource) ?? {};
     const [low, high] = clientBit(trace.client[index] ?? 0);
@@ -173,12 +173,12 @@ export class PresagePolicy implements Policy {
     for (let next = this.#rising[0]; next && next.at <= replay.now; next = this.#rising[0]) {
       this.#rising.shift();
       const { resource, reporter } = next;
-      this.pops.forEach((worth, pop) => {
+      this.pops.forEach((utility, pop) => {
         // Reporters are numbered from 1.
-        const order = pop === reporter ? undefined : worth.rising(resource, reporter + 1, replay.now);
+        const order = pop === reporter ? undefined : utility.rising(resource, reporter + 1, replay.now);
         if (!order) return;
         replay.copy(pop, resource);
-        worth.copied(order, replay.now);
+        utility.copied(order, replay.now);
       });
     }
   }

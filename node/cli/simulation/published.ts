@@ -10,7 +10,7 @@ const OLD_SHARE = 1 / 4;
 const FILE_BYTES_MAX = 500 << 20;
 
 /** A new file by its key. `bytes` counts only if no client requests it. */
-export interface Listed {
+export interface PublishedListing {
   readonly at: number;
   readonly key: string;
   readonly index: string;
@@ -19,7 +19,11 @@ export interface Listed {
 }
 
 /** Adds new files to a trace whose resources have these `keys`. */
-export function withPublished(trace: Trace, keys: Iterable<string>, listed: readonly Listed[]): Trace {
+export function withPublished(
+  trace: Trace,
+  keys: Iterable<string>,
+  listed: readonly PublishedListing[],
+): Trace {
   const numbers = new Map(Array.from(keys, (key, resource) => [key, resource]));
   const added: number[] = [];
   const published = listed
@@ -41,7 +45,7 @@ export function withPublished(trace: Trace, keys: Iterable<string>, listed: read
 }
 
 /** Supposes that each file which first appears late in a log was listed by its directory `leadS` before. */
-export function guessPublished(trace: Trace, keys: Iterable<string>, leadS: number): Listed[] {
+export function guessPublished(trace: Trace, keys: Iterable<string>, leadS: number): PublishedListing[] {
   const firstAt = new Float64Array(trace.sizes.length);
   for (let request = trace.requests - 1; request >= 0; request -= 1)
     firstAt[trace.resource[request] ?? 0] = trace.at[request] ?? 0;
@@ -63,7 +67,7 @@ const LINE = v.object({
 });
 
 /** Reads a file with one JSON object of `LINE` in each line. Throws `CONFIG_INVALID`. */
-export async function readPublished(file: string): Promise<Listed[]> {
+export async function readPublished(file: string): Promise<PublishedListing[]> {
   const invalid = (what: string, cause?: unknown) =>
     new PresageError('CONFIG_INVALID', `--published: ${file}${what}`, { file }, cause);
   let text: string;

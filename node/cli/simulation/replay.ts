@@ -1,6 +1,6 @@
-import type { CopyKind } from '../../../protocol/placement/copies.ts';
+import type { ReplicationKind } from '../../../protocol/placement/copies.ts';
 import { fetchMs } from '../../../protocol/placement/miss-cost.ts';
-import { Cache } from './cache.ts';
+import { SimulatedCache } from './cache.ts';
 import {
   AFTERMATH_S,
   type Aftermath,
@@ -9,7 +9,13 @@ import {
   disruptionsOf,
 } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
-import { type Delivery, type Need, Sources, type SourcesOptions, type Upstream } from './sources.ts';
+import {
+  type Need,
+  type SimulatedDelivery,
+  type SimulatedUpstream,
+  Sources,
+  type SourcesOptions,
+} from './sources.ts';
 import type { Trace } from './trace.ts';
 
 /** Capacities, distances and settings of the replayed PoPs. */
@@ -27,7 +33,7 @@ export interface ReplayOptions extends SourcesOptions, DisruptionOptions {
 /** A caching policy. It learns of requests when they arrive, never before. */
 export interface Policy {
   readonly name: string;
-  readonly upstream: Upstream;
+  readonly upstream: SimulatedUpstream;
   /** Whether each request takes `workMs`. */
   readonly isPresage?: boolean;
   /** Called once for each PoP, before the first request. */
@@ -46,7 +52,7 @@ export interface Policy {
 
 /** What the copies of one kind have done at all PoPs, since the end of the warm-up. */
 export interface Contribution {
-  readonly kind: CopyKind;
+  readonly kind: ReplicationKind;
   readonly copies: number;
   readonly bytes: number;
   /** Copies that a client requested, their size, and the time of the misses that they replaced. */
@@ -113,7 +119,7 @@ export class Replay {
   now = 0;
   totals = new Totals();
   readonly #policy: Policy;
-  readonly #caches: readonly Cache[];
+  readonly #caches: readonly SimulatedCache[];
   /** By descending time. */
   readonly #events: Event[] = [];
   /** For each PoP, the end of the hour after its last disruption, s. */
@@ -141,7 +147,7 @@ export class Replay {
     this.#latencies = new Float32Array(trace.requests);
     this.#caches = Array.from(
       { length: pops },
-      (_, pop) => new Cache(sizes, options.storage, policy.createOrder(pop, this)),
+      (_, pop) => new SimulatedCache(sizes, options.storage, policy.createOrder(pop, this)),
     );
     this.sources = new Sources(options, policy.upstream, sizes, this.#caches);
     for (const one of disruptionsOf(trace, options).reverse())
@@ -180,7 +186,7 @@ export class Replay {
     const at = neededSince ?? this.now;
     const sentAt = Math.max(this.#busyUntil[pop] ?? 0, at) + size / this.options.bandwidth;
     this.#busyUntil[pop] = sentAt;
-    this.#fetch({ pop, resource, size, at, isPatient: neededSince === undefined });
+    this.#fetch({ pop, resource, size, at, prefersPeers: neededSince === undefined });
     const arrivesAt = Math.max(sentAt, cache.readyAt(resource));
     cache.expect(resource, arrivesAt, cache.expiresAt(resource));
     cache.ordered.add(resource);
@@ -283,7 +289,7 @@ export class Replay {
     if (leftMs > 0) return leftMs;
     if (isStored && now < cache.expiresAt(resource)) return undefined;
     // A log does not tell when a file has changed, so every revalidation succeeds.
-    const ms = this.#fetch({ pop, resource, size: isStored ? 0 : size, at: now, isPatient: false });
+    const ms = this.#fetch({ pop, resource, size: isStored ? 0 : size, at: now, prefersPeers: false });
     cache.store(resource);
     return ms;
   }
@@ -293,7 +299,7 @@ export class Replay {
     const size = this.trace.sizes[resource] ?? 0;
     if (leftMs <= fetchMs(this.sources.origin(pop), size)) return leftMs;
     const cache = this.#caches[pop]!;
-    const need = { pop, resource, size, at: this.now, isPatient: false };
+    const need = { pop, resource, size, at: this.now, prefersPeers: false };
     const ms = this.#fetch(need, this.sources.direct(need));
     cache.ordered.delete(resource);
     cache.store(resource);
@@ -301,7 +307,7 @@ export class Replay {
   }
 
   /** Counts a transfer and returns its duration, ms. */
-  #fetch(need: Need, delivery: Delivery = this.sources.fetch(need)): number {
+  #fetch(need: Need, delivery: SimulatedDelivery = this.sources.fetch(need)): number {
     const { pop, resource, size, at } = need;
     const { ms, asksOrigin, isFromCache, expiresAt } = delivery;
     this.#caches[pop]!.expect(resource, at + ms / 1000, expiresAt);

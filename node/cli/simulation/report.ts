@@ -1,11 +1,15 @@
 import { bytes, percent, span, table } from '../../platform/terminal.ts';
-import type { Outcome } from './comparison.ts';
+import type { ReplayOutcome } from './comparison.ts';
 import { WITHOUT_FORECASTS } from './foresight.ts';
 
 /** Share by which the latency may exceed that of the largest storage, for a size to count as large enough. */
 const ENOUGH = 0.01;
 
-const outcomeOf = (outcomes: readonly Outcome[], policy: string, storage: number): Outcome | undefined =>
+const outcomeOf = (
+  outcomes: readonly ReplayOutcome[],
+  policy: string,
+  storage: number,
+): ReplayOutcome | undefined =>
   outcomes.find((outcome) => outcome.policy === policy && outcome.storage === storage);
 
 /** `31 % less` or `4 % more`. */
@@ -15,7 +19,7 @@ function difference(value: number, base: number): string {
 }
 
 /** Summarizes the comparison in sentences for the operator. */
-export function verdict(outcomes: readonly Outcome[]): string[] {
+export function verdict(outcomes: readonly ReplayOutcome[]): string[] {
   const storages = [...new Set(outcomes.map(({ storage }) => storage))].sort((a, b) => a - b);
   const sentences = storages.flatMap((storage) => {
     const presage = outcomeOf(outcomes, 'presage', storage);
@@ -40,7 +44,7 @@ export function verdict(outcomes: readonly Outcome[]): string[] {
   return sentences;
 }
 
-export function textReport(outcomes: readonly Outcome[]): string {
+export function textReport(outcomes: readonly ReplayOutcome[]): string {
   const titles = [
     '>storage',
     'policy',
@@ -73,7 +77,7 @@ export function textReport(outcomes: readonly Outcome[]): string {
 }
 
 /** What each source of foresight has saved. Forecasts serve several of them, so only leaving them out shows theirs. */
-function contributionsTable(outcomes: readonly Outcome[]): string[] {
+function contributionsTable(outcomes: readonly ReplayOutcome[]): string[] {
   const ours = outcomes.filter(({ policy }) => policy === 'presage');
   const rows = ours.flatMap(({ storage, contributions = [] }) =>
     contributions.map(({ kind, copies, bytes: size, uses, usedBytes, savedMs }) => [
@@ -99,7 +103,7 @@ function contributionsTable(outcomes: readonly Outcome[]): string[] {
   return [...copies, forecasts.join('\n')].filter((text) => text !== '');
 }
 
-function aftermathTable(outcomes: readonly Outcome[]): string[] {
+function aftermathTable(outcomes: readonly ReplayOutcome[]): string[] {
   const rows = outcomes.flatMap(({ storage, policy, aftermath }) =>
     aftermath ? [[bytes(storage), policy, aftermath.meanMs, percent(aftermath.hitRatio)]] : [],
   );
@@ -116,7 +120,11 @@ const PLOT = { width: 620, height: 300, left: 60, right: 130, top: 20, bottom: 4
 const COLORS = ['#888', '#111', '#c60', '#06c', '#393', '#a3a', '#d22', '#777', '#bbb'];
 
 /** A plot of one figure of each policy over the storage sizes, which are evenly spaced. */
-function plot(title: string, outcomes: readonly Outcome[], figureOf: (outcome: Outcome) => number): string {
+function plot(
+  title: string,
+  outcomes: readonly ReplayOutcome[],
+  figureOf: (outcome: ReplayOutcome) => number,
+): string {
   const storages = [...new Set(outcomes.map(({ storage }) => storage))].sort((a, b) => a - b);
   const policies = [...new Set(outcomes.map(({ policy }) => policy))];
   const most = Math.max(1e-9, ...outcomes.map(figureOf));
@@ -158,7 +166,7 @@ function plot(title: string, outcomes: readonly Outcome[], figureOf: (outcome: O
 }
 
 /** The report as one HTML page without scripts or references to other files. */
-export function htmlReport(subject: string, outcomes: readonly Outcome[]): string {
+export function htmlReport(subject: string, outcomes: readonly ReplayOutcome[]): string {
   const mib = (size: number) => size / 2 ** 20;
   return `<!doctype html>
 <html lang="en">

@@ -1,4 +1,4 @@
-import type { Outcome } from './comparison.ts';
+import type { ReplayOutcome } from './comparison.ts';
 import { bestThresholds, type ThresholdOutcome } from './policies.ts';
 import type { Trace } from './trace.ts';
 
@@ -25,7 +25,7 @@ const ruleOf = ({ requests, saved, copiedBytes, usedBytes }: ThresholdOutcome): 
 });
 
 /** Computes the fields for the first storage size. */
-export function retiredFields(trace: Trace, outcomes: readonly Outcome[]): RetiredFields {
+export function retiredFields(trace: Trace, outcomes: readonly ReplayOutcome[]): RetiredFields {
   const { prefetchedBytes = 0, wastedBytes = 0 } = outcomes.find(({ policy }) => policy === 'presage') ?? {};
   const { plain, limited } = bestThresholds(trace, prefetchedBytes);
   return {

@@ -1,10 +1,10 @@
 import {
   type Likely,
-  type Question,
-  type Step,
-  Trails,
+  RequestSequences,
+  type SequenceQuery,
+  type SequenceStep,
 } from '../../../protocol/placement/sequences/sequences.ts';
-import type { Worth } from '../../../protocol/placement/utility.ts';
+import type { Utility } from '../../../protocol/placement/utility.ts';
 import { SITE } from './forecasts.ts';
 import type { Replay } from './replay.ts';
 
@@ -12,14 +12,14 @@ import type { Replay } from './replay.ts';
 const BATCH_S = 0.1;
 
 /** Does for the replayed PoPs what the tracker does in the daemon. Each has its own trails, and questions take time. */
-export class ReplayedTrails {
+export class ReplayedSequences {
   readonly #replay: Replay;
-  readonly #pops: readonly Worth[];
-  /** A PoP that is replaced gets a new `Worth`, and so loses its trails. */
-  readonly #trails = new WeakMap<Worth, Trails<number, number>>();
-  readonly #batches: readonly Step<number>[][];
+  readonly #pops: readonly Utility[];
+  /** A PoP that is replaced gets a new `Utility`, and so loses its trails. */
+  readonly #sequences = new WeakMap<Utility, RequestSequences<number, number>>();
+  readonly #batches: readonly SequenceStep<number>[][];
 
-  constructor(replay: Replay, pops: readonly Worth[]) {
+  constructor(replay: Replay, pops: readonly Utility[]) {
     this.#replay = replay;
     this.#pops = pops;
     this.#batches = pops.map(() => []);
@@ -32,46 +32,46 @@ export class ReplayedTrails {
     const isCold = !replay.has(pop, file) || this.#pops[pop]?.copies.get(file) !== undefined;
     if (batch.push({ site: SITE, client, file, isCold }) > 1) return;
     replay.schedule(replay.now + BATCH_S, () => {
-      const { likely, questions } = this.#trailsAt(pop).requested(batch.splice(0), replay.now);
+      const { likely, questions } = this.#sequencesAt(pop).requested(batch.splice(0), replay.now);
       this.#copy(pop, likely);
       for (const question of questions) this.#ask(pop, question);
     });
   }
 
-  #ask(pop: number, question: Question<number, number>): void {
+  #ask(pop: number, question: SequenceQuery<number, number>): void {
     const replay = this.#replay;
-    const stretch = this.#trailsAt(question.peer).stretchAfter(SITE, question.recent);
+    const stretch = this.#sequencesAt(question.peer).stretchAfter(SITE, question.recent);
     replay.schedule(replay.now + this.#roundTripMs(pop, question.peer) / 1000, () =>
-      this.#copy(pop, this.#trailsAt(pop).answered(question, stretch, replay.now)),
+      this.#copy(pop, this.#sequencesAt(pop).answered(question, stretch, replay.now)),
     );
   }
 
   #copy(pop: number, likely: readonly Likely<number, number>[]): void {
-    const worth = this.#pops[pop]!;
+    const utility = this.#pops[pop]!;
     for (const { file, chance, source = pop } of likely) {
       // Reporters are numbered from 1.
       const order =
         this.#replay.sources.isOffered(pop, file, this.#replay.now) &&
-        worth.onTrail(file, source + 1, chance);
+        utility.inSequence(file, source + 1, chance);
       if (!order) continue;
       this.#replay.copy(pop, file);
-      worth.copied(order, this.#replay.now);
+      utility.copied(order, this.#replay.now);
     }
   }
 
-  #trailsAt(pop: number): Trails<number, number> {
-    const worth = this.#pops[pop]!;
-    const known = this.#trails.get(worth);
+  #sequencesAt(pop: number): RequestSequences<number, number> {
+    const utility = this.#pops[pop]!;
+    const known = this.#sequences.get(utility);
     if (known) return known;
     const peers = [...this.#pops.keys()]
       .filter((peer) => peer !== pop)
       .sort((a, b) => this.#roundTripMs(pop, a) - this.#roundTripMs(pop, b));
-    const trails = new Trails<number, number>({
+    const sequences = new RequestSequences<number, number>({
       has: (file) => this.#replay.has(pop, file),
       holders: (file) => peers.filter((peer) => this.#replay.has(peer, file)),
     });
-    this.#trails.set(worth, trails);
-    return trails;
+    this.#sequences.set(utility, sequences);
+    return sequences;
   }
 
   #roundTripMs(from: number, to: number): number {

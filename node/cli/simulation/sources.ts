@@ -2,17 +2,17 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { mix32 } from '../../../protocol/core/math/rendezvous.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import {
+  type FetchSource,
   fastestShield,
   fetchMs,
   peerSource,
   type Shield,
-  type Source,
   shieldedMs,
   sourceOfMiss,
   waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
 import { SIZES_MAX } from '../../../protocol/placement/size-guesses.ts';
-import { Cache } from './cache.ts';
+import { SimulatedCache } from './cache.ts';
 import { LeastRecentlyUsed } from './eviction-order.ts';
 import type { Layout } from './layout.ts';
 import { OriginWindows } from './origin-windows.ts';
@@ -34,7 +34,7 @@ export interface SourcesOptions extends Layout {
 }
 
 /** Where a PoP turns for what it lacks: to the origin, to one cache beside the origin, or to the other PoPs first. */
-export type Upstream = 'origin' | 'shield' | 'peers';
+export type SimulatedUpstream = 'origin' | 'shield' | 'peers';
 
 /** What a PoP asks for. Times are in seconds. */
 export interface Need {
@@ -44,11 +44,11 @@ export interface Need {
   readonly size: number;
   readonly at: number;
   /** Whether no client waits, so that the origin is spared whatever that takes. */
-  readonly isPatient: boolean;
+  readonly prefersPeers: boolean;
 }
 
 /** How a PoP gets a response. */
-export interface Delivery {
+export interface SimulatedDelivery {
   /** Time to the last byte. */
   readonly ms: number;
   readonly asksOrigin: boolean;
@@ -59,25 +59,30 @@ export interface Delivery {
 }
 
 interface Neighbor {
-  readonly cache: Cache;
-  readonly source: Source;
+  readonly cache: SimulatedCache;
+  readonly source: FetchSource;
 }
 
 /** The ways of a miss, with the daemon's own costs and choices. */
 export class Sources {
   readonly #options: SourcesOptions;
-  readonly #upstream: Upstream;
-  readonly #origins: readonly Source[];
+  readonly #upstream: SimulatedUpstream;
+  readonly #origins: readonly FetchSource[];
   /** The peers of each PoP, nearest first. */
   readonly #neighbors: readonly (readonly Neighbor[])[];
-  readonly #shield: Cache | undefined;
+  readonly #shield: SimulatedCache | undefined;
   /** The PoPs through which each PoP could reach the origin. */
   readonly #ways: readonly (readonly Shield[])[];
   /** The sizes of the last misses. The daemon knows better, because it tells kinds of URLs apart. */
   readonly #sizes: number[] = [];
   readonly #windows = new OriginWindows();
 
-  constructor(options: SourcesOptions, upstream: Upstream, sizes: Float64Array, caches: readonly Cache[]) {
+  constructor(
+    options: SourcesOptions,
+    upstream: SimulatedUpstream,
+    sizes: Float64Array,
+    caches: readonly SimulatedCache[],
+  ) {
     const { originMs, thinkMs, distances, fetchRate, originPrice = 0, storage } = options;
     const byteMs = 1000 / fetchRate;
     this.#options = options;
@@ -100,15 +105,16 @@ export class Sources {
         .map((origin, other) => ({ origin, peer: peerSource(distances[pop]?.[other] ?? 0, byteMs) }))
         .filter((way) => fastestShield([way], this.origin(pop), [SLICE_BYTES])),
     );
-    if (upstream === 'shield') this.#shield = new Cache(sizes, storage, new LeastRecentlyUsed(sizes.length));
+    if (upstream === 'shield')
+      this.#shield = new SimulatedCache(sizes, storage, new LeastRecentlyUsed(sizes.length));
   }
 
-  origin(pop: number): Source {
+  origin(pop: number): FetchSource {
     return this.#origins[pop]!;
   }
 
   /** Returns the nearest other PoP that stores the resource. */
-  nearestPeer(pop: number, resource: number): Source | undefined {
+  nearestPeer(pop: number, resource: number): FetchSource | undefined {
     return this.#neighbors[pop]?.find(({ cache }) => cache.has(resource))?.source;
   }
 
@@ -123,34 +129,34 @@ export class Sources {
     this.#shield?.clear();
   }
 
-  fetch(need: Need): Delivery {
+  fetch(need: Need): SimulatedDelivery {
     if (this.#shield) return this.#throughShield(need, this.#shield);
     return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need, 0);
   }
 
   /** Asks the origin, whatever other caches have. */
-  direct(need: Need): Delivery {
+  direct(need: Need): SimulatedDelivery {
     return this.#fromOrigin(need, 0);
   }
 
-  #fromOrigin({ pop, size, at }: Need, delayMs: number, way?: Shield): Delivery {
+  #fromOrigin({ pop, size, at }: Need, delayMs: number, way?: Shield): SimulatedDelivery {
     const expiresAt = at + delayMs / 1000 + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
     const ms = way ? shieldedMs(way, size) : this.#windows.fetch(pop, this.origin(pop), size, at);
     return { ms: delayMs + ms, asksOrigin: true, isFromCache: way !== undefined, expiresAt };
   }
 
   /** Takes the way through another PoP if that is expected to be faster. */
-  #forClient(need: Need, delayMs: number, isHeld: boolean): Delivery {
-    const { pop, size, isPatient } = need;
+  #forClient(need: Need, delayMs: number, isHeld: boolean): SimulatedDelivery {
+    const { pop, size, prefersPeers } = need;
     const usesShields = (this.#options.shield ?? 'auto') === 'auto';
-    if (isPatient || size === 0 || !usesShields) return this.#fromOrigin(need, delayMs);
+    if (prefersPeers || size === 0 || !usesShields) return this.#fromOrigin(need, delayMs);
     const way = fastestShield(this.#ways[pop] ?? [], this.origin(pop), isHeld ? [size] : this.#sizes);
     if (this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
     return this.#fromOrigin(need, delayMs, way);
   }
 
   /** The shield saves the time that the origin takes, but not the way. As with nginx, the lifetime starts again. */
-  #throughShield(need: Need, shield: Cache): Delivery {
+  #throughShield(need: Need, shield: SimulatedCache): SimulatedDelivery {
     const { pop, resource, at } = need;
     const { firstByteMs, roundTripMs } = this.origin(pop);
     const direct = { ...this.#fromOrigin(need, 0), isFromCache: true };
@@ -163,13 +169,13 @@ export class Sources {
     return direct;
   }
 
-  #amongPeers(need: Need): Delivery {
+  #amongPeers(need: Need): SimulatedDelivery {
     const { pop, resource, size, at } = need;
     const { shield = 'auto', distances } = this.#options;
     const origin = this.origin(pop);
-    const isPatient = need.isPatient || shield === 'home';
+    const prefersPeers = need.prefersPeers || shield === 'home';
     const isWorthAsking = ({ source }: Neighbor) =>
-      isPatient || sourceOfMiss(source, origin, size) === source;
+      prefersPeers || sourceOfMiss(source, origin, size) === source;
     const fetchers = this.#neighbors[pop]!.filter(
       ({ cache }) => (cache.has(resource) || cache.ordered.has(resource)) && at < cache.expiresAt(resource),
     );
@@ -182,7 +188,7 @@ export class Sources {
     const homeMs = distances[pop]?.[mix32(resource) % distances.length] ?? 0;
     const isLarge = size > LARGE_BYTES;
     // A PoP only guesses the size of a new file, and guesses low.
-    if (!isPatient && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#forClient(need, 0, false);
+    if (!prefersPeers && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#forClient(need, 0, false);
     const fetcher = isLarge
       ? fetchers.sort((a, b) => a.cache.readyAt(resource) - b.cache.readyAt(resource))[0]
       : fetchers.find(isWorthAsking);
@@ -190,7 +196,7 @@ export class Sources {
   }
 
   /** A peer that is still fetching passes each slice on when it is complete. */
-  #fromPeer({ resource, size, at }: Need, { cache, source }: Neighbor, delayMs: number): Delivery {
+  #fromPeer({ resource, size, at }: Need, { cache, source }: Neighbor, delayMs: number): SimulatedDelivery {
     const readyMs = 1000 * (cache.readyAt(resource) - at) - source.roundTripMs / 2;
     const lastSliceMs = readyMs + fetchMs(source, Math.min(size, SLICE_BYTES));
     const ms = Math.max(delayMs + fetchMs(source, size), lastSliceMs);

@@ -1,22 +1,28 @@
 import { concurrencyOf } from '../../../protocol/placement/origin-pace.ts';
 import { weightsOf } from '../../../protocol/placement/rate-weights.ts';
-import type { CopyOrder, Worth } from '../../../protocol/placement/utility.ts';
+import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
 import { PULLS_MAX, SETTLE_MS } from '../../../protocol/placement/warming.ts';
 import type { Replay } from './replay.ts';
 
 /** Fetches again what a purge has removed from a PoP. The replayed origin never fails, so the pace is the full one. */
-export function warmAfterPurge(replay: Replay, pop: number, worth: Worth, lost: readonly number[]): void {
+export function warmAfterPurge(replay: Replay, pop: number, utility: Utility, lost: readonly number[]): void {
   replay.schedule(replay.now + SETTLE_MS / 1000, () =>
-    copyInTurn(replay, pop, worth, worth.warm('purge', lost, replay.now), concurrencyOf(replay.trace.pops)),
+    copyInTurn(
+      replay,
+      pop,
+      utility,
+      utility.warm('purge', lost, replay.now),
+      concurrencyOf(replay.trace.pops),
+    ),
   );
 }
 
 /** Fills a new PoP with what its peers store. */
-export function warmNewPop(replay: Replay, pop: number, worth: Worth, peers: readonly Worth[]): void {
+export function warmNewPop(replay: Replay, pop: number, utility: Utility, peers: readonly Utility[]): void {
   if (peers.length === 0) return;
-  worth.weights.replace(weightsOf(peers.map(({ weights }) => weights.sums)));
+  utility.weights.replace(weightsOf(peers.map(({ weights }) => weights.sums)));
   const offered = new Set(storedAnywhere(replay));
-  copyInTurn(replay, pop, worth, worth.warm('join', [...offered], replay.now), PULLS_MAX);
+  copyInTurn(replay, pop, utility, utility.warm('join', [...offered], replay.now), PULLS_MAX);
 }
 
 const storedAnywhere = (replay: Replay): number[] =>
@@ -25,8 +31,8 @@ const storedAnywhere = (replay: Replay): number[] =>
 function copyInTurn(
   replay: Replay,
   pop: number,
-  worth: Worth,
-  orders: readonly CopyOrder[],
+  utility: Utility,
+  orders: readonly ReplicationOrder[],
   concurrency: number,
 ): void {
   const waiting = orders.toReversed();
@@ -35,7 +41,7 @@ function copyInTurn(
     while (order && replay.has(pop, order.resource)) order = waiting.pop();
     if (!order) return;
     replay.copy(pop, order.resource);
-    worth.copied(order, replay.now);
+    utility.copied(order, replay.now);
     replay.schedule(replay.readyAt(pop, order.resource), next);
   };
   for (let started = 0; started < concurrency; started += 1) next();

@@ -9,7 +9,7 @@ import type { Replica } from '../../../protocol/core/replica.ts';
 import { isOutdated } from '../../../protocol/replication/catalogue/change.ts';
 import { type Version, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { httpListeners } from '../../config/listeners.ts';
-import { policyOf } from '../../http/semantics/cache-control.ts';
+import { cacheControlOf } from '../../http/semantics/cache-control.ts';
 import { explicitLifetime } from '../../http/semantics/freshness.ts';
 import { HTTPS_VARIANT } from '../../http/semantics/vary.ts';
 import { openDirectory } from '../../storage/disk.ts';
@@ -169,7 +169,7 @@ class ResponseMover {
 
   /** Whether a response would still be fresh if it had arrived at time 0. */
   #neverExpires({ headers, receivedAt }: Replica): boolean {
-    const seconds = explicitLifetime(policyOf(headers), headers, receivedAt) ?? 0;
+    const seconds = explicitLifetime(cacheControlOf(headers), headers, receivedAt) ?? 0;
     return seconds * 1_000 >= this.#migration.demand.now();
   }
 

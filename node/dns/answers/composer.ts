@@ -7,9 +7,9 @@ import { addressBytes } from '../../platform/address.ts';
 import { isWithin, MAX_NAME, type NameKey, nameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
-import type { Node, Zone, Zones } from '../zones/zone.ts';
+import type { Zone, ZoneNode, Zones } from '../zones/zone.ts';
 import { FAMILY_NONE, FAMILY_V4, HEADER_BYTES, type Query, RCODE } from './query.ts';
-import type { Found, Resolution } from './resolution.ts';
+import type { FoundRecords, Resolution } from './resolution.ts';
 import { FLAG_AA, type ResponseWriter } from './response-writer.ts';
 
 /** Maximum number of CNAME records to follow within our zones. */
@@ -132,7 +132,7 @@ export class Composer {
   }
 
   /** Writes the DNAME record of `node`. Returns the CNAME that follows for `key`, if it fits (RFC 6672 §3.2). */
-  #redirect(node: Node, key: NameKey, owner: number, link: number): RecordSet | undefined {
+  #redirect(node: ZoneNode, key: NameKey, owner: number, link: number): RecordSet | undefined {
     const set = node.sets.get(TYPE.DNAME);
     if (!set) return undefined;
     const labels = key.slice(0, -node.key.length);
@@ -145,7 +145,7 @@ export class Composer {
   }
 
   /** Writes the records of the last name in a CNAME chain, or a denial if it has none of the queried type. */
-  #conclude(found: Found, zone: Zone, key: NameKey, owner: number): void {
+  #conclude(found: FoundRecords, zone: Zone, key: NameKey, owner: number): void {
     const { type } = this.#query;
     const response = this.#response;
     if (found.kind === 'absent') {
@@ -180,7 +180,7 @@ export class Composer {
   }
 
   /** Returns a name's static, short-lived or DNSSEC records of one type. */
-  #setOf(found: Found, zone: Zone, key: NameKey, type: number): RecordSet | undefined {
+  #setOf(found: FoundRecords, zone: Zone, key: NameKey, type: number): RecordSet | undefined {
     const { signer } = zone;
     if (signer) {
       if (key === zone.key) {
@@ -206,7 +206,7 @@ export class Composer {
   }
 
   /** Returns the types to list in a name's NSEC record, except `asked`. */
-  #typesOf(found: Found, zone: Zone, key: NameKey, asked: number): number[] {
+  #typesOf(found: FoundRecords, zone: Zone, key: NameKey, asked: number): number[] {
     if (this.#signing === 'no' || !zone.signer) return [];
     const types = [...(found.sets?.keys() ?? [])];
     if (found.kind === 'referral') return types.filter((one) => one === TYPE.NS || one === TYPE.DS);
@@ -244,7 +244,7 @@ export class Composer {
    * `none` if no PoP has it, and `failed` if neither family has a PoP.
    */
   #route(
-    found: Found,
+    found: FoundRecords,
     site: SiteId,
     zone: Zone,
     key: NameKey,
@@ -303,7 +303,7 @@ export class Composer {
    * Writes a referral: the name servers of the child zone and their glue records (RFC 1034 §4.3.2). When signing, adds
    * the DS records or the proof that there are none (RFC 4035 §3.1.4).
    */
-  #refer(cut: Node, zone: Zone, owner: number): void {
+  #refer(cut: ZoneNode, zone: Zone, owner: number): void {
     const response = this.#response;
     const servers = cut.sets.get(TYPE.NS)!;
     const dataAt = response.authority(servers, owner);
@@ -323,7 +323,7 @@ export class Composer {
     }
   }
 
-  #glue(server: Node, owner: number, required: boolean): void {
+  #glue(server: ZoneNode, owner: number, required: boolean): void {
     for (const type of [TYPE.A, TYPE.AAAA]) {
       const set = server.sets.get(type);
       if (set) this.#response.additional(set, owner, required);

@@ -4,22 +4,22 @@ import { key16OfLabel } from '../../../protocol/sites/label.ts';
 import { keyText, type NameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import type { RecordSet } from '../records/record-set.ts';
-import type { TextRecords } from '../zones/text-records.ts';
-import type { Node, Zone, Zones } from '../zones/zone.ts';
+import type { ZoneTextRecords } from '../zones/text-records.ts';
+import type { Zone, ZoneNode, Zones } from '../zones/zone.ts';
 
 /** Maximum number of names whose site is cached. */
 const REMEMBERED_SITES = 8192;
 
 /** The result of a name lookup, valid until the next lookup. */
-export interface Found {
+export interface FoundRecords {
   readonly kind: 'name' | 'absent' | 'referral' | 'outside';
   /** Undefined only for a name outside our zones. */
   readonly zone: Zone | undefined;
   readonly sets: ReadonlyMap<number, RecordSet> | undefined;
   /** The zone cut. Set only for a referral. */
-  readonly cut: Node | undefined;
+  readonly cut: ZoneNode | undefined;
   /** The ancestor whose DNAME record redirects this name, if any. */
-  readonly redirect: Node | undefined;
+  readonly redirect: ZoneNode | undefined;
   /** Set if address queries are routed to a PoP of this site. */
   readonly site: SiteId | undefined;
   readonly key16: Key16 | undefined;
@@ -30,12 +30,12 @@ export interface Found {
 /** Returns the site of a host name (lower case, no final dot). With `listed`, a catch-all does not count. */
 export type SiteOfName = (name: string, listed: boolean) => SiteId | undefined;
 
-type Fields = { -readonly [K in keyof Found]: Found[K] };
+type Fields = { -readonly [K in keyof FoundRecords]: FoundRecords[K] };
 
 /** Resolves names to records, sites, resources (`<label>.r.<site zone>`), wildcards or delegations. */
 export class Resolution {
   readonly #zones: Zones;
-  readonly #texts: TextRecords;
+  readonly #texts: ZoneTextRecords;
   readonly #siteOfName: SiteOfName;
   readonly #sites = new BoundedMap<NameKey, SiteId | null>(REMEMBERED_SITES);
   readonly #found: Fields = {
@@ -50,7 +50,7 @@ export class Resolution {
     text: undefined,
   };
 
-  constructor(zones: Zones, texts: TextRecords, siteOfName: SiteOfName) {
+  constructor(zones: Zones, texts: ZoneTextRecords, siteOfName: SiteOfName) {
     this.#zones = zones;
     this.#texts = texts;
     this.#siteOfName = siteOfName;
@@ -62,7 +62,7 @@ export class Resolution {
   }
 
   /** Looks up a name. `nowMs` expires short-lived records. The next call overwrites the result. */
-  find(key: NameKey, nowMs: number): Found {
+  find(key: NameKey, nowMs: number): FoundRecords {
     const found = this.#found;
     found.site = found.key16 = found.text = found.sets = found.cut = found.redirect = undefined;
     found.rank = 0;
@@ -108,7 +108,7 @@ export class Resolution {
   #search(key: NameKey): void {
     const found = this.#found;
     let at = 0;
-    let above: Node | undefined;
+    let above: ZoneNode | undefined;
     while (!above && key.charCodeAt(at) !== 0) {
       at = parentAt(key, at);
       above = this.#zones.node(key.slice(at));
@@ -148,7 +148,7 @@ export class Resolution {
     found.kind = found.site !== undefined || wildcard ? 'name' : 'absent';
   }
 
-  #referral(cut: Node): Found {
+  #referral(cut: ZoneNode): FoundRecords {
     this.#found.kind = 'referral';
     this.#found.cut = cut;
     this.#found.sets = cut.sets;
@@ -156,7 +156,7 @@ export class Resolution {
   }
 
   /** Returns the site of a name, unless its static records answer address queries. */
-  #siteAt({ key, sets }: Node): SiteId | undefined {
+  #siteAt({ key, sets }: ZoneNode): SiteId | undefined {
     return sets.has(TYPE.A) || sets.has(TYPE.AAAA) || sets.has(TYPE.CNAME)
       ? undefined
       : this.#siteOf(key, false);

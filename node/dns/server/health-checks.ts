@@ -17,7 +17,7 @@ export interface CheckOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-export interface CheckDeps {
+export interface HealthCheckDeps {
   /** All PoPs that DNS may route to, including this one. */
   readonly targets: () => readonly CheckTarget[];
   /** Called after each round with whether each PoP responded. Omits PoPs whose checks were all inconclusive. */
@@ -44,11 +44,11 @@ type Outcome = boolean | undefined;
  */
 export class ServiceChecks {
   readonly #options: CheckOptions;
-  readonly #deps: CheckDeps;
+  readonly #deps: HealthCheckDeps;
   #cancel: (() => void) | undefined;
   #closed = false;
 
-  constructor(options: CheckOptions, deps: CheckDeps) {
+  constructor(options: CheckOptions, deps: HealthCheckDeps) {
     this.#options = options;
     this.#deps = deps;
   }

@@ -9,13 +9,13 @@ import { RequestCounts } from '../../platform/request-counts.ts';
 import { ThreadRecords } from '../../platform/thread-report.ts';
 import { RCODE } from '../answers/query.ts';
 import { Resolution, type SiteOfName } from '../answers/resolution.ts';
-import { TextRecords } from '../zones/text-records.ts';
+import { ZoneTextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import { Cookies } from './cookie.ts';
 import { RateLimit, type RateLimitOptions } from './rate-limit.ts';
 import { type Respond, Responder, TALLY, type Transport } from './responder.ts';
 import { listenTcp, type TcpOptions } from './tcp.ts';
-import { type Binding, type KeptPair, type Listening, listenUdp } from './udp.ts';
+import { type KeptPair, type Listening, listenUdp, type UdpBinding } from './udp.ts';
 
 /** Interval between metric updates. One update per packet would cost more than the response. */
 const FLUSH_MS = 1000;
@@ -60,7 +60,7 @@ export interface DnsServer {
    * source address of responses, so on a machine with several addresses, listen on each.
    */
   listen(host: string, port: number, kept?: KeptPair): Promise<DnsListener>;
-  /** Sets a short-lived TXT record; see `TextRecords.put`. Resolves when every thread serves it. */
+  /** Sets a short-lived TXT record; see `ZoneTextRecords.put`. Resolves when every thread serves it. */
   setText(name: string, value: string, expiresAtMs: number): Promise<void>;
   /** Replaces all zones. On failure, throws `CONFIG_INVALID` and keeps the previous ones. */
   setZones(zones: readonly ZoneConfig[]): void;
@@ -69,7 +69,7 @@ export interface DnsServer {
 
 /** An authoritative DNS server (RFC 1034, 1035, 2181, 2308, 6891, 7766, 7871, 7873, 8482) over the routing table. */
 export function createDnsServer(options: DnsServerOptions, deps: DnsServerDeps): DnsServer {
-  const texts = new TextRecords();
+  const texts = new ZoneTextRecords();
   const cookies = new Cookies(options.cookieSecret ?? randomBytes(16));
   const rateLimit = new RateLimit({ ...RATE_LIMIT_DEFAULTS, ...options.rateLimit }, deps.random.uint32());
   const tcp = { ...TCP_DEFAULTS, ...options.tcp };
@@ -169,7 +169,7 @@ export async function probePort(host: string, port: number): Promise<number> {
 
 /** Listens on the same port for UDP and TCP. */
 async function listenBoth(
-  options: Binding & TcpOptions,
+  options: UdpBinding & TcpOptions,
   respond: Respond,
   deps: Pick<DnsServerDeps, 'log' | 'metrics'>,
 ): Promise<Listening> {

@@ -5,7 +5,7 @@ import { declareLimit, type Metrics } from '../../../protocol/core/ports/metrics
 import { prefixOf, senderAddress } from '../../platform/address.ts';
 import { descriptorOf } from '../../platform/socket-calls.ts';
 import type { Respond } from './responder.ts';
-import type { Binding, Listening } from './udp.ts';
+import type { Listening, UdpBinding } from './udp.ts';
 
 /** Maximum size of a query. Real ones hold only a name and a few options. */
 const MAX_QUERY_BYTES = 4096;
@@ -22,7 +22,7 @@ export interface TcpOptions {
 
 /** Serves length-prefixed, pipelined queries over TCP (RFC 7766). Throws `CONFIG_INVALID` if it cannot listen. */
 export async function listenTcp(
-  options: TcpOptions & Binding,
+  options: TcpOptions & UdpBinding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {

@@ -20,7 +20,7 @@ export interface ThreadCharter extends Pick<Charter, 'networks' | 'countries' | 
   readonly sites: readonly { readonly id: SiteId; readonly hosts: readonly string[] }[];
 }
 
-export interface ThreadOptions {
+export interface DnsThreadOptions {
   readonly server: DnsServerOptions;
   /** Country database, as in `geo.database`. */
   readonly geoDatabase: string | undefined;
@@ -39,7 +39,7 @@ export class DnsThread {
   #sites: Sites<ThreadCharter['sites'][number]> | undefined;
   readonly #records = new ThreadRecords();
 
-  async start({ server, geoDatabase, seed }: ThreadOptions, holders: AskHolders): Promise<void> {
+  async start({ server, geoDatabase, seed }: DnsThreadOptions, holders: AskHolders): Promise<void> {
     this.#held = new HolderCache(holders, () => systemClock.monotonic());
     this.#countryOf = geoDatabase
       ? await (await import('../../platform/geoip.ts')).openGeoip(geoDatabase)

@@ -12,7 +12,7 @@ import { overlap } from '../../config/listeners.ts';
 import { publishReport } from '../../platform/thread-report.ts';
 import type { AskHolders } from '../answers/holders.ts';
 import { keyOfText } from '../records/name.ts';
-import { TextRecords } from '../zones/text-records.ts';
+import { ZoneTextRecords } from '../zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../zones/zone.ts';
 import { type DnsListener, type DnsServer, type DnsServerOptions, probePort } from './server.ts';
 import type { DnsThread, ThreadCharter } from './thread.ts';
@@ -54,7 +54,7 @@ export class DnsThreads implements DnsServer {
   readonly #deps: DnsThreadsDeps;
   readonly #threads = new Set<Thread<DnsThread>>();
   readonly #listeners = new Map<DnsListener, KeptPair | undefined>();
-  readonly #texts = new TextRecords();
+  readonly #texts = new ZoneTextRecords();
   #zones: Zones;
   #zoneConfigs: readonly ZoneConfig[];
   #charter: ThreadCharter;

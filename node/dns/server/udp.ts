@@ -17,7 +17,7 @@ export interface Listening {
   close(): Promise<void>;
 }
 
-export interface Binding {
+export interface UdpBinding {
   readonly host: string;
   readonly port: number;
   readonly reusePort: boolean;
@@ -29,7 +29,7 @@ export type KeptPair = Readonly<Record<'udp' | 'tcp', KeptSocket | undefined>>;
 
 /** Serves queries over UDP. Throws `CONFIG_INVALID` if it cannot listen. */
 export async function listenUdp(
-  options: Binding,
+  options: UdpBinding,
   respond: Respond,
   deps: { readonly log: Log; readonly metrics: Metrics },
 ): Promise<Listening> {

@@ -19,7 +19,7 @@ interface Text {
  * Short-lived TXT records, for example for ACME DNS-01 challenges (RFC 8555 §8.4). A name can have several values,
  * which expire separately.
  */
-export class TextRecords {
+export class ZoneTextRecords {
   readonly #names = new Map<NameKey, { texts: Text[]; set: RecordSet; untilMs: number }>();
 
   /** For each name, the number of its descendants that have records. */

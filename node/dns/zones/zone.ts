@@ -41,12 +41,12 @@ const DEFAULT_SOA: RecordConfig = {
 };
 
 /** A name that exists in a zone. */
-export interface Node {
+export interface ZoneNode {
   readonly zone: Zone;
   readonly key: NameKey;
   readonly sets: Map<number, RecordSet>;
   /** The zone cut at or above this name, if any: the node with the NS records of the child zone. */
-  cut: Node | undefined;
+  cut: ZoneNode | undefined;
   /** Whether this is `r.<site zone>` and has no static names below it, which enables the fast path for resources. */
   resources: boolean;
   /** Set if the name resolves to a PoP of the site: the nearest (rank 0) or the second nearest (rank 1). */
@@ -67,7 +67,7 @@ export interface Zone {
 
 /** The compiled zones of a server. Immutable: a configuration change creates a new instance. */
 export class Zones {
-  readonly #nodes = new Map<NameKey, Node>();
+  readonly #nodes = new Map<NameKey, ZoneNode>();
   readonly #zones = new Map<NameKey, Zone>();
 
   /** Throws `CONFIG_INVALID` with the name of the invalid zone or record. */
@@ -97,7 +97,7 @@ export class Zones {
   }
 
   /** Whether a DNAME record above a name hides it (RFC 6672 §2.4). */
-  #isRedirected(node: Node): boolean {
+  #isRedirected(node: ZoneNode): boolean {
     for (let { key } = node; key !== node.zone.key; ) {
       key = key.slice(parentAt(key));
       if (this.#nodes.get(key)?.sets.has(TYPE.DNAME)) return true;
@@ -106,8 +106,8 @@ export class Zones {
   }
 
   /** Returns the highest delegation between a name and its apex. */
-  #cutAbove(node: Node): Node | undefined {
-    let cut: Node | undefined;
+  #cutAbove(node: ZoneNode): ZoneNode | undefined {
+    let cut: ZoneNode | undefined;
     for (let key = node.key; key !== node.zone.key; key = key.slice(parentAt(key))) {
       const above = this.#nodes.get(key);
       if (above?.sets.has(TYPE.NS)) cut = above;
@@ -116,7 +116,7 @@ export class Zones {
   }
 
   /** Returns the node of exactly this name, which may be an empty non-terminal. */
-  node(key: NameKey): Node | undefined {
+  node(key: NameKey): ZoneNode | undefined {
     return this.#nodes.get(key);
   }
 
@@ -180,11 +180,18 @@ export class Zones {
   }
 
   /** Returns the node of a name. Creates it and its ancestors up to the apex if necessary. */
-  #make(key: NameKey, zone: Zone): Node {
+  #make(key: NameKey, zone: Zone): ZoneNode {
     const known = this.#nodes.get(key);
     if (known && known.zone === zone) return known;
     // If two zones have a node for the name, the more specific zone wins.
-    const node: Node = { zone, key, sets: new Map(), cut: undefined, resources: false, routed: undefined };
+    const node: ZoneNode = {
+      zone,
+      key,
+      sets: new Map(),
+      cut: undefined,
+      resources: false,
+      routed: undefined,
+    };
     if (!known || known.zone.key.length < zone.key.length) this.#nodes.set(key, node);
     if (key !== zone.key) this.#make(key.slice(parentAt(key)), zone);
     return node;

@@ -4,7 +4,7 @@ import { actionOf, limiterOf, queryOf } from '../../../protocol/sites/actions.ts
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
-import { NO_RULING } from '../../../protocol/sites/effective-rules.ts';
+import { NO_RULES } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
 import { type Harmless, harmlessHeaders } from '../semantics/request-fields.ts';
@@ -34,7 +34,7 @@ export interface Refusal {
 }
 
 /** The result of admission. A request about the PoP itself, such as a probe, is answered at once. */
-export type Verdict =
+export type AdmissionVerdict =
   | Admitted
   | Refusal
   | { readonly kind: 'answered'; readonly response: OwnResponse }
@@ -81,7 +81,7 @@ export class Admission {
   }
 
   /** Parses a request, finds its client, site and key, and checks access. Never throws. */
-  admit(head: Arrived, socket: ClientSocket): Verdict {
+  admit(head: Arrived, socket: ClientSocket): AdmissionVerdict {
     const { clients } = this.#deps;
     const sender = clients.ofConnection(socket);
     const client = clients.behind(sender, head.rawHeaders);
@@ -135,7 +135,7 @@ export class Admission {
     if (resolved.site.private) admitPrivate(admitted, this.#audience, this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
-    return resolved.ruling === NO_RULING ? admitted : withRules(admitted, this.#deps.rates);
+    return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.rates);
   }
 
   #whyBypassed(head: Arrived, { site, isAmbiguous }: Resolved): Bypass | undefined {
@@ -163,14 +163,14 @@ export const ruledRequest = ({
 /** Evaluates the request conditions, and then removes from the request what the origin must not get. */
 function withRules(admitted: Admitted, rates: RuleRates): Admitted {
   const { kind, client, request, resolved, bypass: usual, signIn } = admitted;
-  const { ruling } = resolved;
+  const { effectiveRules } = resolved;
   const ruled = ruledRequest(admitted);
-  const action = actionOf(ruling, ruled);
-  const limiter = limiterOf(ruling, ruled);
+  const action = actionOf(effectiveRules, ruled);
+  const limiter = limiterOf(effectiveRules, ruled);
   if (limiter) request.rate = rates.ticketFor(resolved.site.id, limiter, client);
   let bypass = usual ?? (action && 'rule');
   // The origin would allow, and send, something else than the resource, such as its `?acl`.
-  if (ruling.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';
-  request.shape(ruling.settings, bypass === undefined);
+  if (effectiveRules.settings.authorize && !dropsOnlySignature(resolved)) bypass ??= 'authorize';
+  request.shape(effectiveRules.settings, bypass === undefined);
   return { kind, client, request, resolved, bypass, action, signIn };
 }

@@ -5,7 +5,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
 import { isNamed } from '../../../protocol/sites/conditions.ts';
-import { deciderOf, type Ruling } from '../../../protocol/sites/effective-rules.ts';
+import { deciderOf, type EffectiveRules } from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes, isUsualSpelling, type Target } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import { addressText, senderAddress } from '../../platform/address.ts';
@@ -67,7 +67,7 @@ export interface CountedRequest {
 /** The site and resource that a request is for. */
 export interface Resolved extends Target {
   readonly site: Site;
-  readonly ruling: Ruling;
+  readonly effectiveRules: EffectiveRules;
   readonly host: string;
   /** The host without its port. */
   readonly name: string;
@@ -75,8 +75,8 @@ export interface Resolved extends Target {
 }
 
 /** Whether only some clients may read a resource, so that no cache behind this PoP may store it. */
-export const isPrivate = ({ site, ruling }: Resolved): boolean =>
-  site.private || ruling.settings.authorize !== undefined;
+export const isPrivate = ({ site, effectiveRules }: Resolved): boolean =>
+  site.private || effectiveRules.settings.authorize !== undefined;
 
 /** The parsed head of a request. Throws `HTTP_TOO_LARGE`, or `HTTP_MALFORMED` if the host is ambiguous. */
 export class EdgeRequest {
@@ -98,7 +98,7 @@ export class EdgeRequest {
   directives: Directives;
   hasAuthorization: boolean;
   /** Whether the origin must allow the use of the cache. Credentials then go to the origin, but select no response. */
-  needsConsent = false;
+  needsForwardAuth = false;
   /** The resource, once the request is admitted. */
   resolved: Resolved | undefined;
   /** Set if a rule limits the rate of the request. */
@@ -177,7 +177,7 @@ export class EdgeRequest {
     if (!usesCache) return;
     if (key?.cookies) [this.#withAllCookies, this.raw] = [this.raw, withKeyedCookies(this.raw, key.cookies)];
     if (ignore?.includes('reload')) this.directives = Directives.NONE;
-    if (authorize) [this.needsConsent, this.hasAuthorization] = [true, false];
+    if (authorize) [this.needsForwardAuth, this.hasAuthorization] = [true, false];
   }
 
   /** Names of the cookies that `key.cookies` keeps from the origin. */
@@ -204,7 +204,9 @@ export class EdgeRequest {
 
   /** Whether the origin could miss what the rules have removed. A bucket or registry knows only Presage, not its clients. */
   get mustRestore(): boolean {
-    return this.isReduced && !this.needsConsent && !actsInOwnName(this.resolved?.ruling.settings ?? {});
+    return (
+      this.isReduced && !this.needsForwardAuth && !actsInOwnName(this.resolved?.effectiveRules.settings ?? {})
+    );
   }
 
   /** The Cookie header as it came, in one line. */
@@ -226,7 +228,7 @@ export class EdgeRequest {
 
   /** Whether the request is valid only with its range and conditions, so that it cannot fetch anything else. */
   get signsNarrowing(): boolean {
-    return this.needsConsent && signsNarrowing(this.target, this.#value('authorization'));
+    return this.needsForwardAuth && signsNarrowing(this.target, this.#value('authorization'));
   }
 
   /** Whether the origin gets the request as it came, because it is restored, may be signed, or is not a read. */
@@ -235,7 +237,7 @@ export class EdgeRequest {
       (this.method !== 'GET' && this.method !== 'HEAD') ||
       this.#isRestored ||
       this.hasAuthorization ||
-      this.needsConsent ||
+      this.needsForwardAuth ||
       !!this.resolved?.signed
     );
   }
@@ -279,7 +281,7 @@ export class EdgeRequest {
 
   /** Returns the client's address as the origin gets it, or nothing, as `clientAddress` says. */
   statedAddress(isNeverShared = false): readonly string[] {
-    const { clientAddress = true } = this.resolved?.ruling.settings ?? {};
+    const { clientAddress = true } = this.resolved?.effectiveRules.settings ?? {};
     const isStated = clientAddress === 'passed' ? isNeverShared || this.#isRestored : clientAddress;
     return isStated && this.#address !== '' ? [addressText(senderAddress(this.#address))] : NO_LINES;
   }
@@ -309,30 +311,30 @@ export class EdgeRequest {
   /** `path` without the signature, if that selects no response. */
   get #spelling(): string {
     const { resolved } = this;
-    return this.needsConsent && resolved && !resolved.site.private ? resolved.spelled : this.path;
+    return this.needsForwardAuth && resolved && !resolved.site.private ? resolved.spelled : this.path;
   }
 
   #presetCookies(): readonly string[] {
     const { resolved } = this;
-    const rule = resolved && deciderOf(resolved.ruling, 'key', 'cookies');
+    const rule = resolved && deciderOf(resolved.effectiveRules, 'key', 'cookies');
     if (!rule || !resolved.site.preset?.rules.includes(rule.written) || !this.mustRestore) return NO_LINES;
     return this.removedCookies.filter((name) => !isAnalyticsCookie(name));
   }
 
   #unknownLines(): readonly string[] {
-    const { resolved, isVerbatim, needsConsent } = this;
+    const { resolved, isVerbatim, needsForwardAuth } = this;
     const path = this.#spelling;
-    const { harmlessHeaders: listed, key, stripCookies } = resolved?.ruling.settings ?? {};
+    const { harmlessHeaders: listed, key, stripCookies } = resolved?.effectiveRules.settings ?? {};
     const harmless = this.#harmless(listed);
     const isUnknown = (name: string, value: string) =>
       isSuspicious(name, value, harmless) &&
-      !(needsConsent && SIGNING_FIELDS.test(name)) &&
+      !(needsForwardAuth && SIGNING_FIELDS.test(name)) &&
       (name === 'via' || !isDropped(name, isVerbatim));
     const lines = endToEnd(this.raw, isUnknown).map(([name, value]) => `${name}: ${value}`);
     if (resolved && path !== resolved.path && !isUsualSpelling(path, resolved.path))
       lines.push(`:path: ${path}`);
     // Such a request keeps its cookies, so they must select its response.
-    const addsCookies = lines.length > 0 && !needsConsent && !key?.cookies && !stripCookies;
+    const addsCookies = lines.length > 0 && !needsForwardAuth && !key?.cookies && !stripCookies;
     if (!addsCookies) return lines;
     const cookies = this.#received('cookie').filter((value) => !isUnknown('cookie', value));
     return [...lines, ...cookies.map((value) => `cookie: ${value}`)];

@@ -2,7 +2,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalHost, hostName, requestedTarget } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { SIGNATURE } from '../../../protocol/sites/signed-url.ts';
@@ -52,10 +52,10 @@ export class Resolver {
       keyingOf(site),
     );
     const key16 = key16Of(key, site.secret);
-    const ruling = rulingOf(site, name, path);
+    const effectiveRules = effectiveRulesOf(site, name, path);
     const resolved = {
       site,
-      ruling,
+      effectiveRules,
       host,
       name,
       key,

@@ -21,7 +21,7 @@ export function signInOf(
   if (hasToken) markSignedIn(socket);
   const mark = signInOn(socket);
   if (!mark) return undefined;
-  const { settings } = resolved.ruling;
+  const { settings } = resolved.effectiveRules;
   // The origin never sees the client's credentials.
   if (actsInOwnName(settings) || settings.requestHeaders?.authorization !== undefined) return undefined;
   const network = client.prefixHash;

@@ -21,22 +21,22 @@ import type { CountedRequest, Resolved, ResolvedRequest } from '../admission/req
 import type { ResolverDeps } from '../admission/resolver.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import type { OriginClient } from '../origins/origin.ts';
-import { type Terms, termsOf } from '../semantics/cache-policy.ts';
+import { type CachePolicy, cachePolicyOf } from '../semantics/cache-policy.ts';
 import type { Heuristic } from '../semantics/freshness.ts';
 import { RANGES_MAX } from '../semantics/ranges.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 import { VARIANT_LENGTH_MAX } from '../semantics/vary.ts';
 import type { EdgeCluster } from './cluster.ts';
 import { EquivalentUrls } from './equivalent-urls.ts';
-import type { Lender } from './lease-issuer.ts';
+import type { LeaseIssuer } from './lease-issuer.ts';
 import type { Demand, Served, ServedRequest } from './observation.ts';
 import { PartialResponses } from './partial-responses.ts';
 import { ProxiedStreams } from './proxied-streams.ts';
 import { RepeatedHeaders } from './repeated-headers.ts';
 import type { Content } from './reply.ts';
-import { Twins } from './sidecars.ts';
+import { Sidecars } from './sidecars.ts';
 import type { Source } from './source.ts';
-import { StandIns } from './stale-if-error.ts';
+import { StaleIfErrorPolicy } from './stale-if-error.ts';
 import { ruleOf, type SiteSettings, StoredResponse } from './stored-response.ts';
 
 /** Maximum number of variants per resource, since clients can create them. */
@@ -60,10 +60,10 @@ export class EdgeContext {
     Record<'head' | 'key' | 'variant' | 'variants' | 'ranges' | 'body' | 'progress', Limit>
   >;
   readonly streams: ProxiedStreams;
-  readonly standIns: StandIns;
+  readonly stalePolicy: StaleIfErrorPolicy;
   /** Set if HTTP threads serve the connections. */
   threads: ThreadWatcher | undefined;
-  readonly #twins = new Twins();
+  readonly #sidecars = new Sidecars();
   readonly #stored = new WeakMap<Replica, StoredResponse>();
 
   constructor(options: EdgeOptions, deps: EdgeDependencies) {
@@ -83,7 +83,7 @@ export class EdgeContext {
       progress: declareLimit(deps.metrics, 'request.progress', { max: PROGRESS_MS }),
     };
     this.streams = new ProxiedStreams(options.maxConnections, deps.metrics);
-    this.standIns = new StandIns(deps, options.staleIfErrorSeconds);
+    this.stalePolicy = new StaleIfErrorPolicy(deps, options.staleIfErrorSeconds);
   }
 
   /** Whether the parts of a site's pages have a source from which they may be prefetched. */
@@ -92,12 +92,16 @@ export class EdgeContext {
   }
 
   /** Judges an origin response for a resource. `now` is real Unix ms. */
-  termsOf(
-    { site, ruling, key }: Pick<Resolved, 'site' | 'ruling' | 'key'>,
+  cachePolicyOf(
+    { site, effectiveRules, key }: Pick<Resolved, 'site' | 'effectiveRules' | 'key'>,
     response: ResponseHead,
     now: number,
-  ): Terms {
-    return termsOf(response, ruleOf(site, ruling, key, this.options.heuristic, this.#twins.has(key)), now);
+  ): CachePolicy {
+    return cachePolicyOf(
+      response,
+      ruleOf(site, effectiveRules, key, this.options.heuristic, this.#sidecars.has(key)),
+      now,
+    );
   }
 
   /** Returns the parsed form of a replica under the rules of its site, by default the active ones. Memoized. */
@@ -109,7 +113,7 @@ export class EdgeContext {
       replica,
       this.options.heuristic,
       site ?? {},
-      this.#twins.has(replica.key),
+      this.#sidecars.has(replica.key),
     );
     made.usedAt = known?.usedAt ?? 0;
     if (isHeld) replica.parsed = made;
@@ -119,8 +123,8 @@ export class EdgeContext {
   }
 
   /** Ends the lifetime of a file if the response is its signature, checksum or compressed copy. */
-  noticeTwin(resolved: Resolved, response: ResponseHead): void {
-    const file = this.#twins.learn(resolved, response);
+  noticeSidecar(resolved: Resolved, response: ResponseHead): void {
+    const file = this.#sidecars.learn(resolved, response);
     if (file === undefined) return;
     const key16 = key16Of(file, resolved.site.secret);
     for (const replica of this.deps.index.get(key16)) {
@@ -128,7 +132,7 @@ export class EdgeContext {
       else this.#stored.delete(replica);
     }
     this.threads?.expired(key16);
-    void this.deps.lender?.invalidate(key16);
+    void this.deps.leaseIssuer?.invalidate(key16);
   }
 
   #siteOf({ key }: Replica): SiteSettings | undefined {
@@ -177,7 +181,7 @@ export interface HitContext
   readonly deps: Pick<EdgeDependencies, 'clock' | 'demand' | 'site' | 'hostOf'> & {
     readonly index: Pick<ReplicaIndex, 'get' | 'validity' | 'touch'>;
     readonly blobs: Pick<Blobs, 'peek'>;
-    readonly lender?: Lender | boolean | undefined;
+    readonly leaseIssuer?: LeaseIssuer | boolean | undefined;
   };
 }
 
@@ -186,7 +190,7 @@ export interface EdgeOptions {
   readonly name: string;
   /** Maximum size of a stored body, bytes. Larger responses are only proxied, unless they can be sliced. */
   readonly maxObjectBytes: number;
-  /** The first value of `StandIns.defaultSeconds`. */
+  /** The first value of `StaleIfErrorPolicy.defaultSeconds`. */
   readonly staleIfErrorSeconds: number;
   /** Heuristic freshness for responses without an explicit lifetime; off by default. */
   readonly heuristic?: Heuristic;
@@ -235,7 +239,7 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly cluster?: EdgeCluster | undefined;
   readonly origin: OriginClient;
   /** Set if the trusted addresses are caches. */
-  readonly lender?: Lender | undefined;
+  readonly leaseIssuer?: LeaseIssuer | undefined;
   /** Applies a write to what the edge cannot drop itself: the responses of other PoPs, and whole folders. Never rejects. */
   readonly written?: (changes: readonly Change[]) => Promise<void>;
   /** If absent, no load is shed. */

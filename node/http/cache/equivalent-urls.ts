@@ -14,7 +14,7 @@ const RULE_MAX = 1_024;
 const KEY_MAX = 1_024;
 
 /** A resource with an equivalent URL. The caller must check that its stored response still has this rule. */
-export interface Candidate {
+export interface EquivalentUrl {
   readonly key16: Key16;
   readonly variance: SearchVariance;
 }
@@ -44,10 +44,10 @@ export class EquivalentUrls {
   }
 
   /** Returns the other resources whose URL is equivalent to `key`. */
-  of(key: ResourceKey, key16: Key16): Candidate[] {
+  of(key: ResourceKey, key16: Key16): EquivalentUrl[] {
     const [path, query] = splitQuery(key);
     const rules = key.length > KEY_MAX ? undefined : this.#rules.get(path);
-    const found: Candidate[] = [];
+    const found: EquivalentUrl[] = [];
     for (const variance of rules?.values() ?? []) {
       const member = this.#members.get(`${path}\n${variance.id}\n${significantQuery(query, variance)}`);
       if (member !== undefined && member !== key16) found.push({ key16: member, variance });

@@ -36,16 +36,16 @@ export async function freshen(
   if (stored.isUnconfirmed || !confirms(update, stored.headers, response.receivedAt)) return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
   const headers = freshenedFields(kept, update);
-  const terms = context.termsOf(resolved, { status: stored.status, headers }, response.receivedAt);
-  if (whyNotStored(request, terms)) return { kind: 'personal', headers };
-  const shared = headers.filter(([name]) => !terms.omit.includes(name));
+  const policy = context.cachePolicyOf(resolved, { status: stored.status, headers }, response.receivedAt);
+  if (whyNotStored(request, policy)) return { kind: 'personal', headers };
+  const shared = headers.filter(([name]) => !policy.omit.includes(name));
   const known = new Set(surrogateKeysOf(stored.headers));
   if (surrogateKeysOf(update).some((key) => !known.has(key)) || !areStorable(shared)) return undefined;
   const isRoutine = differOnlyInTime(shared, stored.headers);
   const { index } = context.deps;
   const replica = await index.refresh(ticket, stored.replica, shared, requestedAt, receivedAt, isRoutine);
   if (replica)
-    return { kind: 'stored', replica, personal: update.filter(([name]) => terms.omit.includes(name)) };
+    return { kind: 'stored', replica, personal: update.filter(([name]) => policy.omit.includes(name)) };
   const isUsable = stored.replica.body && !index.purgedSince(ticket, stored.replica.tags);
   return isUsable ? { kind: 'replaced', headers } : undefined;
 }

@@ -9,7 +9,7 @@ import type {
 import type { StoredResponse } from './stored-response.ts';
 
 /** A response to a front, which may not cache it unless it gets a lease. */
-export interface Loan {
+export interface PendingLease {
   /**
    * Adds the terms for the front to a head. Call it when the head is written, so that each purge either prevents the
    * lease or recalls it. Only a response that is exactly `stored` gets a lease.
@@ -20,11 +20,11 @@ export interface Loan {
 }
 
 /** Controls for how long the cache in front of the edge reuses responses. */
-export interface Lender {
+export interface LeaseIssuer {
   /** Returns the response if the request is for a test resource. */
   answerTest(head: Omit<RequestHead, 'socket'>, socket: ClientSocket): OwnResponse | undefined;
   /** `sharedAs` is the requested resource, unless the response is only for this client. */
-  lend(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): Loan;
+  issue(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): PendingLease;
   /** Removes a resource from the front. Waits only briefly, and never throws. */
   invalidate(key16: Key16): Promise<void>;
 }

@@ -80,7 +80,7 @@ export function heldAfterFailure(
   lines: RequestLines,
   known: StoredResponse | undefined,
 ): StoredResponse | undefined {
-  if (context.standIns.allows(known, lines)) return known;
+  if (context.stalePolicy.allows(known, lines)) return known;
   const candidates = [new Lookup(context).select(resolved, lines)?.stored, known];
   return candidates.find((one) => one && context.deps.index.validity(one.replica) === 'valid');
 }

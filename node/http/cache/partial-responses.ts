@@ -7,7 +7,7 @@ import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
-import { bornAtOf, type Terms, whyNotStored } from '../semantics/cache-policy.ts';
+import { bornAtOf, type CachePolicy, whyNotStored } from '../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { type ContentRange, OF_MESSAGE, statedRangeIn } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
@@ -23,7 +23,7 @@ const INVALIDATED_MAX = 16_384;
 
 interface Context {
   readonly audience: OwnAudience;
-  termsOf(resolved: Resolved, response: ResponseHead, now: number): Terms;
+  cachePolicyOf(resolved: Resolved, response: ResponseHead, now: number): CachePolicy;
   readonly deps: { readonly index: Pick<ReplicaIndex, 'purgedSince'>; readonly demand: DemandClock };
 }
 
@@ -40,7 +40,7 @@ export interface PartialResponse extends Fragment, Aged {
 }
 
 /** Collects a body. `finish` keeps the response if the body has exactly the length of its range. */
-export interface Recording {
+export interface RangeRecording {
   /** Returns false if the body is too long. */
   add(piece: Buffer): boolean;
   finish(): void;
@@ -64,19 +64,19 @@ export class PartialResponses {
   }
 
   /** Returns the partial response that matches a request, of any age, unless it is purged. */
-  select({ key16, site, ruling }: Resolved, lines: RequestLines): PartialResponse | undefined {
+  select({ key16, site, effectiveRules }: Resolved, lines: RequestLines): PartialResponse | undefined {
     const kept = this.#kept.get(key16);
     if (!kept || kept.variant !== variantFor(lines, { status: 200, headers: kept.headers })) return undefined;
     // Only replicas become stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
-    if (kept.ticket.recipe !== ruling.recipe) return undefined;
+    if (kept.ticket.configHash !== effectiveRules.configHash) return undefined;
     return this.#context.deps.index.purgedSince(kept.ticket, surrogateKeysOf(kept.headers))
       ? undefined
       : kept;
   }
 
   /** Starts to keep a response. Returns `undefined` unless it is a storable 206 that is no larger than a slice. */
-  record(requested: ResolvedRequest, fetched: Fetched): Recording | undefined {
+  record(requested: ResolvedRequest, fetched: Fetched): RangeRecording | undefined {
     const range = fetched.response.status === 206 ? statedRangeIn(fetched.response) : undefined;
     if (!range || range.end - range.start > SLICE_BYTES) return undefined;
     const metadata = this.#metadataOf(requested, fetched);
@@ -127,17 +127,17 @@ export class PartialResponses {
     const { audience } = this.#context;
     // After If-Range, a 206 may lack fields of the complete response (RFC 9110 §15.3.7).
     if (request.conditions.ifRange !== undefined || !audience.allowsSelf(resolved.site)) return undefined;
-    const terms = this.#context.termsOf(resolved, { ...response, status: 200 }, response.receivedAt);
-    if (whyNotStored(request, terms)) return undefined;
-    const headers = storedFields(response, terms.omit).filter(([field]) => !OF_MESSAGE.test(field));
+    const policy = this.#context.cachePolicyOf(resolved, { ...response, status: 200 }, response.receivedAt);
+    if (whyNotStored(request, policy)) return undefined;
+    const headers = storedFields(response, policy.omit).filter(([field]) => !OF_MESSAGE.test(field));
     const isPersonal = firstOf(headers, 'set-cookie') !== undefined;
     if (isPersonal || !areStorable(headers) || !tagsFit(surrogateKeysOf(headers))) return undefined;
     return {
       ticket,
       headers,
       variant: variantFor(request.lines, { status: 200, headers }),
-      bornAt: bornAtOf(terms, headers, receivedAt),
-      lifetimeMs: terms.lifetimeMs,
+      bornAt: bornAtOf(policy, headers, receivedAt),
+      lifetimeMs: policy.lifetimeMs,
       limits: { whileRevalidate: 0, ifError: undefined, forbidden: true },
     };
   }

@@ -1,7 +1,7 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import { unpackClientHeaders } from '../semantics/client-headers.ts';
 import { type Fields, firstOf, withoutFields } from '../semantics/fields.ts';
@@ -104,7 +104,7 @@ export class RepeatedHeaders {
 
   /** Removes the headers with which a client would get a response only for itself. */
   harmlessOf(site: Site, key: string, fields: Fields): Fields {
-    const harmless = this.#harmless(rulingOfKey(site, key).settings.harmlessHeaders);
+    const harmless = this.#harmless(effectiveRulesOfKey(site, key).settings.harmlessHeaders);
     return fields.filter(([name, value]) => !isSuspicious(name, value, harmless));
   }
 

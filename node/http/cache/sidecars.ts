@@ -9,14 +9,14 @@ import type { ResponseHead } from '../semantics/variants.ts';
 const FILES_MAX = 16_384;
 const LENGTH_MAX = 512;
 /** The ending that a signature, a checksum, a map of blocks or a compressed copy adds to the name of its file. */
-const TWIN =
+const SIDECAR =
   /\.(?:asc|sig|sign|gpg|minisig|sigstore|prov|zsync|blockmap|torrent|meta4|metalink|bai|crai|csi|tbi|fai|(?:md5|sha\d{1,3})(?:sum)?|gz|br|zst|xz|bz2)$/;
 
 /**
  * The files of which clients have fetched a twin that a rule revalidates each time. Clients compare the two in either
  * order, so these files must be revalidated too.
  */
-export class Twins {
+export class Sidecars {
   readonly #files = new BoundedMap<string, true>(FILES_MAX);
 
   /** Whether the resource or slice is such a file. */
@@ -25,14 +25,14 @@ export class Twins {
   }
 
   /** Returns the key of the file if the response is the first twin of it. */
-  learn({ key, ruling }: Resolved, { status, headers }: ResponseHead): ResourceKey | undefined {
+  learn({ key, effectiveRules }: Resolved, { status, headers }: ResponseHead): ResourceKey | undefined {
     // A twin must exist, or any client could take the lifetime from any file.
-    if (ruling.settings.lifetime?.[200] !== 0 || (status !== 200 && status !== 304)) return undefined;
-    const twin = withoutQuery(key);
-    const file = twin.replace(TWIN, '');
-    if (file === twin || file.length > LENGTH_MAX || isFallback(key, headers)) return undefined;
+    if (effectiveRules.settings.lifetime?.[200] !== 0 || (status !== 200 && status !== 304)) return undefined;
+    const sidecar = withoutQuery(key);
+    const file = sidecar.replace(SIDECAR, '');
+    if (file === sidecar || file.length > LENGTH_MAX || isFallback(key, headers)) return undefined;
     const isKnown = this.#files.has(file);
     this.#files.set(file, true);
-    return isKnown ? undefined : ((file + key.slice(twin.length)) as ResourceKey);
+    return isKnown ? undefined : ((file + key.slice(sidecar.length)) as ResourceKey);
   }
 }

@@ -5,18 +5,18 @@ import { hasPersonalCookies } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StoredResponse } from './stored-response.ts';
 
-interface StandInDeps {
+interface StaleIfErrorDeps {
   readonly index: Pick<ReplicaIndex, 'validity'>;
   readonly demand: DemandClock;
 }
 
 /** Decides which stored responses are served while the origin fails (RFC 5861 §4, RFC 9111 §4.2.4). */
-export class StandIns {
+export class StaleIfErrorPolicy {
   /** Limit for responses that have none from the origin or a rule, demand seconds. */
   defaultSeconds: number;
-  readonly #deps: StandInDeps;
+  readonly #deps: StaleIfErrorDeps;
 
-  constructor(deps: StandInDeps, defaultSeconds: number) {
+  constructor(deps: StaleIfErrorDeps, defaultSeconds: number) {
     this.defaultSeconds = defaultSeconds;
     this.#deps = deps;
   }

@@ -10,14 +10,14 @@ import {
 import { fileOfHead, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
 import {
   deciderOf,
+  type EffectiveRules,
+  effectiveRulesOfKey,
   type RuledSite,
-  type Ruling,
-  rulingOfKey,
 } from '../../../protocol/sites/effective-rules.ts';
 import { isSigned } from '../../../protocol/sites/key.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { bornAtOf, type Rule, type Terms, termsOf } from '../semantics/cache-policy.ts';
+import { bornAtOf, type CachePolicy, cachePolicyOf, type PolicySettings } from '../semantics/cache-policy.ts';
 import { isCompressible } from '../semantics/codings.ts';
 import { formatDate, parseDate } from '../semantics/date.ts';
 import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts';
@@ -31,29 +31,32 @@ import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from 
 export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
 
 /**
- * Returns the rule for a resource. For a URL with a credential, only the origin knows how long it holds. See `Twins` for
- * `hasTwin`.
+ * Returns the rule for a resource. For a URL with a credential, only the origin knows how long it holds. See `Sidecars` for
+ * `hasSidecar`.
  */
 export function ruleOf(
   site: SiteSettings,
-  { settings, sources }: Ruling,
+  { settings, sources }: EffectiveRules,
   key: string,
   heuristic: Heuristic | undefined,
-  hasTwin = false,
-): Rule {
+  hasSidecar = false,
+): PolicySettings {
   const sharesCookies = site.shareCookies === true;
   const { ignore, staleIfError, maxLifetime } = settings;
   if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
     return { key, heuristic: undefined, sharesCookies, maxLifetime };
-  const lifetime = hasTwin && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
+  const lifetime = hasSidecar && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
   const ignoring = ignore && deciderOf({ sources }, 'ignore');
   const isPresetIgnoring = ignoring !== undefined && site.preset?.rules.includes(ignoring.written) === true;
   return { key, heuristic, sharesCookies, lifetime, ignore, isPresetIgnoring, staleIfError, maxLifetime };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */
-export const lifetimeRuleOf = (ruling: Ruling, { isRuled }: Terms, status: number): string | undefined =>
-  isRuled ? deciderOf(ruling, 'lifetime', String(status))?.name : undefined;
+export const lifetimeRuleOf = (
+  effectiveRules: EffectiveRules,
+  { isRuled }: CachePolicy,
+  status: number,
+): string | undefined => (isRuled ? deciderOf(effectiveRules, 'lifetime', String(status))?.name : undefined);
 
 /** The parsed caching metadata of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
@@ -86,7 +89,7 @@ export class StoredResponse {
   /** Whether an older release has stored it, and it must not be used yet; see `Confirmations`. */
   readonly isUnconfirmed: boolean;
   /** Whether it has no lifetime because of a twin. Threads and peers do not know that, so they must not get it. */
-  readonly followsTwin: boolean;
+  readonly followsSidecar: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
   /** Time until which uses do not schedule a refresh. */
@@ -103,33 +106,38 @@ export class StoredResponse {
    */
   readonly fitsRules: boolean;
 
-  constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings, hasTwin = false) {
+  constructor(replica: Replica, heuristic: Heuristic | undefined, site: SiteSettings, hasSidecar = false) {
     this.replica = replica;
     this.site = site;
     this.file = fileOfHead(replica);
     this.isParticular = isParticular(replica.variant);
     const { headers } = replica;
-    const ruling = rulingOfKey(site, replica.key);
-    const terms = termsOf(this, ruleOf(site, ruling, replica.key, heuristic, hasTwin), replica.receivedAt);
-    this.fitsRules = ruling.recipe === (replica.recipe ?? '') && !terms.refusal;
-    this.followsTwin = hasTwin && terms.isRuled && ruling.settings.lifetime?.[200] !== 0;
-    this.names = terms.names;
-    this.lifetimeMs = terms.lifetimeMs;
-    this.limits = terms.limits;
-    this.bornAt = bornAtOf(terms, headers, replica.receivedAt);
-    this.rule = lifetimeRuleOf(ruling, terms, this.status);
+    const effectiveRules = effectiveRulesOfKey(site, replica.key);
+    const policy = cachePolicyOf(
+      this,
+      ruleOf(site, effectiveRules, replica.key, heuristic, hasSidecar),
+      replica.receivedAt,
+    );
+    this.fitsRules = effectiveRules.configHash === (replica.configHash ?? '') && !policy.refusal;
+    this.followsSidecar = hasSidecar && policy.isRuled && effectiveRules.settings.lifetime?.[200] !== 0;
+    this.names = policy.names;
+    this.lifetimeMs = policy.lifetimeMs;
+    this.limits = policy.limits;
+    this.bornAt = bornAtOf(policy, headers, replica.receivedAt);
+    this.rule = lifetimeRuleOf(effectiveRules, policy, this.status);
     this.clearance = firstOf(headers, CLEARED_FIELD);
     this.contentType = firstOf(headers, 'content-type');
     const languages = membersOf(linesOf(headers, 'content-language'));
     const negotiated = this.names.length === 1 && this.names[0] === 'accept-language';
     this.language = negotiated && languages.length === 1 ? languages[0]?.toLowerCase() : undefined;
-    this.setsCookie = firstOf(headers, 'set-cookie') !== undefined && !terms.omit.includes('set-cookie');
+    this.setsCookie = firstOf(headers, 'set-cookie') !== undefined && !policy.omit.includes('set-cookie');
     this.variance = searchVariance(headers);
-    const isOmitted = ([name]: Fields[number]) => terms.omit.includes(name);
+    const isOmitted = ([name]: Fields[number]) => policy.omit.includes(name);
     this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
-    this.isReusable = isReusable(terms, replica.variant, this.fields);
+    this.isReusable = isReusable(policy, replica.variant, this.fields);
     // A slice is reached only through its head. The other origins judge each client anyway, or know none.
-    const isExempt = sliceOf(replica.key) || ruling.settings.authorize || actsInOwnName(ruling.settings);
+    const isExempt =
+      sliceOf(replica.key) || effectiveRules.settings.authorize || actsInOwnName(effectiveRules.settings);
     this.isUnconfirmed = replica.rules < SHARING_RULES && !isExempt;
   }
 
@@ -205,7 +213,7 @@ export class StoredResponse {
 }
 
 /** Whether a storable response saves other clients a request to the origin, on any PoP. */
-export const isReusable = ({ lifetimeMs }: Terms, variant: string, shared: Fields): boolean =>
+export const isReusable = ({ lifetimeMs }: CachePolicy, variant: string, shared: Fields): boolean =>
   lifetimeMs > 0 &&
   !isParticular(variant) &&
   !shared.some(([name]) => name === 'set-cookie' || name === CLEARED_FIELD);

@@ -5,7 +5,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { Reply } from '../cache/reply.ts';
 import type { Fills } from '../fills/fills.ts';
 import { Picker } from './picker.ts';
-import { RuleTrials } from './shadow-mode.ts';
+import { ShadowMode } from './shadow-mode.ts';
 import { SpotChecks } from './spot-checks.ts';
 
 /** Compares what rules serve, or would serve, with what the origin sends. Runs in the main thread. */
@@ -13,11 +13,11 @@ export class Checks {
   readonly ledger = new CheckLedger();
   readonly picker: Picker;
   readonly spots: SpotChecks;
-  readonly trials: RuleTrials;
+  readonly shadowMode: ShadowMode;
 
   constructor(context: EdgeContext, fills: Fills) {
     this.spots = new SpotChecks(context, fills, this.ledger);
-    this.trials = new RuleTrials(context, this.ledger);
+    this.shadowMode = new ShadowMode(context, this.ledger);
     this.picker = new Picker(this.spots, context.options.makesOwnRequests);
   }
 
@@ -32,7 +32,7 @@ export class Checks {
 
   /** Learns from a reply that is about to be sent, and returns the one to send. */
   watched(exchange: Exchange, reply: Reply, startedAt: number): Reply {
-    return exchange.resolved.site.trial ? this.trials.watched(exchange, reply, startedAt) : reply;
+    return exchange.resolved.site.trial ? this.shadowMode.watched(exchange, reply, startedAt) : reply;
   }
 
   /** Call this when a site changes, because its results would describe the previous rules. */

@@ -2,7 +2,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Observed } from '../../../protocol/core/fingerprint.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Asked } from '../fills/fill.ts';
+import type { UpstreamRequest } from '../fills/fill.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { Recording } from './samples.ts';
@@ -17,7 +17,7 @@ export interface Recorded extends Observed {
  */
 export async function fetchSample(
   { deps: { origin, clock } }: EdgeContext,
-  { resolved, path, headers: fields, requester }: Asked,
+  { resolved, path, headers: fields, requester }: UpstreamRequest,
   limit: { readonly ms: number; readonly bytes: number },
   signal = new Cancellation(),
 ): Promise<Recorded | undefined> {

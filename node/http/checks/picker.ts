@@ -2,8 +2,8 @@ import { patternOfTarget } from '../../../protocol/admin/checks/coverage.ts';
 import { HITS_PER_CHECK } from '../../../protocol/admin/checks/schedule.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
-import { deciderOf, rulingOf } from '../../../protocol/sites/effective-rules.ts';
-import { candidateOf, trialOfRule } from '../../../protocol/sites/shadow-rules.ts';
+import { deciderOf, effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { candidateOf, shadowOfRule } from '../../../protocol/sites/shadow-rules.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -31,7 +31,7 @@ export interface Chooser {
 export class Picker {
   readonly #chooser: Chooser;
   readonly #looks = new TokenBucket(LOOK_RATE, 0);
-  readonly #tried = new TokenBucket(TRIED_RATE, 0);
+  readonly #shadowed = new TokenBucket(TRIED_RATE, 0);
   readonly #isTried = new WeakMap<Resolved, boolean>();
   #restsUntil: number;
 
@@ -42,13 +42,13 @@ export class Picker {
 
   /** `now` is monotonic ms. */
   takes(admitted: Admitted, stored: StoredResponse, now: number): boolean {
-    return this.takesForTrial(admitted.resolved, now) || this.takesForCheck(admitted, stored, now);
+    return this.takesForShadow(admitted.resolved, now) || this.takesForCheck(admitted, stored, now);
   }
 
-  takesForTrial(resolved: Resolved, now: number): boolean {
+  takesForShadow(resolved: Resolved, now: number): boolean {
     if (resolved.site.trial === undefined) return false;
-    if (!this.#isTried.has(resolved)) this.#isTried.set(resolved, mayBeTried(resolved));
-    return this.#isTried.get(resolved) === true && this.#tried.take(now);
+    if (!this.#isTried.has(resolved)) this.#isTried.set(resolved, mayBeShadowed(resolved));
+    return this.#isTried.get(resolved) === true && this.#shadowed.take(now);
   }
 
   takesForCheck(admitted: Admitted, stored: StoredResponse, now: number): boolean {
@@ -82,17 +82,18 @@ export class Offers implements Chooser {
   }
 }
 
-function mayBeTried({ site, name, path }: Resolved): boolean {
+function mayBeShadowed({ site, name, path }: Resolved): boolean {
   if (site.trial?.preset) return true;
-  const { sources, responders, bypassers, limiters } = rulingOf(candidateOf(site), name, path);
+  const { sources, responders, bypassers, limiters } = effectiveRulesOf(candidateOf(site), name, path);
   const rules = [...sources.map(({ rule }) => rule), ...responders, ...bypassers, ...limiters];
-  return rules.some(({ written }) => trialOfRule(site, written) !== undefined);
+  return rules.some(({ written }) => shadowOfRule(site, written) !== undefined);
 }
 
 /** Whether the origin's response could be compared with the stored one, and take its place for this client. */
 function isCheckable({ request, resolved }: Admitted, stored: StoredResponse): boolean {
-  const { method, range, conditional, directives, hasAuthorization, needsConsent } = request;
-  if (resolved.site.spotChecks === false || resolved.signed || hasAuthorization || needsConsent) return false;
+  const { method, range, conditional, directives, hasAuthorization, needsForwardAuth } = request;
+  if (resolved.site.spotChecks === false || resolved.signed || hasAuthorization || needsForwardAuth)
+    return false;
   if (method !== 'GET' || range !== undefined || conditional || !directives.empty) return false;
   return (
     stored.isReusable &&
@@ -103,8 +104,8 @@ function isCheckable({ request, resolved }: Admitted, stored: StoredResponse): b
 }
 
 /** Returns the rule that answers for the sharing of a response. It is empty if only the origin does. */
-export const ruleBehind = ({ ruling }: Resolved, stored: StoredResponse): string =>
-  stored.rule ?? (deciderOf(ruling, 'key') ?? ruling.overruledBy)?.name ?? '';
+export const ruleBehind = ({ effectiveRules }: Resolved, stored: StoredResponse): string =>
+  stored.rule ?? (deciderOf(effectiveRules, 'key') ?? effectiveRules.overruledBy)?.name ?? '';
 
 export const kindOf = (resolved: Resolved, stored: StoredResponse, trait: string): string =>
   `${ruleBehind(resolved, stored)} ${patternOfTarget(resolved.path)} ${trait}`;

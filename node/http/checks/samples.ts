@@ -1,5 +1,5 @@
 import { createHash, hash } from 'node:crypto';
-import type { Sample } from '../../../protocol/admin/checks/noise.ts';
+import type { CheckSample } from '../../../protocol/admin/checks/noise.ts';
 import { type Traits, traitsOf } from '../../../protocol/admin/checks/traits.ts';
 import { fingerprintOf, type Observed } from '../../../protocol/core/fingerprint.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
@@ -7,7 +7,7 @@ import { pairOf } from '../../../protocol/sites/conditions.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import { type BodySource, readThrough } from '../cache/reply.ts';
 import { type Body, decompressed } from '../formats/text.ts';
-import type { Terms } from '../semantics/cache-policy.ts';
+import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { codingOf } from '../semantics/fields.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 
@@ -97,21 +97,21 @@ export const isRefusal = (status: number): boolean => status === 401 || status =
 /** Prepares a response for comparisons. A redirect gets the `removed` parameters back, so they do not count. Never rejects. */
 export async function sampleOf(
   head: Observed,
-  terms: Terms,
+  policy: CachePolicy,
   body: Recording | undefined,
   removed: readonly string[] = [],
-): Promise<Sample> {
+): Promise<CheckSample> {
   const { status, length } = head;
   const isWhole = asWhole(head).status === status;
   const isRedirect = isWhole && status >= 300 && status < 400;
   const plain = isWhole && !isRedirect ? await decoded(head, body) : undefined;
   const headers = head.headers
-    .filter(([name]) => !terms.omit.includes(name))
+    .filter(([name]) => !policy.omit.includes(name))
     .map(([name, value]) => [name, name === 'location' ? without(removed, value) : value] as const);
   return {
     fingerprint: fingerprintOf({ status, headers, length }, isRedirect ? '' : plain?.hash),
     // Many origins leave the lifetime out of a 304.
-    isShareable: !terms.refusal || (status === 304 && terms.refusal === 'freshness'),
+    isShareable: !policy.refusal || (status === 304 && policy.refusal === 'freshness'),
     text: plain?.bytes?.toString('latin1') ?? '',
   };
 }

@@ -1,6 +1,6 @@
 import type { Compared } from '../../../protocol/admin/checks/ledger.ts';
-import type { Cause } from '../../../protocol/admin/checks/messages.ts';
-import { partsBetween, type Sample } from '../../../protocol/admin/checks/noise.ts';
+import type { DifferenceCause } from '../../../protocol/admin/checks/messages.ts';
+import { type CheckSample, partsBetween } from '../../../protocol/admin/checks/noise.ts';
 import { type Traits, traitsBetween } from '../../../protocol/admin/checks/traits.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { areSame, validatorsAgree } from '../../../protocol/core/fingerprint.ts';
@@ -9,14 +9,14 @@ import type { Source } from '../cache/source.ts';
 import { firstOf } from '../semantics/fields.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 import { isRefusal, traitsOfRequest } from './samples.ts';
-import { comparedOf, count, type Tried } from './shadow-requests.ts';
+import { comparedOf, count, type Shadowed } from './shadow-requests.ts';
 import type { Judged, Shadow, Shadows } from './shadows.ts';
 
 /** Maximum numbers of shadows with differences that wait for their explanation, and of the differences of one. */
 const UNEXPLAINED_MAX = { shadows: 512, differences: 8 };
 
 /** What the client of a request has really got. */
-export interface Received extends Judged {
+export interface ReceivedResponse extends Judged {
   readonly source: Source;
   /** Demand ms. */
   readonly at: number;
@@ -26,7 +26,7 @@ export interface Received extends Judged {
   readonly bytes: number;
 }
 
-interface Unexplained extends Pick<Tried, 'records'> {
+interface Unexplained extends Pick<Shadowed, 'records'> {
   readonly compared: Compared;
   readonly traits: Traits;
 }
@@ -41,8 +41,8 @@ export class ShadowComparisons {
   }
 
   /** Returns false if the live rule would now fetch the response, so that its shadow must be filled. */
-  async withShadow(tried: Tried, received: Received): Promise<boolean> {
-    const { request, resolved } = tried;
+  async withShadow(shadowed: Shadowed, received: ReceivedResponse): Promise<boolean> {
+    const { request, resolved } = shadowed;
     const reuse = (one: Shadow) => reuseOf(one, request, received.at);
     // After a 304, the client would get the stored body, even if the origin has another one for it.
     const isConfirmed = ({ fingerprint }: Shadow) =>
@@ -56,17 +56,17 @@ export class ShadowComparisons {
     const isNearMiss =
       isRefusal(received.status) && shadow.stored.lifetimeMs > 0 && shadow.stored.status < 400;
     if (wouldHit && !wasHit(received))
-      count(tried, { savedHits: 1, savedMs: received.waitMs, savedBytes: received.bytes });
+      count(shadowed, { savedHits: 1, savedMs: received.waitMs, savedBytes: received.bytes });
     if (!wouldHit && !isNearMiss && !isConfirmed(shadow)) return false;
-    this.#compare(tried, received, shadow);
+    this.#compare(shadowed, received, shadow);
     return isNearMiss || (shadow.validity === 'valid' && lasts(shadow));
   }
 
-  #compare(tried: Tried, received: Received, shadow: Shadow): void {
+  #compare(shadowed: Shadowed, received: ReceivedResponse, shadow: Shadow): void {
     const { names, replica } = shadow.stored;
-    const { records, request } = tried;
+    const { records, request } = shadowed;
     const traits = traitsOfRequest(request, names);
-    const compared = compare(tried, received, shadow, traitsBetween(shadow.traits, traits));
+    const compared = compare(shadowed, received, shadow, traitsBetween(shadow.traits, traits));
     if (!compared) return;
     const id = replica.key16 + replica.content;
     const open = this.#unexplained.get(id) ?? [];
@@ -78,55 +78,60 @@ export class ShadowComparisons {
       }
       this.#unexplained.delete(id);
     } else if (isRefusal(received.status) || (!received.isShareable && received.status < 400))
-      explain(tried, compared, 'request');
-    else if (wasEdited(shadow.stored, received)) explain(tried, compared, 'time');
+      explain(shadowed, compared, 'request');
+    else if (wasEdited(shadow.stored, received)) explain(shadowed, compared, 'time');
     else if (open.length < UNEXPLAINED_MAX.differences)
       this.#unexplained.set(id, [...open, { records, ...structuredClone({ compared, traits }) }]);
   }
 }
 
-export const wasHit = ({ source }: Received): boolean => source.kind === 'hit' || source.kind === 'stale';
+export const wasHit = ({ source }: ReceivedResponse): boolean =>
+  source.kind === 'hit' || source.kind === 'stale';
 
 /**
  * Counts and lists how a response differs from the one that the rules would have `served`, without an explanation yet.
  * Returns `undefined` if the two cannot be compared.
  */
 export function compare(
-  tried: Tried,
-  received: Received,
-  served: Omit<Sample, 'text'>,
+  shadowed: Shadowed,
+  received: ReceivedResponse,
+  served: Omit<CheckSample, 'text'>,
   traits: readonly string[],
 ): Compared | undefined {
-  const compared = comparedOf(tried, partsBetween(served, received), traits);
+  const compared = comparedOf(shadowed, partsBetween(served, received), traits);
   const losesCookie =
-    received.terms.omit.includes('set-cookie') && firstOf(received.headers, 'set-cookie') !== undefined;
-  if (compared.parts.length > 0) enter(tried, compared, 'unknown');
-  else if (losesCookie) enter(tried, { ...compared, parts: ['set-cookie'] }, 'rule');
-  else if (areSame(served.fingerprint, received.fingerprint, 'body')) enter(tried, compared, undefined);
-  else return void enterUncompared(tried);
-  if (wasHit(received)) count(tried, { comparedHits: 1 });
+    received.policy.omit.includes('set-cookie') && firstOf(received.headers, 'set-cookie') !== undefined;
+  if (compared.parts.length > 0) enter(shadowed, compared, 'unknown');
+  else if (losesCookie) enter(shadowed, { ...compared, parts: ['set-cookie'] }, 'rule');
+  else if (areSame(served.fingerprint, received.fingerprint, 'body')) enter(shadowed, compared, undefined);
+  else return void enterUncompared(shadowed);
+  if (wasHit(received)) count(shadowed, { comparedHits: 1 });
   return compared;
 }
 
 /** Records a comparison. Without a cause, the responses were equal. */
 export function enter(
-  { records, action, resolved }: Tried,
+  { records, action, resolved }: Shadowed,
   compared: Compared,
-  cause: Cause | undefined,
+  cause: DifferenceCause | undefined,
 ): void {
   for (const record of records) {
     record.add(compared, cause);
-    record.coverage.compared(compared.target, action ? [action.rule.name] : resolved.ruling.names);
+    record.coverage.compared(compared.target, action ? [action.rule.name] : resolved.effectiveRules.names);
   }
 }
 
 /** Records that the rules may have given a client another response, and that no comparison tells. */
-export function enterUncompared(tried: Tried): void {
-  count(tried, { uncompared: 1 });
-  for (const { coverage } of tried.records) coverage.missed(comparedOf(tried).target);
+export function enterUncompared(shadowed: Shadowed): void {
+  count(shadowed, { uncompared: 1 });
+  for (const { coverage } of shadowed.records) coverage.missed(comparedOf(shadowed).target);
 }
 
-export function explain({ records }: Pick<Tried, 'records'>, compared: Compared, cause: Cause): void {
+export function explain(
+  { records }: Pick<Shadowed, 'records'>,
+  compared: Compared,
+  cause: DifferenceCause,
+): void {
   for (const record of records) record.explain(compared, cause);
 }
 

@@ -5,7 +5,7 @@ import type { FetchTicket } from '../../../protocol/core/replica.ts';
 import { type Rate, TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import { type Asked, withoutCookies, withoutUnkeyed } from '../fills/fill.ts';
+import { type UpstreamRequest, withoutCookies, withoutUnkeyed } from '../fills/fill.ts';
 import { clientRequest, detached } from '../fills/requests.ts';
 import { Cancellation } from '../messages/cancellation.ts';
 import { whyNotStored } from '../semantics/cache-policy.ts';
@@ -13,8 +13,8 @@ import { endToEnd } from '../semantics/fields.ts';
 import { hasPersonalCookies, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import { fetchSample, type Recorded } from './origin-samples.ts';
 import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
-import { compare, enterUncompared, explain, type Received, wasHit } from './shadow-comparisons.ts';
-import { comparedOf, count, type Tried } from './shadow-requests.ts';
+import { compare, enterUncompared, explain, type ReceivedResponse, wasHit } from './shadow-comparisons.ts';
+import { comparedOf, count, type Shadowed } from './shadow-requests.ts';
 import type { Judged, Shadows } from './shadows.ts';
 
 /** Budgets of a PoP: for shadows, for the requests that only a trial sends, and for the bytes that it hashes. */
@@ -50,44 +50,45 @@ export class ShadowFills {
   }
 
   /** Judges a response under the rules in trial, and frees its body. Never rejects. */
-  async judge({ request, resolved }: Tried, response: Recorded, ticket: FetchTicket): Promise<Judged> {
+  async judge({ request, resolved }: Shadowed, response: Recorded, ticket: FetchTicket): Promise<Judged> {
     const { clock } = this.#context.deps;
     const { body } = response;
     this.bytes.spend(clock.monotonic(), Math.min(body.length, HASHED_BYTES_MAX));
     const headers = withImpliedVary(
-      withRuledVary(asWhole(response), resolved.ruling.settings.key),
+      withRuledVary(asWhole(response), resolved.effectiveRules.settings.key),
       endToEnd(request.raw),
     );
     const head = asWhole({ status: response.status, headers });
-    const terms = this.#context.termsOf(resolved, head, clock.now());
-    const { fingerprint, isShareable } = await sampleOf(response, terms, body, request.removedParameters);
+    const policy = this.#context.cachePolicyOf(resolved, head, clock.now());
+    const { fingerprint, isShareable } = await sampleOf(response, policy, body, request.removedParameters);
     body.bytes = undefined;
-    return { ...head, terms, ticket, fingerprint, isShareable };
+    return { ...head, policy, ticket, fingerprint, isShareable };
   }
 
   /** Throws `STORE_*`. */
-  async fill(tried: Tried, received: Received): Promise<void> {
-    const { request, resolved, live } = tried;
+  async fill(shadowed: Shadowed, received: ReceivedResponse): Promise<void> {
+    const { request, resolved, live } = shadowed;
     const own = detached(clientRequest(this.#context, { ...live, request, resolved }));
     const shared = sharedForm(own, received);
-    if (whyNotStored(shared, received.terms)) return unstorable(tried, received, this.#shadows);
+    if (whyNotStored(shared, received.policy)) return unstorable(shadowed, received, this.#shadows);
     // The origin says that the cookies matter which a preset would remove.
-    const { names } = received.terms;
+    const { names } = received.policy;
     if (names.includes('cookie') && hasPersonalCookies(own.lines, names))
-      return count(tried, { unstorable: 1 });
-    if (received.isWhole && answers(tried, received, shared)) return this.#store(tried, shared, received);
+      return count(shadowed, { unstorable: 1 });
+    if (received.isWhole && answers(shadowed, received, shared))
+      return this.#store(shadowed, shared, received);
     const pause = this.#paused.get(resolved.key16);
     const now = this.#context.deps.clock.monotonic();
     if (pause?.site !== resolved.site || pause.until <= now) {
-      const hasCredentials = request.hasAuthorization || request.needsConsent || resolved.signed;
-      if (hasCredentials || !this.#context.options.makesOwnRequests) return enterUncompared(tried);
-      if (await this.#fillShared(tried, received, shared)) return;
+      const hasCredentials = request.hasAuthorization || request.needsForwardAuth || resolved.signed;
+      if (hasCredentials || !this.#context.options.makesOwnRequests) return enterUncompared(shadowed);
+      if (await this.#fillShared(shadowed, received, shared)) return;
       this.#paused.set(resolved.key16, { site: resolved.site, until: now + PAUSE_MS });
     }
     // The live rule would still store a response for the same cookies or unknown headers.
-    if (received.isWhole && !request.isReduced && !whyNotStored(own, received.terms))
-      await this.#store(tried, own, received);
-    else count(tried, { unstorable: 1 });
+    if (received.isWhole && !request.isReduced && !whyNotStored(own, received.policy))
+      await this.#store(shadowed, own, received);
+    else count(shadowed, { unstorable: 1 });
   }
 
   close(): void {
@@ -95,89 +96,99 @@ export class ShadowFills {
   }
 
   /** Returns false if the origin has shown that the live rule could not share the resource. */
-  async #fillShared(tried: Tried, received: Received, shared: Asked): Promise<boolean> {
-    const { request } = tried;
-    const fetched = await this.#fetch(tried, shared);
+  async #fillShared(
+    shadowed: Shadowed,
+    received: ReceivedResponse,
+    shared: UpstreamRequest,
+  ): Promise<boolean> {
+    const { request } = shadowed;
+    const fetched = await this.#fetch(shadowed, shared);
     if (!fetched) return true;
     const lacksCookies = request.allCookies !== '' && shared.lines('cookie').length === 0;
     const isAnonymous = lacksCookies || unkeyedNames(request.lines, received).length > 0;
     const variesByCookie =
-      lacksCookies && fetched.terms.names.includes('cookie') && hasPersonalCookies(request.lines, []);
+      lacksCookies && fetched.policy.names.includes('cookie') && hasPersonalCookies(request.lines, []);
     const isUsable = !isAnonymous || (fetched.status < 300 && !variesByCookie);
-    const isStored = isUsable && !whyNotStored(shared, fetched.terms);
-    if (isStored) await this.#store(tried, shared, fetched);
+    const isStored = isUsable && !whyNotStored(shared, fetched.policy);
+    if (isStored) await this.#store(shadowed, shared, fetched);
     else if (isAnonymous) {
       // A client whose cookies were removed in vain gets its own response. But a missing parameter may be the cause.
-      if (request.removedParameters.length > 0 && fetched.status !== received.status) enterUncompared(tried);
+      if (request.removedParameters.length > 0 && fetched.status !== received.status)
+        enterUncompared(shadowed);
       return false;
     }
-    const removed = [...traitsOfRequest(request, fetched.terms.names).keys()].filter(
+    const removed = [...traitsOfRequest(request, fetched.policy.names).keys()].filter(
       (name) => !name.startsWith('header '),
     );
-    const compared = compare(tried, received, fetched, removed);
+    const compared = compare(shadowed, received, fetched, removed);
     const control =
-      compared?.parts.length && isStored && !wasHit(received) && (await this.#fetch(tried, shared));
-    if (control) explain(tried, compared, partsBetween(fetched, control).length === 0 ? 'request' : 'random');
+      compared?.parts.length && isStored && !wasHit(received) && (await this.#fetch(shadowed, shared));
+    if (control)
+      explain(shadowed, compared, partsBetween(fetched, control).length === 0 ? 'request' : 'random');
     return isStored;
   }
 
-  async #fetch(tried: Tried, shared: Asked): Promise<Judged | undefined> {
+  async #fetch(shadowed: Shadowed, shared: UpstreamRequest): Promise<Judged | undefined> {
     if (this.#active.size >= ACTIVE_MAX || !this.#requests.take(this.#context.deps.clock.monotonic()))
-      return void count(tried, { skipped: 1 });
-    const ticket = this.#shadows.ticket(tried.resolved);
+      return void count(shadowed, { skipped: 1 });
+    const ticket = this.#shadows.ticket(shadowed.resolved);
     const signal = new Cancellation();
-    count(tried, { originRequests: 1 });
+    count(shadowed, { originRequests: 1 });
     this.#active.add(signal);
     const response = await fetchSample(
       this.#context,
-      { ...shared, resolved: tried.live.resolved },
+      { ...shared, resolved: shadowed.live.resolved },
       LIMIT,
       signal,
     );
     this.#active.delete(signal);
-    noteFetched(tried, response !== undefined);
-    return response && this.judge(tried, response, ticket);
+    noteFetched(shadowed, response !== undefined);
+    return response && this.judge(shadowed, response, ticket);
   }
 
-  async #store(tried: Tried, { lines }: Asked, response: Judged): Promise<void> {
-    noteFetched(tried, true);
-    if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(tried, { skipped: 1 });
-    await this.#shadows.store(lines, traitsOfRequest(tried.request, response.terms.names), response);
+  async #store(shadowed: Shadowed, { lines }: UpstreamRequest, response: Judged): Promise<void> {
+    noteFetched(shadowed, true);
+    if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(shadowed, { skipped: 1 });
+    await this.#shadows.store(lines, traitsOfRequest(shadowed.request, response.policy.names), response);
   }
 }
 
-function noteFetched({ records, resolved }: Tried, isAnswered: boolean): void {
+function noteFetched({ records, resolved }: Shadowed, isAnswered: boolean): void {
   for (const { coverage } of records) coverage.fetched(resolved.path, isAnswered);
 }
 
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */
-function sharedForm(own: Asked, { headers, terms }: Judged): Asked {
-  const { stripCookies } = own.resolved.ruling.settings;
-  return withoutCookies(withoutUnkeyed(own, headers), stripCookies ? [] : terms.names);
+function sharedForm(own: UpstreamRequest, { headers, policy }: Judged): UpstreamRequest {
+  const { stripCookies } = own.resolved.effectiveRules.settings;
+  return withoutCookies(withoutUnkeyed(own, headers), stripCookies ? [] : policy.names);
 }
 
 /** Whether a client's response is also that to the `shared` form of its request. */
-function answers({ request, resolved, live }: Tried, received: Received, shared: Asked): boolean {
+function answers(
+  { request, resolved, live }: Shadowed,
+  received: ReceivedResponse,
+  shared: UpstreamRequest,
+): boolean {
   const { stored } = received.source;
   if (live.resolved.key !== resolved.key) return false;
   // The live cache has already fetched it for everybody.
-  if (stored && !stored.isParticular && !received.terms.names.includes('cookie')) return true;
+  if (stored && !stored.isParticular && !received.policy.names.includes('cookie')) return true;
   const keepsCookies = request.allCookies === '' || shared.lines('cookie').length > 0;
   return keepsCookies && !request.isReduced && unkeyedNames(request.lines, received).length === 0;
 }
 
 /** Counts a response that the rules in trial would not have stored. */
-function unstorable(tried: Tried, received: Received, shadows: Shadows): void {
-  const { request, resolved, records } = tried;
-  const { status, terms } = received;
-  count(tried, { unstorable: 1, refused: Number(isRefusal(status)), lostHits: Number(wasHit(received)) });
+function unstorable(shadowed: Shadowed, received: ReceivedResponse, shadows: Shadows): void {
+  const { request, resolved, records } = shadowed;
+  const { status, policy } = received;
+  count(shadowed, { unstorable: 1, refused: Number(isRefusal(status)), lostHits: Number(wasHit(received)) });
   if (request.hasAuthorization) return;
-  const { target } = comparedOf(tried);
-  const isPrivate = status < 300 && (terms.refusal === 'private' || terms.refusal === 'no-store');
-  if ((isPrivate || isRefusal(status)) && !terms.names.includes('cookie'))
+  const { target } = comparedOf(shadowed);
+  const isPrivate = status < 300 && (policy.refusal === 'private' || policy.refusal === 'no-store');
+  if ((isPrivate || isRefusal(status)) && !policy.names.includes('cookie'))
     for (const { coverage } of records) coverage.withheld(target, shadows.presence(resolved));
-  if (!resolved.ruling.settings.stripCookies) return;
+  if (!resolved.effectiveRules.settings.stripCookies) return;
   // Without its cookies, the client of a private photo may get a blurred one. Only a client without any can rule that out.
   if (request.allCookies === '') for (const { coverage } of records) coverage.excuse(target);
-  else if (status < 400 && !received.isShareable) enterUncompared(tried);
+  else if (status < 400 && !received.isShareable) enterUncompared(shadowed);
 }

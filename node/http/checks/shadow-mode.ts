@@ -13,9 +13,9 @@ import { codingOf, type Fields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { TRIED_RATE } from './picker.ts';
 import { asWhole, BODY_BYTES_MAX, Recording } from './samples.ts';
-import { enter, type Received, ShadowComparisons } from './shadow-comparisons.ts';
+import { enter, type ReceivedResponse, ShadowComparisons } from './shadow-comparisons.ts';
 import { ShadowFills } from './shadow-fills.ts';
-import { asTried, candidateResolver, comparedOf, count, type Tried } from './shadow-requests.ts';
+import { asShadowed, candidateResolver, comparedOf, count, type Shadowed } from './shadow-requests.ts';
 import { Shadows } from './shadows.ts';
 
 /** Maximum numbers of responses that wait for their comparison, and of compressed bodies that wait in memory. */
@@ -26,7 +26,7 @@ const CODED_MAX = 32;
  * Runs the rules in trial on the real cache, in shadow. Each client gets what it would get without them. Afterwards, its
  * response is compared with the shadow that the rules would have served, or else fills one. No client waits for that.
  */
-export class RuleTrials {
+export class ShadowMode {
   readonly #context: EdgeContext;
   readonly #ledger: CheckLedger;
   readonly #resolver: Resolver;
@@ -52,23 +52,23 @@ export class RuleTrials {
   /** Returns a reply with the same bytes, which is compared once it has been sent. `startedAt` is monotonic ms. */
   watched(live: Exchange, reply: Reply, startedAt: number): Reply {
     const { site, name } = live.resolved;
-    const tried = this.#context.deps.site(name) === site && asTried(live, this.#resolver, this.#ledger);
-    if (!tried) return reply;
+    const shadowed = this.#context.deps.site(name) === site && asShadowed(live, this.#resolver, this.#ledger);
+    if (!shadowed) return reply;
     const { status, fields, source } = reply;
-    const { request, action, records } = tried;
-    for (const { key, key16 } of changesOf(this.#resolver, tried, { status, headers: fields }))
+    const { request, action, records } = shadowed;
+    for (const { key, key16 } of changesOf(this.#resolver, shadowed, { status, headers: fields }))
       this.#inTurn(key16, () => this.#shadows.drop({ key, site }));
     if (records.length === 0) return reply;
-    count(tried, { requests: 1 });
-    if (action) acted(tried, action, reply);
+    count(shadowed, { requests: 1 });
+    if (action) acted(shadowed, action, reply);
     const usesCache = !action && (live.bypass ?? 'rule') === 'rule' && request.method === 'GET';
     const saysNothing = source.kind === 'none' || isDistress(status) || status === 412 || status === 416;
     // Under `authorize`, the origin would still refuse this client.
-    if (!usesCache || saysNothing || hasEvents(fields) || (request.needsConsent && status >= 400))
+    if (!usesCache || saysNothing || hasEvents(fields) || (request.needsForwardAuth && status >= 400))
       return reply;
     const recording = this.#recordingFor(live, fields);
-    if (recording) return this.#recorded(tried, reply, recording, startedAt);
-    count(tried, { skipped: 1 });
+    if (recording) return this.#recorded(shadowed, reply, recording, startedAt);
+    count(shadowed, { skipped: 1 });
     return reply;
   }
 
@@ -98,9 +98,9 @@ export class RuleTrials {
     return new Recording(BODY_BYTES_MAX);
   }
 
-  #recorded(tried: Tried, reply: Reply, body: Recording, startedAt: number): Reply {
+  #recorded(shadowed: Shadowed, reply: Reply, body: Recording, startedAt: number): Reply {
     const { status, fields, source, age, personal = [] } = reply;
-    const { resolved } = tried;
+    const { resolved } = shadowed;
     const at = this.#context.deps.demand.now();
     const ticket = this.#shadows.ticket(resolved);
     const aged: Fields = age ? [...fields.filter(([name]) => name !== 'age'), ['age', String(age)]] : fields;
@@ -120,15 +120,15 @@ export class RuleTrials {
           bytes: sent.bytes,
           waitMs: (sent.headAt ?? startedAt) - startedAt,
         };
-        const judged = this.#fills.judge(tried, response, ticket);
-        this.#inTurn(resolved.key16, async () => this.#serve(tried, { ...(await judged), ...delivery }));
+        const judged = this.#fills.judge(shadowed, response, ticket);
+        this.#inTurn(resolved.key16, async () => this.#serve(shadowed, { ...(await judged), ...delivery }));
       },
     };
   }
 
-  async #serve(tried: Tried, received: Received): Promise<void> {
-    if (!this.#resolver.isCurrent(tried.resolved)) return;
-    if (!(await this.#comparisons.withShadow(tried, received))) await this.#fills.fill(tried, received);
+  async #serve(shadowed: Shadowed, received: ReceivedResponse): Promise<void> {
+    if (!this.#resolver.isCurrent(shadowed.resolved)) return;
+    if (!(await this.#comparisons.withShadow(shadowed, received))) await this.#fills.fill(shadowed, received);
   }
 
   #inTurn(key16: Key16, run: () => Promise<void>): void {
@@ -145,13 +145,13 @@ export class RuleTrials {
 }
 
 /** Judges a request that the rules in trial would keep from the cache. */
-function acted(tried: Tried, action: Action, { status, source }: Reply): void {
+function acted(shadowed: Shadowed, action: Action, { status, source }: Reply): void {
   if (action.kind === 'bypass') {
-    if (source.kind === 'hit' || source.kind === 'stale') count(tried, { lostHits: 1 });
+    if (source.kind === 'hit' || source.kind === 'stale') count(shadowed, { lostHits: 1 });
     // A request that is passed on proves nothing about the other rules of a preset, or about a lifetime.
-    const { preset } = tried.live.resolved.site.trial ?? {};
+    const { preset } = shadowed.live.resolved.site.trial ?? {};
     if (action.isForCredentials || preset?.rules.includes(action.rule.written)) return;
   }
   const cause = action.kind === 'respond' && action.status !== status ? 'rule' : undefined;
-  enter(tried, comparedOf(tried, ['status']), cause);
+  enter(shadowed, comparedOf(shadowed, ['status']), cause);
 }

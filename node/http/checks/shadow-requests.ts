@@ -1,16 +1,16 @@
 import type { CheckLedger, Compared, RuleRecord } from '../../../protocol/admin/checks/ledger.ts';
-import type { Counts } from '../../../protocol/admin/checks/messages.ts';
+import type { CheckCounts } from '../../../protocol/admin/checks/messages.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { type Action, actionOf } from '../../../protocol/sites/actions.ts';
 import type { CompiledRule } from '../../../protocol/sites/effective-rules.ts';
-import { candidateOf, trialOfRule } from '../../../protocol/sites/shadow-rules.ts';
+import { candidateOf, shadowOfRule } from '../../../protocol/sites/shadow-rules.ts';
 import { ruledRequest } from '../admission/admission.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { Resolver, type ResolverDeps } from '../admission/resolver.ts';
 
 /** A request as the rules in trial would treat it. */
-export interface Tried extends ResolvedRequest {
+export interface Shadowed extends ResolvedRequest {
   readonly action: Action | undefined;
   /** Those of the trials that affect it. */
   readonly records: readonly RuleRecord[];
@@ -27,7 +27,7 @@ export function candidateResolver(deps: ResolverDeps): Resolver {
 }
 
 /** Admits a request once more, with a `candidateResolver`. */
-export function asTried(live: Exchange, resolver: Resolver, ledger: CheckLedger): Tried | undefined {
+export function asShadowed(live: Exchange, resolver: Resolver, ledger: CheckLedger): Shadowed | undefined {
   const { site, key } = live.resolved;
   if (live.bypass === 'not-allowed') return undefined;
   const request = live.request.asReceived();
@@ -39,23 +39,23 @@ export function asTried(live: Exchange, resolver: Resolver, ledger: CheckLedger)
     return undefined;
   }
   const { resolved } = request;
-  const { ruling } = resolved;
-  const action = actionOf(ruling, ruledRequest({ request, resolved, client: live.client }));
-  request.shape(ruling.settings, !action);
+  const { effectiveRules } = resolved;
+  const action = actionOf(effectiveRules, ruledRequest({ request, resolved, client: live.client }));
+  request.shape(effectiveRules.settings, !action);
   const trialsOf = (rules: readonly CompiledRule[]) =>
-    rules.flatMap(({ written }) => trialOfRule(site, written) ?? []);
+    rules.flatMap(({ written }) => shadowOfRule(site, written) ?? []);
   const names = trialsOf(
-    action ? [action.rule] : [...ruling.sources.map(({ rule }) => rule), ...ruling.limiters],
+    action ? [action.rule] : [...effectiveRules.sources.map(({ rule }) => rule), ...effectiveRules.limiters],
   );
   if (!action && resolved.key !== key && site.trial?.preset) names.push(site.trial.preset.name);
   // Exceptions are judged together with the rule from which they except.
-  if (!action && (names.length > 0 || live.action)) names.push(...trialsOf(ruling.bypassers));
+  if (!action && (names.length > 0 || live.action)) names.push(...trialsOf(effectiveRules.bypassers));
   const records = [...new Set(names)].map((rule) => ledger.recordOf({ site: site.id, rule, isTrial: true }));
   return { request, resolved, action, records, live };
 }
 
 export const comparedOf = (
-  { live }: Tried,
+  { live }: Shadowed,
   parts: readonly string[] = [],
   traits: readonly string[] = [],
 ): Compared => ({
@@ -65,7 +65,7 @@ export const comparedOf = (
   traits,
 });
 
-export function count({ records }: Tried, amounts: Partial<Counts>): void {
+export function count({ records }: Shadowed, amounts: Partial<CheckCounts>): void {
   for (const { counts } of records)
-    for (const [name, amount] of Object.entries(amounts)) counts[name as keyof Counts] += amount;
+    for (const [name, amount] of Object.entries(amounts)) counts[name as keyof CheckCounts] += amount;
 }

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
 import * as v from 'valibot';
-import type { Sample } from '../../../protocol/admin/checks/noise.ts';
+import type { CheckSample } from '../../../protocol/admin/checks/noise.ts';
 import { TRAIT_LENGTH_MAX, type Traits } from '../../../protocol/admin/checks/traits.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
 import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
@@ -12,7 +12,7 @@ import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { Lookup, type Selected } from '../cache/lookup.ts';
 import { storedFields } from '../cache/stored-response.ts';
-import type { Terms } from '../semantics/cache-policy.ts';
+import type { CachePolicy } from '../semantics/cache-policy.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { type ResponseHead, variantFor } from '../semantics/variants.ts';
@@ -50,14 +50,14 @@ const BODY = v.pipe(
   }),
 );
 
-export interface Shadow extends Selected, Omit<Sample, 'text'> {
+export interface Shadow extends Selected, Omit<CheckSample, 'text'> {
   /** Those of the request that has filled it. */
   readonly traits: Traits;
 }
 
 /** A response as the rules in trial judge it. */
-export interface Judged extends ResponseHead, Omit<Sample, 'text'> {
-  readonly terms: Terms;
+export interface Judged extends ResponseHead, Omit<CheckSample, 'text'> {
+  readonly policy: CachePolicy;
   readonly ticket: FetchTicket;
 }
 
@@ -73,7 +73,7 @@ export class Shadows {
 
   ticket(resolved: Resolved): FetchTicket {
     const { key, key16 } = nameOf(resolved);
-    return this.#context.deps.index.begin(key, key16, resolved.site.id, resolved.ruling.recipe);
+    return this.#context.deps.index.begin(key, key16, resolved.site.id, resolved.effectiveRules.configHash);
   }
 
   /** Returns the shadow that a request selects. Asks the PoPs that have one, unless that of this PoP `suffices`. */
@@ -105,10 +105,10 @@ export class Shadows {
   /** Stores the shadow of the response to a request. Throws `STORE_*`. */
   async store(lines: RequestLines, traits: Traits, response: Judged): Promise<void> {
     const { limits, deps } = this.#context;
-    const { status, fingerprint, terms, ticket } = response;
+    const { status, fingerprint, policy, ticket } = response;
     const [now, at] = [deps.clock.now(), deps.demand.now()];
     const fields = storedFields({ ...response, requestedAt: now, receivedAt: now }, [
-      ...terms.omit,
+      ...policy.omit,
       ...LEFT_OUT,
     ]);
     // If two PoPs fill at once with different responses, the catalogue must see two versions, whatever the origin's ETag says.

@@ -4,8 +4,8 @@ import {
   type RuleRecord,
   WITNESSES,
 } from '../../../protocol/admin/checks/ledger.ts';
-import type { Cause } from '../../../protocol/admin/checks/messages.ts';
-import { Noise, type Sample } from '../../../protocol/admin/checks/noise.ts';
+import type { DifferenceCause } from '../../../protocol/admin/checks/messages.ts';
+import { type CheckSample, Noise } from '../../../protocol/admin/checks/noise.ts';
 import { Schedule } from '../../../protocol/admin/checks/schedule.ts';
 import { traitsBetween, traitsOf } from '../../../protocol/admin/checks/traits.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
@@ -18,7 +18,7 @@ import type { EdgeRequest, Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { bodyInMemory, type Reply } from '../cache/reply.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { Asked } from '../fills/fill.ts';
+import type { UpstreamRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { repeatedRequest, unchangedRequest } from '../fills/requests.ts';
@@ -58,16 +58,16 @@ interface Check {
   readonly traits: readonly string[];
   readonly removed: readonly string[];
   /** Repeats the request of the fill. Absent if only a client can select the variant. */
-  readonly refill: Asked | undefined;
+  readonly refill: UpstreamRequest | undefined;
   /** The same, with the address and the other headers of the client, so that only its traits are missing. */
-  readonly control: Asked | undefined;
+  readonly control: UpstreamRequest | undefined;
   readonly schedule: Schedule;
   readonly record: RuleRecord;
 }
 
 /** The cause of a difference, with the parts and traits that it concerns. */
 interface Explanation extends Partial<Pick<Compared, 'parts' | 'traits'>> {
-  readonly cause: Cause;
+  readonly cause: DifferenceCause;
   /** Set if further controls must rule out chance. */
   readonly noise?: Noise;
 }
@@ -170,13 +170,13 @@ export class SpotChecks implements Chooser {
     exchange.request.restore();
     return {
       status: actual.status,
-      fields: withRuledVary(actual, exchange.resolved.ruling.settings.key),
+      fields: withRuledVary(actual, exchange.resolved.effectiveRules.settings.key),
       body: { ...bodyInMemory(actual.body.bytes), size: undefined, isPassed: true },
       source: { kind: 'pass', why: 'bypass', originStatus: actual.status, detail: 'spot-check' },
     };
   }
 
-  #fromClient(refill: Asked, admitted: Admitted, stored: StoredResponse): Asked {
+  #fromClient(refill: UpstreamRequest, admitted: Admitted, stored: StoredResponse): UpstreamRequest {
     const own = refill.headers.filter(([name]) => name !== ADDRESS_FIELD && name !== 'referer');
     const left = [
       ...own.map(([name]) => name),
@@ -194,12 +194,13 @@ export class SpotChecks implements Chooser {
     return hits < FIRST_HITS;
   }
 
-  #mayAsk({ resolved: { site, ruling, key, key16 }, client }: Admitted, now: number): boolean {
+  #mayAsk({ resolved: { site, effectiveRules, key, key16 }, client }: Admitted, now: number): boolean {
     const { origin } = this.#context.deps;
     // A registry counts each request for a manifest against its limit.
-    const isRationed = ruling.settings.originAuth?.kind === 'registry' || this.#fills.pauses.has(key16);
+    const isRationed =
+      effectiveRules.settings.originAuth?.kind === 'registry' || this.#fills.pauses.has(key16);
     if (isRationed || namedHashOf(key)) return false;
-    if ((origin.conditionOf?.(originsOf(site, ruling.settings)) ?? 'well') !== 'well') return false;
+    if ((origin.conditionOf?.(originsOf(site, effectiveRules.settings)) ?? 'well') !== 'well') return false;
     if (this.#budget.available(now) < 1) return false;
     const own = this.#networks.get(client.prefixHash) ?? new TokenBucket(NETWORK_RATE, now);
     this.#networks.set(client.prefixHash, own);
@@ -233,7 +234,7 @@ export class SpotChecks implements Chooser {
     else if (cause !== 'random') await this.#pursue(check, explained, cause, noise);
   }
 
-  async #causeOf(check: Check, held: Sample, actual: Sample): Promise<Explanation | undefined> {
+  async #causeOf(check: Check, held: CheckSample, actual: CheckSample): Promise<Explanation | undefined> {
     const control = await this.#control(check);
     if (!control) return undefined;
     const { status } = actual.fingerprint;
@@ -251,7 +252,12 @@ export class SpotChecks implements Chooser {
   }
 
   /** Seeks further witnesses of a difference. Once there are enough, rules out chance and makes it a problem. */
-  async #pursue(check: Check, compared: Compared, cause: Cause, noise: Noise | undefined): Promise<void> {
+  async #pursue(
+    check: Check,
+    compared: Compared,
+    cause: DifferenceCause,
+    noise: Noise | undefined,
+  ): Promise<void> {
     const { resolved, stored, schedule, record } = check;
     const now = this.#context.deps.clock.monotonic();
     const { traits, networks, isProblem } = record.evidenceFor(compared, cause, now);
@@ -271,7 +277,7 @@ export class SpotChecks implements Chooser {
     record.confirm(compared, cause, now);
   }
 
-  async #control(check: Check): Promise<Sample | undefined> {
+  async #control(check: Check): Promise<CheckSample | undefined> {
     const { control, resolved, schedule } = check;
     if (!control || this.#context.deps.site(resolved.name) !== resolved.site) return undefined;
     schedule.spend();
@@ -280,17 +286,17 @@ export class SpotChecks implements Chooser {
   }
 
   /** Fetches a response again, without conditions: its validator may have missed the change. */
-  async #replace({ replica }: StoredResponse, asked: Asked): Promise<void> {
+  async #replace({ replica }: StoredResponse, asked: UpstreamRequest): Promise<void> {
     const { index } = this.#context.deps;
     this.#schedules.get(replica.site)?.spend();
     const next = await this.#fills.complete(fillFor('renewal', asked, { staleIfError: true }));
     if (next?.variant !== replica.variant) await index.drop(replica.key16, replica.variant);
   }
 
-  #sample({ resolved, removed }: Check, head: Observed, body: Recording | undefined): Promise<Sample> {
+  #sample({ resolved, removed }: Check, head: Observed, body: Recording | undefined): Promise<CheckSample> {
     return sampleOf(
       head,
-      this.#context.termsOf(resolved, head, this.#context.deps.clock.now()),
+      this.#context.cachePolicyOf(resolved, head, this.#context.deps.clock.now()),
       body,
       removed,
     );
@@ -299,8 +305,8 @@ export class SpotChecks implements Chooser {
 
 /** A page may repeat the parameters of a campaign in its links. Those that a key omits may be there for a reason. */
 const echoesOf = ({ resolved, removed }: Check): readonly string[] =>
-  resolved.ruling.settings.key?.query ? [] : removed;
+  resolved.effectiveRules.settings.key?.query ? [] : removed;
 
 /** Whether a firewall may have turned a control away, which says nothing about the page. */
-const isInconclusive = ({ stored }: Check, { fingerprint: { status } }: Sample): boolean =>
+const isInconclusive = ({ stored }: Check, { fingerprint: { status } }: CheckSample): boolean =>
   status >= 400 && ![404, 410, stored.status].includes(status);

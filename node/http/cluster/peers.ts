@@ -20,7 +20,7 @@ import type { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { Location } from '../../../protocol/placement/location.ts';
 import {
   allowanceMs,
-  type Source,
+  type FetchSource,
   sourceOfMiss,
   waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
@@ -45,7 +45,7 @@ export interface PeerFillDeps {
   readonly metrics: Metrics;
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
-  readonly location?: Pick<Location, 'keepersOf'>;
+  readonly location?: Pick<Location, 'ownersOf'>;
   /** Whether a client can get a replica from its keeper without this PoP storing it. */
   readonly passesThrough?: (replica: Replica) => boolean;
 }
@@ -74,9 +74,9 @@ interface Miss {
   readonly options: Options;
   readonly request: Pull;
   readonly claim: Claim;
-  readonly origin: Source;
+  readonly origin: FetchSource;
   /** Whether any PoP is preferred to the origin, however long it takes. */
-  readonly isPatient: boolean;
+  readonly prefersPeers: boolean;
   /** Returns the PoPs that may be asked, without those that have not replied. */
   reachable(): PopId[];
 }
@@ -114,7 +114,7 @@ export class PeerSources implements PeerFill {
       request: { key16, file, ...options, silent: (pop) => void silent.add(pop) },
       claim: { key16: key16Of(file, site.secret), needed: site.verify === 'two' ? 2 : 1, failed: [] },
       origin: fetchTimes.origin(site.id, site.originPrice),
-      isPatient: site.shield === 'home' || options.use !== 'if-faster',
+      prefersPeers: site.shield === 'home' || options.use !== 'if-faster',
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
     };
     // The replicas of other holders expire together with the one that is being refreshed.
@@ -130,37 +130,37 @@ export class PeerSources implements PeerFill {
 
   async #whole(miss: Miss): Filled {
     const { replicas } = this.#deps;
-    const keepers = this.#keepersOf(miss);
-    const kept = keepers.length > 0 && (await this.#fromLocation(miss, keepers, UNKNOWN_BYTES));
+    const owners = this.#ownersOf(miss);
+    const kept = owners.length > 0 && (await this.#fromLocation(miss, owners, UNKNOWN_BYTES));
     if (kept) return kept;
     const holders = replicas.holders(miss.request.key16, miss.reachable());
     if (holders.length === 0) return this.#unheld(miss);
     const announced = replicas.sizeAtHolders(miss.request.key16) ?? 0;
     const size = isSizeOfHead(announced) ? SLICED_BYTES : announced;
-    const faster = holders.filter((pop) => miss.isPatient || this.#beatsOrigin(pop, miss, size));
+    const faster = holders.filter((pop) => miss.prefersPeers || this.#beatsOrigin(pop, miss, size));
     const slower = holders.filter((pop) => !faster.includes(pop));
     const found = await this.#fromHolders(miss, faster, size);
     if (found || slower.length === 0) return found ?? this.#unheld(miss);
     return void this.#passOver(miss, slower, size);
   }
 
-  #keepersOf({ request, site }: Miss): readonly PopId[] {
-    return this.#deps.location?.keepersOf(tagOf(request.key16), site.id) ?? [];
+  #ownersOf({ request, site }: Miss): readonly PopId[] {
+    return this.#deps.location?.ownersOf(tagOf(request.key16), site.id) ?? [];
   }
 
   /**
    * Asks the keeper of a file in this location, whatever the catalogue says, which lists only a part of a large store. The
    * PoP after it was the keeper before the location grew.
    */
-  async #fromLocation(miss: Miss, keepers: readonly PopId[], size: number): ReturnType<Puller['pull']> {
+  async #fromLocation(miss: Miss, owners: readonly PopId[], size: number): ReturnType<Puller['pull']> {
     const { puller, peers, replicas, passesThrough } = this.#deps;
-    const [keeper = peers.self, former, ...others] = keepers;
+    const [owner = peers.self, former, ...others] = owners;
     const pull = pullOf(miss, size);
     const isForClient = miss.options.source === 'client' && passesThrough;
     const kept =
-      keeper === peers.self
+      owner === peers.self
         ? undefined
-        : await puller.pull(isForClient ? { ...pull, passesThrough } : pull, [keeper]);
+        : await puller.pull(isForClient ? { ...pull, passesThrough } : pull, [owner]);
     if (kept) return kept;
     const asked = [former, ...replicas.holders(pull.key16, others)];
     return this.#fromHolders(
@@ -175,7 +175,7 @@ export class PeerSources implements PeerFill {
     if (!usesFetchers(miss)) return undefined;
     const { fetchers, fetchTimes, sizeGuesses, peers } = this.#deps;
     const size = sizeGuesses.of(miss.site.id, miss.key) ?? (isPart(miss.options) ? 0 : SLICED_BYTES);
-    if (miss.isPatient || size >= SLICED_BYTES) return this.#fromFetcher(miss, () => true);
+    if (miss.prefersPeers || size >= SLICED_BYTES) return this.#fromFetcher(miss, () => true);
     const [home = peers.self] = fetchers.homesOf(miss.claim.key16, miss.reachable());
     const homeMs = home === peers.self ? 0 : fetchTimes.peer(home).roundTripMs;
     if (waitsForHome(homeMs, miss.origin, size))
@@ -187,12 +187,12 @@ export class PeerSources implements PeerFill {
 
   async #slice(miss: Miss, file: SlicedFile): Filled {
     const { isArriving } = miss.options;
-    if (isArriving && (miss.isPatient || !usesFetchers(miss))) return undefined;
-    const route = miss.isPatient ? 'fetcher' : this.#routeOf(miss, file);
+    if (isArriving && (miss.prefersPeers || !usesFetchers(miss))) return undefined;
+    const route = miss.prefersPeers ? 'fetcher' : this.#routeOf(miss, file);
     if (isArriving && route !== 'holders' && (route === 'origin' || !(await this.#isFollower(miss, file))))
       return undefined;
-    const keepers = this.#keepersOf(miss);
-    const kept = keepers.length > 0 && (await this.#fromLocation(miss, keepers, SLICE_BYTES));
+    const owners = this.#ownersOf(miss);
+    const kept = owners.length > 0 && (await this.#fromLocation(miss, owners, SLICE_BYTES));
     if (kept) return kept;
     const holders = this.#deps.replicas.holders(miss.request.key16, miss.reachable());
     if (route === 'origin') return void this.#passOver(miss, holders, SLICE_BYTES);

@@ -36,14 +36,14 @@ export const removedAtPeers = ({ streams, peers, audience, puller, catalogue }: 
       .sort((a, b) => rank(a) - rank(b))
       .slice(0, ASKED_MAX);
     const open = new Map(asked.map((pop) => [pop, ask(pop)]));
-    const keepers: PopId[] = [];
+    const owners: PopId[] = [];
     while (open.size > 0) {
       const { pop, isKept } = await Promise.race(open.values());
       open.delete(pop);
       if (!isKept) continue;
-      keepers.push(pop);
+      owners.push(pop);
       // A site that verifies copies needs the offers of two PoPs.
-      const from = keepers.slice(site.verify === 'two' ? -2 : -1);
+      const from = owners.slice(site.verify === 'two' ? -2 : -1);
       yield (variant) =>
         puller
           .pull({ key16, ...options, ...(variant !== undefined && { variant }) }, from)

@@ -14,7 +14,7 @@ export function codingOf(
   requested: ResolvedRequest,
   response: StoredResponse | Reply,
 ): Coding | 'identity' | undefined {
-  const { settings } = requested.resolved.ruling;
+  const { settings } = requested.resolved.effectiveRules;
   if (!settings.compress) return undefined;
   const names = 'replica' in response ? sharedNamesOf(response) : arrivingNamesOf(response);
   if (!names) return undefined;

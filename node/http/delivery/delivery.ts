@@ -4,7 +4,7 @@ import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
-import type { Loan } from '../cache/lease-issuer.ts';
+import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
 import { headText } from '../messages/head-text.ts';
 import {
@@ -42,7 +42,7 @@ export interface DeliveryDeps extends PopNames {
 }
 
 /** The connection of a request. */
-export interface Channel {
+export interface ClientChannel {
   readonly message: HttpRequest;
   readonly response: HttpResponse;
 }
@@ -74,7 +74,7 @@ export class Delivery {
    */
   async send(
     chosen: Reply,
-    { message, response }: Channel,
+    { message, response }: ClientChannel,
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
     const { clock, clientTimeoutMs } = this.#deps;
@@ -184,8 +184,14 @@ export class Delivery {
   }
 
   /** Sends the error with which the PoP refuses a request. Returns `undefined` if it could only abort the response. */
-  async refuse(error: PresageError, channel: Channel, loan?: Loan): Promise<Sent | undefined> {
-    const sent = await this.send(refusalReply(error, this.#deps.pop, this.tlsPort), channel, { loan });
+  async refuse(
+    error: PresageError,
+    channel: ClientChannel,
+    pendingLease?: PendingLease,
+  ): Promise<Sent | undefined> {
+    const sent = await this.send(refusalReply(error, this.#deps.pop, this.tlsPort), channel, {
+      pendingLease,
+    });
     if (!('failure' in sent)) return sent;
     channel.response.destroy();
     return undefined;

@@ -1,7 +1,7 @@
 import { CLEARED_FIELD, UNKEYED_FIELD } from '../../../protocol/core/replica.ts';
 import { type EdgeRequest, isPrivate, type Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
-import type { Loan } from '../cache/lease-issuer.ts';
+import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply } from '../cache/reply.ts';
 import { cacheStatusOf } from '../cache/source.ts';
 import { bodiless } from '../messages/messages.ts';
@@ -16,18 +16,18 @@ export interface Recipient {
   readonly request?: EdgeRequest;
   readonly resolved?: Resolved;
   /** Set if a cache in front has sent the request. */
-  readonly loan?: Loan | undefined;
+  readonly pendingLease?: PendingLease | undefined;
 }
 
 /** Fields that describe the origin's message, and hold only if that is passed on as it came. */
 const FRAMING = new Set(['content-length', 'connection', 'transfer-encoding']);
 
 /** Returns the fields that a client gets, as `[name, value, …]`. Every head of the edge comes from here. */
-export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipient): string[] {
+export function headOf(names: PopNames, reply: Reply, { resolved, pendingLease }: Recipient): string[] {
   const { status, body, source, age, personal = [] } = reply;
   const isOwn = source.kind === 'none' || source.error !== undefined;
   // A header such as `Cache-Control: max-age` must not make an error of this PoP last.
-  const changes = source.error ? undefined : resolved?.ruling.settings.responseHeaders;
+  const changes = source.error ? undefined : resolved?.effectiveRules.settings.responseHeaders;
   const isChanged = (name: string) => changes !== undefined && Object.hasOwn(changes, name);
   const fields = changes ? withChanges(reply.fields, changes) : reply.fields;
   const head: string[] = [];
@@ -49,5 +49,7 @@ export function headOf(names: PopNames, reply: Reply, { resolved, loan }: Recipi
     head.push('cache-status', cacheStatus + cacheStatusOf(names.pop, source, age) + unkeyed);
   for (const [name, value] of personal) if (!isChanged(name)) head.push(name, value);
   if (body.size !== undefined && !bodiless(status)) head.push('content-length', String(body.size));
-  return loan?.mark(status, head, reply.file || personal.length > 0 ? undefined : source.stored) ?? head;
+  return (
+    pendingLease?.mark(status, head, reply.file || personal.length > 0 ? undefined : source.stored) ?? head
+  );
 }

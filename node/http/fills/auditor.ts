@@ -12,7 +12,7 @@ import { clientHeadersOf } from '../semantics/client-headers.ts';
 import type { Fields } from '../semantics/fields.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { FACTS, variantFor } from '../semantics/variants.ts';
-import { type Asked, type Fill, type FillRequest, notesFor, type Outcome } from './fill.ts';
+import { type Fill, type FillOutcome, type FillRequest, notesFor, type UpstreamRequest } from './fill.ts';
 import { fillFor, isOwnRequest } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
@@ -75,14 +75,14 @@ export class Auditor {
     if (!statedDigest(suspect) || this.#context.stored(suspect).file) return undefined;
     const { ticket, response, requestedAt, receivedAt } = await head();
     response.body.resume();
-    const terms = this.#context.termsOf(request.resolved, response, response.receivedAt);
-    if (whyNotStored(request, terms) || response.status !== suspect.status) return undefined;
-    const headers = [...storedFields(response, terms.omit), ...notesFor(request, response.headers)];
+    const policy = this.#context.cachePolicyOf(request.resolved, response, response.receivedAt);
+    if (whyNotStored(request, policy) || response.status !== suspect.status) return undefined;
+    const headers = [...storedFields(response, policy.omit), ...notesFor(request, response.headers)];
     if (!areStorable(headers) || variantFor(request.lines, response) !== suspect.variant) return undefined;
     if (!(await this.#hasDigest(suspect, statedDigest(response))) || fill.invalidated) return undefined;
     const { index, cluster } = this.#context.deps;
     const { variant, status, content, size, body } = suspect;
-    cluster?.audits?.observeLifetime(suspect.site, terms.lifetimeMs);
+    cluster?.audits?.observeLifetime(suspect.site, policy.lifetimeMs);
     const own = { variant, status, headers, content, size, body, requestedAt, receivedAt };
     return index
       .store(ticket, {
@@ -98,7 +98,7 @@ export class Auditor {
    * Returns a request for the variant of a replica. A client's request is used only if nothing else
    * can select the variant.
    */
-  #requestFor(request: Asked, replica: Replica): Asked | undefined {
+  #requestFor(request: UpstreamRequest, replica: Replica): UpstreamRequest | undefined {
     const isSelected = this.#selects(request, replica);
     // Only the request for a slice has the range and the variant of its file.
     if (isSelected && sliceOf(replica.key)) return request;
@@ -116,7 +116,7 @@ export class Auditor {
     return isSelected ? request : undefined;
   }
 
-  #selects({ lines }: Asked, replica: Replica): boolean {
+  #selects({ lines }: UpstreamRequest, replica: Replica): boolean {
     return variantFor(lines, this.#context.stored(replica)) === replica.variant;
   }
 
@@ -154,7 +154,7 @@ export class Auditor {
   }
 }
 
-function provesUncacheable(outcome: Outcome): boolean {
+function provesUncacheable(outcome: FillOutcome): boolean {
   if (outcome.kind !== 'uncacheable' || outcome.why === 'overload' || isWithheld(outcome.why)) return false;
   return outcome.response.status < 500 && !INCONCLUSIVE.has(outcome.response.status);
 }

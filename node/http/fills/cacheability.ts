@@ -22,8 +22,8 @@ const SIMILAR_MIN = 3;
 /** Stands for all unknown headers. Responses to them stop prefetches and copies, but not the collapsing of others. */
 const ANY_HEADERS = '*';
 
-type Asked = Pick<FillRequest, 'resolved' | 'lines'>;
-type Resource = Pick<Asked['resolved'], 'key' | 'key16'>;
+type UpstreamRequest = Pick<FillRequest, 'resolved' | 'lines'>;
+type Resource = Pick<UpstreamRequest['resolved'], 'key' | 'key16'>;
 
 interface Streak {
   readonly site: SiteId;
@@ -70,7 +70,7 @@ export class Cacheability {
   }
 
   /** Records a response that others may reuse. `ms` is the time that the origin took to show that. */
-  reusable(asked: Asked, status: number, ms: number): void {
+  reusable(asked: UpstreamRequest, status: number, ms: number): void {
     const { resolved } = asked;
     const before = this.#timesOf(resolved);
     const isSample = status < 400 && !this.#reusable.has(resolved.key16);
@@ -81,7 +81,7 @@ export class Cacheability {
   }
 
   /** Records that a resource has had a response that others could reuse, which need not be its last one. */
-  wasReusable({ key16, site }: Asked['resolved']): void {
+  wasReusable({ key16, site }: UpstreamRequest['resolved']): void {
     this.#reusable.set(key16, site.id);
   }
 
@@ -96,7 +96,7 @@ export class Cacheability {
   }
 
   /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
-  notReusable(asked: Asked, status: number): void {
+  notReusable(asked: UpstreamRequest, status: number): void {
     const at = this.#clock.monotonic();
     const id = idOf(asked);
     const site = asked.resolved.site.id;
@@ -109,13 +109,13 @@ export class Cacheability {
   }
 
   /** Counts a response against the pattern of its URL. */
-  refused(resolved: Asked['resolved']): void {
+  refused(resolved: UpstreamRequest['resolved']): void {
     this.#reusable.delete(resolved.key16);
     this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1), []);
   }
 
   /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
-  isPassed(asked: Asked): boolean {
+  isPassed(asked: UpstreamRequest): boolean {
     const last = this.#last.get(idOf(asked));
     return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
   }
@@ -130,7 +130,7 @@ export class Cacheability {
   }
 
   /** Whether a request would probably wait in vain for the response to another one. */
-  skipsCollapsing(asked: Asked): boolean {
+  skipsCollapsing(asked: UpstreamRequest): boolean {
     return this.#isRemembered(idOf(asked)) || this.#streakOf(asked.resolved) >= STREAK.noCollapsing;
   }
 
@@ -153,7 +153,7 @@ export class Cacheability {
     return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
   }
 
-  #setStreak({ key, site }: Asked['resolved'], length: number, times: Streak['times']): void {
+  #setStreak({ key, site }: UpstreamRequest['resolved'], length: number, times: Streak['times']): void {
     this.#streaks.set(patternOf(key), { site: site.id, length, times });
   }
 
@@ -166,7 +166,7 @@ export class Cacheability {
   }
 }
 
-const idOf = ({ resolved, lines }: Asked): string => resolved.key16 + unknownPartOf(lines);
+const idOf = ({ resolved, lines }: UpstreamRequest): string => resolved.key16 + unknownPartOf(lines);
 
 /**
  * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those

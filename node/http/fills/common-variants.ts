@@ -26,7 +26,7 @@ export class CommonVariants {
   readonly #complete: (request: FillRequest) => Promise<Replica | undefined>;
   readonly #constant: ConstantHeaders;
   /** Bodies for which the request is in progress, or got another response. */
-  readonly #tried = new BoundedMap<string, true>(TRIED_MAX);
+  readonly #shadowed = new BoundedMap<string, true>(TRIED_MAX);
 
   /** `complete` runs a fill without a client. */
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
@@ -53,7 +53,7 @@ export class CommonVariants {
       return;
     const fingerprint = fingerprintOf(stored, bodyId);
     const equal = (await deps.index.load(key16))
-      .filter((other) => other.recipe === replica.recipe && commonVariant(other.variant) === variant)
+      .filter((other) => other.configHash === replica.configHash && commonVariant(other.variant) === variant)
       .map((other) => this.#context.stored(other, site))
       .filter((other) => areSame(fingerprintOf(other, other.bodyId), fingerprint, 'body'));
     const evidence = equal.filter((other) => other.clearance === undefined);
@@ -87,18 +87,18 @@ export class CommonVariants {
     const { deps, via } = this.#context;
     const id = [
       resolved.key16,
-      resolved.ruling.recipe,
+      resolved.effectiveRules.configHash,
       commonVariant(model.replica.variant),
       model.bodyId,
     ].join();
-    if (this.#tried.has(id)) return undefined;
-    this.#tried.set(id, true);
+    if (this.#shadowed.has(id)) return undefined;
+    this.#shadowed.set(id, true);
     deps.metrics.count('edge_refetched_total');
     const asked = backgroundRequest(via, resolved.site, resolved, fields);
     const request = fillFor('commonVariant', detached(asked, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);
-    if (common) this.#tried.delete(id);
+    if (common) this.#shadowed.delete(id);
     return common !== undefined;
   }
 }

@@ -15,7 +15,7 @@ import { underRules } from '../proxy/origin-request.ts';
 import { codingOf } from '../semantics/fields.ts';
 import { outlives } from '../semantics/removals.ts';
 import { variantFor } from '../semantics/variants.ts';
-import { type Asked, withoutCookies } from './fill.ts';
+import { type UpstreamRequest, withoutCookies } from './fill.ts';
 import { clientRequest, repeatedRequest } from './requests.ts';
 import { rangeField } from './slices/origin-ranges.ts';
 
@@ -67,7 +67,7 @@ export class Confirmations {
   }
 
   /** Returns the client's own request only if no other can select the variant, and if it could fill the cache as well. */
-  #requestFor(exchange: Exchange, stored: StoredResponse): Asked | undefined {
+  #requestFor(exchange: Exchange, stored: StoredResponse): UpstreamRequest | undefined {
     const { request, resolved } = exchange;
     const { key, key16, variant } = stored.replica;
     const { clientHeaders } = request;
@@ -77,12 +77,12 @@ export class Confirmations {
   }
 
   /** Never rejects. */
-  async #settle(asked: Asked, stored: StoredResponse, forget: () => void): Promise<void> {
+  async #settle(asked: UpstreamRequest, stored: StoredResponse, forget: () => void): Promise<void> {
     const { index, clock } = this.#context.deps;
     const { replica } = stored;
-    const { key, key16, site, variant, recipe, headers, requestedAt, receivedAt } = replica;
+    const { key, key16, site, variant, configHash, headers, requestedAt, receivedAt } = replica;
     // A purge that arrives in the meantime must still apply afterwards.
-    const ticket = index.begin(key, key16, site, recipe);
+    const ticket = index.begin(key, key16, site, configHash);
     const isConfirmed = await this.#ask(asked, stored).catch(() => undefined);
     if (isConfirmed === undefined) return void clock.after(RETRY_MS, forget);
     const written = isConfirmed
@@ -93,7 +93,7 @@ export class Confirmations {
   }
 
   /** Throws if the origin fails. */
-  async #ask(asked: Asked, stored: StoredResponse): Promise<boolean> {
+  async #ask(asked: UpstreamRequest, stored: StoredResponse): Promise<boolean> {
     const { origin, clock } = this.#context.deps;
     const { resolved, path, headers } = asked;
     // A server that compresses while it sends would answer a range with other bytes.
@@ -125,11 +125,18 @@ export class Confirmations {
   }
 
   /** Whether a response may be stored, and has the status, the validator, the length and the first bytes of the stored one. */
-  async #isSame({ resolved }: Asked, stored: StoredResponse, response: OriginResponse): Promise<boolean> {
+  async #isSame(
+    { resolved }: UpstreamRequest,
+    stored: StoredResponse,
+    response: OriginResponse,
+  ): Promise<boolean> {
     const { status, headers, replica, file } = stored;
     const known = fingerprintOf({ status, headers, length: (file ?? replica).size });
     if (differences(known, fingerprintOf(response), 'body').length > 0) return false;
-    if (this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt).refusal)
+    if (
+      this.#context.cachePolicyOf(resolved, { status, headers: response.headers }, response.receivedAt)
+        .refusal
+    )
       return false;
     const start = async (body: AsyncIterable<Uint8Array>) =>
       (await startOf(body, HEAD_BYTES + 1)).subarray(0, HEAD_BYTES);

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import type { Terms } from '../semantics/cache-policy.ts';
+import type { CachePolicy } from '../semantics/cache-policy.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { hasValidator } from '../semantics/validators.ts';
 
@@ -17,7 +17,7 @@ const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
 export type End = 'certain' | 'likely' | 'doubtful';
 
 /** An origin that states a lifetime or a validator speaks of a complete body. A rule cannot know. */
-export function endOf({ headers, length, body }: OriginResponse, { isRuled }: Terms): End {
+export function endOf({ headers, length, body }: OriginResponse, { isRuled }: CachePolicy): End {
   if (length !== undefined || body.whole || !isRuled) return 'certain';
   const type = firstOf(headers, 'content-type') ?? '';
   const isFile =

@@ -1,11 +1,15 @@
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { PeerUse } from '../cache/cluster.ts';
-import type { Asked, FillDetails, FillRequest } from './fill.ts';
-import { PURPOSES, type Purpose, type Traits } from './purposes.ts';
+import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
+import { PURPOSES, type Purpose, type PurposeTraits } from './purposes.ts';
 
 /** Returns a fill. Its details say only what differs from case to case. */
-export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDetails>): FillRequest {
+export function fillFor(
+  purpose: Purpose,
+  asked: UpstreamRequest,
+  details?: Partial<FillDetails>,
+): FillRequest {
   // All members are named, because adding one to a copy is many times slower than replacing one.
   return {
     purpose,
@@ -15,11 +19,11 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
     lines: asked.lines,
     headers: asked.headers,
     hasAuthorization: asked.hasAuthorization,
-    needsConsent: asked.needsConsent,
+    needsForwardAuth: asked.needsForwardAuth,
     directives: asked.directives,
     isBackground: asked.isBackground,
     isRestored: asked.isRestored,
-    uncollapsed: asked.uncollapsed || PURPOSES[purpose].company === 'alone',
+    uncollapsed: asked.uncollapsed || PURPOSES[purpose].collapsing === 'off',
     stored: undefined,
     staleIfError: false,
     source: 'client',
@@ -33,14 +37,14 @@ export function fillFor(purpose: Purpose, asked: Asked, details?: Partial<FillDe
 
 /** Whether a client's request concerns neither other clients, nor other PoPs, nor a stored response. */
 export function isSolitary(request: FillRequest): boolean {
-  const { purpose, uncollapsed, skipsPeers, stored, staleIfError, needsConsent, stripped } = request;
+  const { purpose, uncollapsed, skipsPeers, stored, staleIfError, needsForwardAuth, stripped } = request;
   return (
     purpose === 'client' &&
     uncollapsed &&
     skipsPeers &&
     !stored &&
     !staleIfError &&
-    !needsConsent &&
+    !needsForwardAuth &&
     !stripped
   );
 }
@@ -58,7 +62,7 @@ export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
 /** Returns the only status that a fill may store, if there is one. */
 export function requiredStatusOf({
   purpose,
-  needsConsent,
+  needsForwardAuth,
   stored,
   model = stored,
 }: FillRequest): number | undefined {
@@ -66,10 +70,10 @@ export function requiredStatusOf({
   // These are own requests. The origin may refuse them and still serve clients.
   if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
   // Any other status may be due to the credentials of this client.
-  return status === 200 || needsConsent ? 200 : undefined;
+  return status === 200 || needsForwardAuth ? 200 : undefined;
 }
 
-export function extentOf(request: FillRequest): Exclude<Traits['extent'], 'same'> {
+export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'], 'same'> {
   const { purpose, resolved, stored, model = stored, isSliced } = request;
   const { extent } = PURPOSES[purpose];
   if (sliceOf(resolved.key)) return 'whole';

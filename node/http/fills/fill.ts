@@ -1,4 +1,4 @@
-import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import {
@@ -24,7 +24,7 @@ import { unkeyedList } from '../semantics/unkeyed.ts';
 import { FACTS, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { End } from './endless.ts';
-import type { Patience } from './lock-timeout.ts';
+import type { LockTimeout } from './lock-timeout.ts';
 import type { Purpose } from './purposes.ts';
 import type { StreamingBody } from './streaming-body.ts';
 import type { Waiters } from './waiters.ts';
@@ -35,8 +35,8 @@ export class Fill {
   /** Keys under which other requests can find this fill. */
   names: readonly string[] = [];
   readonly waiters: Waiters;
-  readonly patience: Patience;
-  readonly outcome: Promise<Outcome>;
+  readonly lockTimeout: LockTimeout;
+  readonly outcome: Promise<FillOutcome>;
   /** The replica, once it is stored. Never rejects. */
   readonly done: Promise<Replica | undefined>;
   /** Whether an unsafe request changed the resource during the fill. If so, the response must not be stored. */
@@ -59,14 +59,14 @@ export class Fill {
     key16: Key16,
     ticket: FetchTicket,
     waiters: Waiters,
-    patience: Patience,
-    run: (fill: Fill) => Promise<Outcome>,
+    lockTimeout: LockTimeout,
+    run: (fill: Fill) => Promise<FillOutcome>,
     pace: Pace | undefined,
   ) {
     this.key16 = key16;
     this.ticket = ticket;
     this.waiters = waiters;
-    this.patience = patience;
+    this.lockTimeout = lockTimeout;
     this.pace = pace && ((bytes) => Promise.race([pace(bytes), this.awaited]));
     this.outcome = Promise.resolve(this)
       .then(run)
@@ -85,8 +85,8 @@ export class Fill {
 
   /** Whether a body that may be endless is expected to end, or does so before the patience is over. */
   async provesFinite(): Promise<boolean> {
-    if (this.ending || this.patience.expectsDelay) return true;
-    return (await this.patience.within(this.done)) !== undefined || this.ending;
+    if (this.ending || this.lockTimeout.expectsDelay) return true;
+    return (await this.lockTimeout.within(this.done)) !== undefined || this.ending;
   }
 }
 
@@ -94,7 +94,7 @@ export class Fill {
 export type Pace = (bytes: number) => Promise<void>;
 
 /** A request to the origin: a `clientRequest` or a `backgroundRequest`. */
-export interface Asked {
+export interface UpstreamRequest {
   readonly resolved: Resolved;
   /** Path and query for the origin. */
   readonly path: string;
@@ -103,8 +103,8 @@ export interface Asked {
   /** Fields for the origin, without ranges. They have conditions only if the response will hardly be stored. */
   readonly headers: Fields;
   readonly hasAuthorization: boolean;
-  /** See `EdgeRequest.needsConsent`. */
-  readonly needsConsent: boolean;
+  /** See `EdgeRequest.needsForwardAuth`. */
+  readonly needsForwardAuth: boolean;
   readonly directives: Directives;
   /** Whether no client has sent this request. */
   readonly isBackground: boolean;
@@ -145,7 +145,10 @@ export interface FillDetails {
   /** Whether other PoPs have sliced the file. */
   readonly isSliced?: boolean;
   /** Set for copies, for which no client waits. */
-  readonly copying?: Pick<CopyOptions, 'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced'>;
+  readonly replication?: Pick<
+    ReplicationOptions,
+    'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced'
+  >;
   /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
   readonly younger?: Younger & { readonly timeoutMs: number };
   /** A response with the only body that may be stored, and the value of `CLEARED_FIELD` for it. */
@@ -156,7 +159,7 @@ export interface FillDetails {
 }
 
 /** Parameters of a fill. `fillFor` makes them. */
-export interface FillRequest extends Asked, FillDetails {
+export interface FillRequest extends UpstreamRequest, FillDetails {
   readonly purpose: Purpose;
 }
 
@@ -164,7 +167,7 @@ export interface FillRequest extends Asked, FillDetails {
 export type Uncacheable = NotStored | 'size' | 'framing' | 'overload';
 
 /** The result of a fill. */
-export type Outcome =
+export type FillOutcome =
   /** The response comes from a peer, or the origin has confirmed the stored one, by a 304 or by its digest. See also `RemovedFiles`. */
   | (ArrivingReplica & {
       readonly kind: 'stored';
@@ -186,7 +189,7 @@ export type Outcome =
   | { readonly kind: 'failed'; readonly error: PresageError };
 
 /** A result that leaves nothing to store. */
-export type Unfilled = Extract<Outcome, { kind: 'uncacheable' | 'failed' }>;
+export type Unfilled = Extract<FillOutcome, { kind: 'uncacheable' | 'failed' }>;
 
 /** An origin response that is still arriving. Collapsed requests can use it while it is fresh. */
 export interface Streaming extends Aged {
@@ -212,7 +215,7 @@ export interface Streaming extends Aged {
 }
 
 /** Returns a request for a common response: without the unknown headers that its Vary does not name, and canonical. */
-export function withoutUnkeyed(request: Asked, response: Fields): Asked {
+export function withoutUnkeyed(request: UpstreamRequest, response: Fields): UpstreamRequest {
   const unkeyed = new Set(unkeyedNames(request.lines, { headers: response }));
   return {
     ...request,
@@ -223,8 +226,9 @@ export function withoutUnkeyed(request: Asked, response: Fields): Asked {
 }
 
 /** Returns a request without the cookies that would keep its response from the store, under these names in Vary. */
-export function withoutCookies(request: Asked, names: readonly string[] = []): Asked {
-  if (request.resolved.ruling.settings.key?.cookies || !hasUnkeyedCookies(request, names)) return request;
+export function withoutCookies(request: UpstreamRequest, names: readonly string[] = []): UpstreamRequest {
+  if (request.resolved.effectiveRules.settings.key?.cookies || !hasUnkeyedCookies(request, names))
+    return request;
   return {
     ...request,
     headers: request.headers.filter(([name]) => name !== 'cookie'),

@@ -30,10 +30,10 @@ import { Auditor } from './auditor.ts';
 import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
-import { Fill, type FillRequest, type Outcome, type Uncacheable, type Unfilled } from './fill.ts';
+import { Fill, type FillOutcome, type FillRequest, type Uncacheable, type Unfilled } from './fill.ts';
 import { fillFor, isOwnRequest, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
-import { Patience } from './lock-timeout.ts';
+import { LockTimeout } from './lock-timeout.ts';
 import { Manifests } from './manifests.ts';
 import { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
@@ -103,17 +103,17 @@ export class Fills {
   /** Joins a matching fill in progress, or starts one. The request that starts a fill is its leader. */
   join(request: FillRequest): { readonly fill: Fill; readonly leader: boolean } {
     const name = this.#nameOf(request);
-    const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].company === 'joins';
+    const mayJoin = !request.uncollapsed && PURPOSES[request.purpose].collapsing === 'join';
     const running = mayJoin ? this.#running.get(name) : undefined;
     if (running) {
       // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
       if (
         !running.waiters.signal.aborted &&
-        running.ticket.recipe === request.resolved.ruling.recipe &&
+        running.ticket.configHash === request.resolved.effectiveRules.configHash &&
         !this.#context.deps.index.purgedSince(running.ticket, running.tags)
       ) {
         running.waiters.add(request.requester);
-        if (!request.copying) running.hurry();
+        if (!request.replication) running.hurry();
         return { fill: running, leader: false };
       }
       this.withdraw(running);
@@ -127,7 +127,7 @@ export class Fills {
       );
       return this.#judge(begun, request, obtained);
     });
-    if (!request.copying) fill.hurry();
+    if (!request.replication) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
   }
@@ -146,7 +146,7 @@ export class Fills {
     const received = (fetched: Fetched): Fill | Unfilled => {
       const { ticket, response, requestedAt, receivedAt } = fetched;
       requester.signal?.removeEventListener('abort', cancel);
-      const why = whyNotStored(request, this.#context.termsOf(resolved, response, response.receivedAt));
+      const why = whyNotStored(request, this.#context.cachePolicyOf(resolved, response, response.receivedAt));
       if (why) {
         const withheld = this.stripping.observe(request, response);
         if (withheld) this.cacheability.explain(resolved.key16, why);
@@ -157,7 +157,7 @@ export class Fills {
         this.#conclude(begun, request, await this.#upstream.adopt(begun, request, fetched)),
       );
       fill.invalidated = (this.#changedAt[groupOf(resolved.key16)] ?? 0) > changes;
-      fill.patience.start(startedAt);
+      fill.lockTimeout.start(startedAt);
       fill.hurry();
       if (fill.waiters.signal.aborted) cancel();
       else fill.waiters.signal.addEventListener('abort', cancel);
@@ -188,7 +188,7 @@ export class Fills {
       running.map(async (fill) => {
         fill.waiters.add(peer);
         fill.hurry();
-        const outcome = await fill.patience.within(fill.outcome);
+        const outcome = await fill.lockTimeout.within(fill.outcome);
         const isDoubtful =
           outcome?.kind === 'streaming' && (outcome.end === 'doubtful' || outcome.lifetimeMs === 0);
         if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
@@ -247,22 +247,22 @@ export class Fills {
     fill.names = [];
   }
 
-  #begin(request: FillRequest, ticket: FetchTicket, run: (fill: Fill) => Promise<Outcome>): Fill {
-    const { resolved, requester, copying } = request;
+  #begin(request: FillRequest, ticket: FetchTicket, run: (fill: Fill) => Promise<FillOutcome>): Fill {
+    const { resolved, requester, replication } = request;
     const { deps, options } = this.#context;
     const fill = new Fill(
       resolved.key16,
       ticket,
       new Waiters(deps.clock, requester),
-      new Patience(deps.clock, options.collapseTimeoutMs, () => this.#expectedMs(request)),
+      new LockTimeout(deps.clock, options.collapseTimeoutMs, () => this.#expectedMs(request)),
       run,
-      copying?.pace,
+      replication?.pace,
     );
     fill.isOwnRequest = isOwnRequest(request);
     this.#all.set(fill.key16, [...this.#of(fill.key16), fill]);
     void fill.done.then(() => {
       fill.waiters.retain();
-      fill.patience.end();
+      fill.lockTimeout.end();
       const others = this.#of(fill.key16).filter((other) => other !== fill);
       if (others.length > 0) this.#all.set(fill.key16, others);
       else this.#all.delete(fill.key16);
@@ -278,7 +278,7 @@ export class Fills {
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
-  async #judge(fill: Fill, request: FillRequest, obtained: Obtained): Promise<Outcome> {
+  async #judge(fill: Fill, request: FillRequest, obtained: Obtained): Promise<FillOutcome> {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
@@ -309,18 +309,19 @@ export class Fills {
   #servesStale(request: FillRequest, status: number): boolean {
     if (!isFailure(status)) return false;
     return (
-      request.staleIfError || this.#context.standIns.allows(this.#heldAfter(request, status), request.lines)
+      request.staleIfError ||
+      this.#context.stalePolicy.allows(this.#heldAfter(request, status), request.lines)
     );
   }
 
-  #conclude(fill: Fill, request: FillRequest, obtained: Obtained): Outcome {
+  #conclude(fill: Fill, request: FillRequest, obtained: Obtained): FillOutcome {
     if (obtained.kind === 'stored') {
       const { lifetimeMs, status } = this.#context.stored(obtained.replica);
       if (sliceOf(request.resolved.key)) return obtained;
       if (lifetimeMs === 0) this.cacheability.notReusable(request, status);
       // A peer's replica may be older than the last response.
       else if (obtained.how === 'peer') this.cacheability.wasReusable(request.resolved);
-      else this.cacheability.reusable(request, status, fill.patience.elapsedMs);
+      else this.cacheability.reusable(request, status, fill.lockTimeout.elapsedMs);
       return obtained;
     }
     if (obtained.kind === 'replaced') return { ...obtained.fetched, kind: 'uncacheable', why: 'partial' };
@@ -340,7 +341,7 @@ export class Fills {
     if (status < 500 && !clientMade && !sliceOf(resolved.key)) this.cacheability.notReusable(request, status);
   }
 
-  #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): Outcome {
+  #evaluate(fill: Fill, request: FillRequest, fetched: Fetched): FillOutcome {
     const { options, limits } = this.#context;
     const { response } = fetched;
     const file = this.slicer.fileOf(request, response);
@@ -379,23 +380,27 @@ export class Fills {
       return { ...fetched, kind: 'uncacheable', why: 'status' };
     if (status !== (requiredStatusOf(request) ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
-    const terms = this.#context.termsOf(resolved, { status, headers: response.headers }, response.receivedAt);
+    const policy = this.#context.cachePolicyOf(
+      resolved,
+      { status, headers: response.headers },
+      response.receivedAt,
+    );
     const framed = response.framed || bodiless(status);
     const why =
-      whyNotStored(request, terms) ??
+      whyNotStored(request, policy) ??
       // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
-      (fetched.shield && terms.lifetimeMs === 0 ? 'freshness' : undefined) ??
+      (fetched.shield && policy.lifetimeMs === 0 ? 'freshness' : undefined) ??
       (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
     if (why) {
       this.#notStorable(request, status, why);
       return uncacheable(why);
     }
-    const end = endOf(response, terms);
+    const end = endOf(response, policy);
     if (end === 'doubtful' && wasEndless && cacheability.wasNotReusable(key16))
       return uncacheable('event-stream');
-    const fields = storedFields(response, terms.omit);
+    const fields = storedFields(response, policy.omit);
     const headers = file ? headFields(fields, file.size) : fields;
-    if (file && terms.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
+    if (file && policy.omit.some((name) => VERSION_FIELDS.has(name))) return uncacheable('private');
     if (!areStorable(headers) || exceeds(limits.key, request.resolved.key.length)) return uncacheable('size');
     fill.tags = surrogateKeysOf(headers);
     if (!tagsFit(fill.tags)) {
@@ -404,7 +409,7 @@ export class Fills {
       cacheability.notReusable(request, status);
       return uncacheable('size');
     }
-    const { names, lifetimeMs } = terms;
+    const { names, lifetimeMs } = policy;
     if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
     const variant = variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
@@ -415,7 +420,7 @@ export class Fills {
       cacheability.notReusable(request, status);
       this.withdraw(fill);
     } else {
-      const record = () => cacheability.reusable(request, status, fill.patience.elapsedMs);
+      const record = () => cacheability.reusable(request, status, fill.lockTimeout.elapsedMs);
       if (end === 'doubtful') void fill.done.then((replica) => replica && record());
       else if (!isSlice) record();
       if (fill.names.length > 0) this.#publish(fill, this.#nameOf({ ...request, stored: undefined }));
@@ -427,9 +432,9 @@ export class Fills {
       names,
       variant,
       lifetimeMs,
-      bornAt: bornAtOf(terms, headers, fetched.receivedAt),
-      rule: lifetimeRuleOf(resolved.ruling, terms, status),
-      isReusable: end !== 'doubtful' && isReusable(terms, variant, headers),
+      bornAt: bornAtOf(policy, headers, fetched.receivedAt),
+      rule: lifetimeRuleOf(resolved.effectiveRules, policy, status),
+      isReusable: end !== 'doubtful' && isReusable(policy, variant, headers),
       end,
     });
   }

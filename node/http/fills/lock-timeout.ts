@@ -4,7 +4,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
  * Limits the wait for a fill whose response may turn out to be for one client only. An origin may hold a request until
  * something happens, and then answers only the requests that it has received (long polling).
  */
-export class Patience {
+export class LockTimeout {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #expectedMs: () => number;

@@ -12,7 +12,7 @@ import { discard, ownResponse, startOf } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { digestOf, namedHashOf, withDigest } from '../semantics/named-content.ts';
-import type { Asked, Fill, FillRequest } from './fill.ts';
+import type { Fill, FillRequest, UpstreamRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { DECODED_BYTES_MAX, decoded, hasHash } from './hash-check.ts';
 import { PullBudget, statedPulls } from './pull-budget.ts';
@@ -35,8 +35,8 @@ const PULLING: Partial<Record<Purpose, Pulling>> = {
 };
 const PURPOSE_OF = { always: 'client', 'within-budget': 'published', never: 'resolution' } as const;
 
-export const pullingOf = ({ purpose, copying }: FillRequest): Pulling =>
-  copying?.isAnnounced ? 'always' : (PULLING[purpose] ?? 'within-budget');
+export const pullingOf = ({ purpose, replication }: FillRequest): Pulling =>
+  replication?.isAnnounced ? 'always' : (PULLING[purpose] ?? 'within-budget');
 
 /** `isUnpulled` marks the response to a HEAD, which must not be stored. */
 export type FetchedManifest = Fetched & { readonly isUnpulled?: boolean };
@@ -55,7 +55,7 @@ export class Manifests {
   readonly #context: EdgeContext;
   readonly #fills: Joining;
   /** The last request for a tag, by the manifest that no PoP had. */
-  readonly #resolved = new BoundedMap<Key16, Asked>(RESOLVED_MAX);
+  readonly #resolved = new BoundedMap<Key16, UpstreamRequest>(RESOLVED_MAX);
 
   constructor(context: EdgeContext, fills: Joining) {
     this.#context = context;
@@ -93,7 +93,7 @@ export class Manifests {
     if (pulling === 'within-budget' && !named && this.budget.spend(site.id, headers)) return send('GET');
     // The client could not pull the new image, but it can get the old one.
     if (request.staleIfError && statedPulls(headers, 'remaining') === 0) return withStatus(429);
-    if (named && !request.isBackground && !request.needsConsent)
+    if (named && !request.isBackground && !request.needsForwardAuth)
       this.#resolved.set(named.resolved.key16, detached(request));
     return unpulled;
   }
@@ -102,7 +102,7 @@ export class Manifests {
    * Returns the checked content of a manifest whose URL names its digest, or the response of a failing registry. Returns
    * `undefined` if it is not to be had.
    */
-  async read(asked: Asked, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
+  async read(asked: UpstreamRequest, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
     const { index } = this.#context.deps;
     const { key, key16 } = asked.resolved;
     const ofReplica = (replica: Replica) => contentOf(key, replica.headers, this.#context.read(replica));
@@ -146,17 +146,17 @@ function isSame(head: Fields, stored: Fields): boolean {
 }
 
 /** Turns the request for a tag into one for the manifest that the response to its HEAD names. */
-function byDigest(request: FillRequest, head: Fields): Asked | undefined {
+function byDigest(request: FillRequest, head: Fields): UpstreamRequest | undefined {
   const digest = digestOf(head);
   // The digest of Docker's first format leaves out the signature in the body.
   if (!digest || firstOf(head, 'content-type')?.includes('distribution.manifest.v1')) return undefined;
-  const { site, ruling } = request.resolved;
+  const { site, effectiveRules } = request.resolved;
   const key = withDigest(request.resolved.key, digest);
   const resolved = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
-  const { settings } = resolved.ruling;
+  const { settings } = resolved.effectiveRules;
   const isAlike =
-    String(originsOf(site, settings)) === String(originsOf(site, ruling.settings)) &&
-    settings.authorize === ruling.settings.authorize;
+    String(originsOf(site, settings)) === String(originsOf(site, effectiveRules.settings)) &&
+    settings.authorize === effectiveRules.settings.authorize;
   return isAlike && !isNeverCached(site, key)
     ? { ...request, resolved, path: withDigest(request.path, digest) }
     : undefined;

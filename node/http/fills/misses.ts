@@ -73,7 +73,7 @@ export class Misses {
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     // The client has got the response for requests without cookies, so that is the one to renew.
     const asked = withoutCookies(clientRequest(this.#context, exchange), stale.stored.names);
-    const details = { stored: stale.stored, staleIfError: this.#context.standIns.allows(stale.stored) };
+    const details = { stored: stale.stored, staleIfError: this.#context.stalePolicy.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
     await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
   }
@@ -89,12 +89,12 @@ export class Misses {
 
   /** Serves a stale response at once if a fetch would probably time out. One request at a time tests the origin. */
   #whileOriginHangs(exchange: Exchange, stale: Selected): Reply | undefined {
-    const { site, ruling } = exchange.resolved;
-    const origins = originsOf(site, ruling.settings);
-    const { deps, standIns } = this.#context;
+    const { site, effectiveRules } = exchange.resolved;
+    const origins = originsOf(site, effectiveRules.settings);
+    const { deps, stalePolicy } = this.#context;
     if (
       deps.origin.conditionOf?.(origins) !== 'hanging' ||
-      !standIns.allows(stale.stored, exchange.request.lines)
+      !stalePolicy.allows(stale.stored, exchange.request.lines)
     )
       return undefined;
     const [id = ''] = origins;
@@ -102,7 +102,7 @@ export class Misses {
       this.#tested.add(id);
       void this.revalidate(exchange, stale).then(() => this.#tested.delete(id));
     }
-    return this.#outcomes.standInReply(stale.stored, 'ORIGIN_TIMEOUT');
+    return this.#outcomes.staleIfErrorReply(stale.stored, 'ORIGIN_TIMEOUT');
   }
 
   /** Proxies a request that cannot fill the store. A HEAD gets the stale response if the origin fails. */
@@ -110,25 +110,25 @@ export class Misses {
     if (!stored && exchange.request.mustRestore) exchange.request.restore();
     const forward = () => forwardRead(this.#context, exchange, { why }, stored);
     if (exchange.request.method !== 'HEAD' || !stored) return forward();
-    const { standIns } = this.#context;
+    const { stalePolicy } = this.#context;
     const { pauses } = this.#fills;
     const { key16 } = exchange.resolved;
-    if (pauses.has(key16) && standIns.allows(stored, exchange.request.lines))
-      return this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', 429);
+    if (pauses.has(key16) && stalePolicy.allows(stored, exchange.request.lines))
+      return this.#outcomes.staleIfErrorReply(stored, 'ORIGIN_UNREACHABLE', 429);
     return forward().then(
       (reply) => {
         pauses.observe(exchange.resolved, exchange.request.lines, {
           status: reply.status,
           headers: reply.fields,
         });
-        return isFailure(reply.status) && standIns.allows(stored, exchange.request.lines)
-          ? this.#outcomes.standInReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
+        return isFailure(reply.status) && stalePolicy.allows(stored, exchange.request.lines)
+          ? this.#outcomes.staleIfErrorReply(stored, 'ORIGIN_UNREACHABLE', reply.status)
           : reply;
       },
       (error) => {
         const { code } = coded(error);
-        if (!code.startsWith('ORIGIN_') || !standIns.allows(stored, exchange.request.lines)) throw error;
-        return this.#outcomes.standInReply(stored, code);
+        if (!code.startsWith('ORIGIN_') || !stalePolicy.allows(stored, exchange.request.lines)) throw error;
+        return this.#outcomes.staleIfErrorReply(stored, code);
       },
     );
   }
@@ -235,7 +235,7 @@ export class Misses {
     const own = isAlone ? { ...asked, uncollapsed: true } : asked;
     const details = {
       stored: stale?.stored,
-      staleIfError: this.#context.standIns.allows(miss.stale?.stored, request.lines),
+      staleIfError: this.#context.stalePolicy.allows(miss.stale?.stored, request.lines),
       skipsPeers:
         !miss.askPeers ||
         !isShared ||
@@ -268,11 +268,15 @@ export class Misses {
       return fillFor('growth', own, { ...details, stored, ownRange });
     }
     // The client's own range is safer, because the origin may answer only once.
-    const isDoubted =
+    const mayBeUncacheable =
       cacheability.whyUncacheable(resolved.key16) || !cacheability.resemblesShareable(resolved);
     // With the open range of a player, the origin would fill all buffers for it.
     const opensVideo =
-      !isUnchanged && opensRuledVideo(exchange) && miss.attempts === 1 && !own.uncollapsed && !isDoubted;
+      !isUnchanged &&
+      opensRuledVideo(exchange) &&
+      miss.attempts === 1 &&
+      !own.uncollapsed &&
+      !mayBeUncacheable;
     return fillFor('range', own, opensVideo ? details : { ...details, ownRange });
   }
 }
@@ -301,12 +305,13 @@ function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
 
 /** Whether a request that identifies no client asks for the rest of a video to which a rule gives a lifetime. */
 function opensRuledVideo({ request, resolved }: Exchange): boolean {
-  const { range = '', conditional, conditions, needsConsent, lines, raw } = request;
-  const isRuled = VIDEO_PATH.test(resolved.verbatim) && (resolved.ruling.settings.lifetime?.[200] ?? 0) > 0;
+  const { range = '', conditional, conditions, needsForwardAuth, lines, raw } = request;
+  const isRuled =
+    VIDEO_PATH.test(resolved.verbatim) && (resolved.effectiveRules.settings.lifetime?.[200] ?? 0) > 0;
   if (!isRuled || !/^bytes=\d+-$/.test(range) || conditional || conditions.ifRange !== undefined)
     return false;
   const hasCookie = endToEnd(raw).some(([name]) => name === 'cookie');
-  return !hasCookie && !needsConsent && !resolved.hasQuery && unknownPartOf(lines) === '';
+  return !hasCookie && !needsForwardAuth && !resolved.hasQuery && unknownPartOf(lines) === '';
 }
 
 /** Clients of a registry resolve tags with HEAD, and often need no GET afterwards. */

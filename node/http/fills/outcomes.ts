@@ -24,7 +24,7 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { suits, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
-import type { Discarded, Fill, FillRequest, Outcome, Streaming, Unfilled } from './fill.ts';
+import type { Discarded, Fill, FillOutcome, FillRequest, Streaming, Unfilled } from './fill.ts';
 import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
@@ -77,7 +77,7 @@ interface Joined {
   readonly late: boolean;
 }
 
-type Of<Kind extends Outcome['kind']> = Extract<Outcome, { kind: Kind }>;
+type Of<Kind extends FillOutcome['kind']> = Extract<FillOutcome, { kind: Kind }>;
 
 /** Turns the outcome of a fill into the reply for one of its requests. */
 export class Outcomes {
@@ -103,7 +103,7 @@ export class Outcomes {
     const joined = { fill, leader, wanted, whole: fill.ending, late: fill.headReceived };
     const overtaken = miss.overdue && (await this.#ofOverdue(miss, joined, miss.overdue));
     if (overtaken) return overtaken;
-    const outcome = await (leader ? fill.outcome : fill.patience.within(fill.outcome));
+    const outcome = await (leader ? fill.outcome : fill.lockTimeout.within(fill.outcome));
     // A client that joins an endless stream would start in its past.
     const isDoubtful = outcome?.kind === 'streaming' && outcome.end === 'doubtful' && joined.late;
     if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
@@ -146,7 +146,8 @@ export class Outcomes {
   async #ofOverdue(miss: Miss, { fill: own, wanted }: Joined, fill: Fill): Promise<Reply | undefined> {
     const { permit } = miss.exchange;
     miss.overdue = undefined;
-    const isBusy = (outcome: Outcome) => outcome.kind === 'failed' && outcome.error.code === 'ORIGIN_BUSY';
+    const isBusy = (outcome: FillOutcome) =>
+      outcome.kind === 'failed' && outcome.error.code === 'ORIGIN_BUSY';
     const first = await Promise.race([
       own.outcome.then((outcome) => (isBusy(outcome) ? fill.outcome : undefined)),
       fill.outcome,
@@ -364,7 +365,7 @@ export class Outcomes {
   }
 
   /** Returns the reply with a stale response, in place of the origin's failure. */
-  standInReply(stored: StoredResponse, failure: ErrorCode, originStatus?: number): Reply {
+  staleIfErrorReply(stored: StoredResponse, failure: ErrorCode, originStatus?: number): Reply {
     const source = { kind: 'stale', why: 'stale', originStatus, detail: failure } as const;
     return this.#cache.storedReply(stored, source, this.#context.deps.demand.now());
   }
@@ -372,17 +373,17 @@ export class Outcomes {
   #ofFailure({ exchange, stale, why }: Miss, { error }: Of<'failed'>): Reply | undefined {
     // The request has joined a copy that gave up without asking the origin.
     if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
-    const { standIns, pop } = this.#context;
+    const { stalePolicy, pop } = this.#context;
     // A purge, or a response from a peer, may have arrived during the failed request.
     const held = heldAfterFailure(this.#context, exchange.resolved, exchange.request.lines, stale?.stored);
-    if (!held || !standIns.allows(held, exchange.request.lines)) return failureReply(error, pop, why);
+    if (!held || !stalePolicy.allows(held, exchange.request.lines)) return failureReply(error, pop, why);
     const { status } = error.data;
-    return this.standInReply(held, error.code, typeof status === 'number' ? status : undefined);
+    return this.staleIfErrorReply(held, error.code, typeof status === 'number' ? status : undefined);
   }
 }
 
 /** Returns how the comparison with a marker has ended, if the origin's response allowed one. */
-function comparisonIn(outcome: Outcome): Source['marker'] {
+function comparisonIn(outcome: FillOutcome): Source['marker'] {
   if (outcome.kind === 'discarded') return outcome.why === 'inconclusive' ? undefined : 'differed';
   return outcome.kind === 'streaming' ? 'matched' : undefined;
 }

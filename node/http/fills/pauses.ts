@@ -28,11 +28,11 @@ export class Pauses {
   }
 
   /** Starts a pause if the response asks for one, and ends it after a success. */
-  observe({ key16, ruling }: Resolved, lines: RequestLines, { status, headers }: ResponseHead): void {
+  observe({ key16, effectiveRules }: Resolved, lines: RequestLines, { status, headers }: ResponseHead): void {
     if (status < 400) this.#until.delete(key16);
     const delayMs =
       status === 429 &&
-      knowsOnlyPresage(ruling.settings, lines) &&
+      knowsOnlyPresage(effectiveRules.settings, lines) &&
       retryDelayMs(firstOf(headers, 'retry-after'), this.#clock.now());
     if (delayMs) this.#until.set(key16, this.#clock.monotonic() + Math.min(delayMs, PAUSE_MAX_MS));
   }

@@ -1,68 +1,68 @@
 import type { PeerUse } from '../cache/cluster.ts';
 
 /** What follows from the reason for a fetch. */
-export interface Traits {
+export interface PurposeTraits {
   readonly peers: PeerUse | 'never';
   /** The only status that may be stored, so that an error cannot replace a response. `same` is that of the stored one. */
   readonly status: 'any' | 200 | 'same';
   /** `head` requests only the start of a large file, and `whole` prevents slicing. `same` follows the stored response. */
   readonly extent: 'by-size' | 'head' | 'whole' | 'same';
-  /** `joins` a fill in progress, `leads` a new one that later requests join, or stays `alone`. */
-  readonly company: 'joins' | 'leads' | 'alone';
+  /** `join` shares a fill in progress. `restart` starts a new one, which later requests join. `off` shares nothing. */
+  readonly collapsing: 'join' | 'restart' | 'off';
   /** Whether all slices of the file will follow, so that they are requested ahead. */
   readonly isBulk: boolean;
 }
 
 const row = (
-  peers: Traits['peers'],
-  status: Traits['status'],
-  extent: Traits['extent'],
-  company: Traits['company'],
+  peers: PurposeTraits['peers'],
+  status: PurposeTraits['status'],
+  extent: PurposeTraits['extent'],
+  collapsing: PurposeTraits['collapsing'],
   isBulk = false,
-): Traits => ({ peers, status, extent, company, isBulk });
+): PurposeTraits => ({ peers, status, extent, collapsing, isBulk });
 
 /** The reasons to fetch into the store. */
 export const PURPOSES = {
   /** A client waits for a response that is missing or stale, or for the slices of a range. */
-  client: row('if-faster', 'any', 'by-size', 'joins'),
+  client: row('if-faster', 'any', 'by-size', 'join'),
   /** A client waits for all slices of a file. */
-  download: row('if-faster', 'any', 'by-size', 'joins', true),
+  download: row('if-faster', 'any', 'by-size', 'join', true),
   /** A client waits for a range of an unknown file. One byte must not cost a file, and an error may be due to the range. */
-  range: row('if-faster', 200, 'head', 'joins'),
+  range: row('if-faster', 200, 'head', 'join'),
   /** A client waits for a range past the known end of a file, which a fill in progress may not have either. */
-  growth: row('never', 200, 'head', 'leads'),
+  growth: row('never', 200, 'head', 'restart'),
   /** A manifest is wanted only if a PoP has it, as for a client that resolves a tag with HEAD. */
-  resolution: row('if-faster', 200, 'by-size', 'joins'),
+  resolution: row('if-faster', 200, 'by-size', 'join'),
   /** A client has got a stale response, or one that could not be stored because of its cookies. */
-  revalidation: row('never', 'any', 'by-size', 'joins'),
+  revalidation: row('never', 'any', 'by-size', 'join'),
   /** The response to a POST is already arriving, and says that it also answers GET. */
-  posted: row('never', 'any', 'whole', 'alone'),
+  posted: row('never', 'any', 'whole', 'off'),
   /** A client is about to request this part of a page, stream or package. */
-  part: row('if-faster', 200, 'by-size', 'joins'),
+  part: row('if-faster', 200, 'by-size', 'join'),
   /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
-  copy: row('preferred', 200, 'by-size', 'joins', true),
+  copy: row('preferred', 200, 'by-size', 'join', true),
   /** The file lies ahead on the trail of an earlier visit. */
-  trail: row('preferred', 200, 'by-size', 'joins'),
+  sequence: row('preferred', 200, 'by-size', 'join'),
   /** A watched index names a new file. If its URL has its hash, it is fetched even if the origin judges clients. */
-  published: row('preferred', 200, 'by-size', 'joins', true),
+  published: row('preferred', 200, 'by-size', 'join', true),
   /** An operator has listed the file. */
-  release: row('preferred', 200, 'by-size', 'joins', true),
+  release: row('preferred', 200, 'by-size', 'join', true),
   /** All PoPs want the file after a purge, and the origin should send it once. */
-  warming: row('always', 200, 'by-size', 'joins', true),
+  warming: row('always', 200, 'by-size', 'join', true),
   /** Another PoP has left a slice to this one. */
-  peer: row('never', 'any', 'by-size', 'joins', true),
+  peer: row('never', 'any', 'by-size', 'join', true),
   /** A response is about to expire, and the fetcher revalidates it for all PoPs. */
-  refresh: row('younger', 'same', 'by-size', 'joins'),
+  refresh: row('younger', 'same', 'by-size', 'join'),
   /** The present response is needed: by the fetcher of a refresh, for a live playlist, or for the metadata of a package. */
-  renewal: row('never', 'same', 'by-size', 'joins'),
+  renewal: row('never', 'same', 'by-size', 'join'),
   /** A peer has found a file missing at the origin. A fill in progress may be waiting for that peer. */
-  removal: row('never', 'same', 'same', 'alone'),
+  removal: row('never', 'same', 'same', 'off'),
   /** A watched index is checked for new files. */
-  index: row('never', 'same', 'by-size', 'alone'),
+  index: row('never', 'same', 'by-size', 'off'),
   /** A replica from a peer is compared with the origin. */
-  audit: row('never', 'same', 'same', 'alone'),
+  audit: row('never', 'same', 'same', 'off'),
   /** A request with unknown headers got `model`. One without them may get the same body, which all PoPs can then have. */
-  commonVariant: row('never', 'same', 'same', 'alone'),
-} as const satisfies Record<string, Traits>;
+  commonVariant: row('never', 'same', 'same', 'off'),
+} as const satisfies Record<string, PurposeTraits>;
 
 export type Purpose = keyof typeof PURPOSES;

@@ -44,11 +44,14 @@ export class RemovedFiles {
   inPlaceOf(obtained: Obtained, fill: Fill, request: FillRequest): Obtained | Promise<Obtained> {
     if (obtained.kind !== 'fetched') return obtained;
     const { fetched } = obtained;
-    const { key, ruling, signed } = request.resolved;
-    if (!isRemoval(ruling.settings, key, fetched.response) || keepMsOf(ruling.settings, key) === 0)
+    const { key, effectiveRules, signed } = request.resolved;
+    if (
+      !isRemoval(effectiveRules.settings, key, fetched.response) ||
+      keepMsOf(effectiveRules.settings, key) === 0
+    )
       return obtained;
     // Origins also refuse credentials with 404, or with a login page.
-    if (request.hasAuthorization || request.needsConsent || signed || sliceOf(key)) return obtained;
+    if (request.hasAuthorization || request.needsForwardAuth || signed || sliceOf(key)) return obtained;
     return this.#find(fill, request, fetched).then(
       (kept) => {
         if (kept) discard(fetched.response);
@@ -87,7 +90,7 @@ export class RemovedFiles {
     );
     const held = this.#lookup.select(resolved, lines, files)?.stored;
     if (fill.invalidated) return undefined;
-    if (!held) return PURPOSES[purpose].company === 'alone' ? undefined : this.#fromPeers(fill, request);
+    if (!held) return PURPOSES[purpose].collapsing === 'off' ? undefined : this.#fromPeers(fill, request);
     if (!this.#mayKeep(resolved, held)) return undefined;
     const { ticket, requestedAt, receivedAt } = fetched;
     const update: Fields = [
@@ -128,9 +131,9 @@ export class RemovedFiles {
     const date = firstOf(headers, REMOVED_FIELD);
     const removedAt = date === undefined ? now : (parseDate(date, now) ?? 0);
     // The date may come from the clock of another PoP.
-    return Math.abs(now - removedAt) < keepMsOf(resolved.ruling.settings, resolved.key, headers);
+    return Math.abs(now - removedAt) < keepMsOf(resolved.effectiveRules.settings, resolved.key, headers);
   }
 }
 
-const isFile = ({ ruling, key }: Resolved, stored: StoredResponse): boolean =>
-  stored.status === 200 && !isRemoval(ruling.settings, key, stored);
+const isFile = ({ effectiveRules, key }: Resolved, stored: StoredResponse): boolean =>
+  stored.status === 200 && !isRemoval(effectiveRules.settings, key, stored);

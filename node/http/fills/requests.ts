@@ -2,7 +2,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
 import { isAddress } from '../../../protocol/core/networks.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { hostName, isSigned } from '../../../protocol/sites/key.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved } from '../admission/request.ts';
@@ -15,7 +15,7 @@ import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fiel
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
-import type { Asked } from './fill.ts';
+import type { UpstreamRequest } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
 export const commonFields = (isHttps: boolean): Fields => [
@@ -50,9 +50,9 @@ export function fieldsSelecting(variant: string, repeated: Fields = []): Fields 
 }
 
 /** Returns a client's own request. */
-export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
+export function clientRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
   const { request, resolved, permit } = exchange;
-  const { hasAuthorization, needsConsent, directives, lines, path, isRestored } = request;
+  const { hasAuthorization, needsForwardAuth, directives, lines, path, isRestored } = request;
   return {
     resolved,
     path,
@@ -60,7 +60,7 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
     headers: forwarded(context, exchange, true),
     requester: permit,
     hasAuthorization,
-    needsConsent,
+    needsForwardAuth,
     directives,
     isBackground: false,
     isRestored,
@@ -69,7 +69,7 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Asked {
 }
 
 /** Returns a client's request with the cookies and parameters that the rules remove. It still selects the same variant. */
-export function unchangedRequest(context: EdgeContext, exchange: Exchange): Asked {
+export function unchangedRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
   const { request, resolved } = exchange;
   const asked = clientRequest(context, exchange);
   if (!request.isReduced) return asked;
@@ -85,7 +85,7 @@ export function unchangedRequest(context: EdgeContext, exchange: Exchange): Aske
 }
 
 /** Returns a request without the signal of its client, so that its fill outlives the client. */
-export const detached = (asked: Asked, network = asked.requester.network): Asked => ({
+export const detached = (asked: UpstreamRequest, network = asked.requester.network): UpstreamRequest => ({
   ...asked,
   requester: { network },
 });
@@ -95,10 +95,10 @@ export function resolvedKey(site: Site, { key, key16 }: Pick<Replica, 'key' | 'k
   const slash = key.indexOf('/');
   const host = key.slice(0, slash);
   const path = key.slice(slash);
-  const ruling = rulingOf(site, host, path);
+  const effectiveRules = effectiveRulesOf(site, host, path);
   return {
     site,
-    ruling,
+    effectiveRules,
     host,
     name: hostName(host),
     key,
@@ -117,7 +117,7 @@ export function repeatedRequest(
   site: Site,
   replica: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
   occasion?: Occasion,
-): Asked | undefined {
+): UpstreamRequest | undefined {
   const fields = fieldsSelecting(
     replica.variant,
     repeated.fieldsFor(site, replica.key, replica.clientHeaders),
@@ -138,10 +138,10 @@ export const headersForFetcher = (headers: Fields): string =>
  */
 export function onBehalfOfPeer(
   { via, repeated }: EdgeContext,
-  asked: Asked,
+  asked: UpstreamRequest,
   variant: string,
   packed: string,
-): Asked {
+): UpstreamRequest {
   const { site, key, host } = asked.resolved;
   const stated = withoutFields(unpackHeaders(packed), 'via', ...CREDENTIALS, ...NARROWING);
   const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
@@ -169,10 +169,10 @@ export function backgroundRequest(
   name: Pick<Replica, 'key' | 'key16'>,
   selecting: Fields,
   { isAwaited = false, isNamed = false }: Occasion = {},
-): Asked {
+): UpstreamRequest {
   const resolved = resolvedKey(site, name);
-  const { host, path, ruling } = resolved;
-  const { requestHeaders = {}, clientAddress = true } = ruling.settings;
+  const { host, path, effectiveRules } = resolved;
+  const { requestHeaders = {}, clientAddress = true } = effectiveRules.settings;
   const address = clientAddress === true && !isNamed && (site.ownAddress ?? OWN_ADDRESS);
   const own = new Map(selecting);
   own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
@@ -192,7 +192,7 @@ export function backgroundRequest(
     isBackground: true,
     requester: { network: OWN_NETWORK },
     hasAuthorization: false,
-    needsConsent: false,
+    needsForwardAuth: false,
     directives: Directives.NONE,
     uncollapsed: false,
   };

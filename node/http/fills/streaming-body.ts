@@ -29,7 +29,7 @@ export class StreamingBody implements Follower {
   #isWriteLate = false;
   #cancelLate: (() => void) | undefined;
   /** The end of the last piece that a reader has taken from memory. Its connection may still use it. */
-  #lentUntil = 0;
+  #leasedUntil = 0;
   /** Offset of the first piece that is still in memory, and of the end. */
   #from = 0;
   #end = 0;
@@ -75,7 +75,7 @@ export class StreamingBody implements Follower {
   whole(length: number | undefined): Buffer | undefined {
     const [first] = this.#pieces;
     if (first?.length !== length || this.#from > 0 || this.#failure) return undefined;
-    this.#lentUntil = this.#end;
+    this.#leasedUntil = this.#end;
     return first;
   }
 
@@ -94,7 +94,7 @@ export class StreamingBody implements Follower {
     this.#spooled = extent;
     let at = this.#from;
     for (const piece of this.#trim(extent.length)) {
-      if (at >= this.#lentUntil) recycle(piece);
+      if (at >= this.#leasedUntil) recycle(piece);
       at += piece.length;
     }
     this.#cancelLate?.();
@@ -235,7 +235,7 @@ export class StreamingBody implements Follower {
     let at = this.#from;
     for (const piece of this.#pieces) {
       if (start < at + piece.length) {
-        this.#lentUntil = Math.max(this.#lentUntil, at + piece.length);
+        this.#leasedUntil = Math.max(this.#leasedUntil, at + piece.length);
         return piece.subarray(start - at, end - at);
       }
       at += piece.length;

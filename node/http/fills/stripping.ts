@@ -12,7 +12,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { WholeBody } from '../messages/origin-body.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginResponse } from '../origins/origin.ts';
-import { hasUnkeyedCookies, isWithheld, type Terms, whyNotStored } from '../semantics/cache-policy.ts';
+import { type CachePolicy, hasUnkeyedCookies, isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { statedRangeIn } from '../semantics/ranges.ts';
 import { FACTS, hasPersonalCookies, unknownPartOf } from '../semantics/variants.ts';
@@ -94,7 +94,7 @@ export class Stripping {
     const { withheld, isMatched, pausedUntil } = marker ?? EMPTY;
     const isPersonal = hasPersonalCookies(lines, keyedNames(resolved, names));
     // A signed link may work only once.
-    const isAllowed = resolved.ruling.settings.stripCookies === true && !resolved.signed;
+    const isAllowed = resolved.effectiveRules.settings.stripCookies === true && !resolved.signed;
     const hasCookies = isPersonal || request.removedCookies.length > 0;
     if (!hasCookies && (!mustRestore || stale || isMatched || withheld.length > 0)) return 'keyed';
 
@@ -118,14 +118,14 @@ export class Stripping {
     received: OriginResponse,
   ): Promise<OriginResponse | Discarded> {
     const { resolved } = request;
-    const terms = this.#termsOf(request, received);
+    const policy = this.#cachePolicyOf(request, received);
     const headers = received.headers.filter(([name]) => name !== 'set-cookie');
     const startsSession =
       firstOf(received.headers, 'set-cookie') !== undefined &&
-      !resolved.ruling.settings.ignore?.includes('set-cookie');
-    const variesByCookie = isPersonal && terms.names.includes('cookie');
+      !resolved.effectiveRules.settings.ignore?.includes('set-cookie');
+    const variesByCookie = isPersonal && policy.names.includes('cookie');
     const isUsable =
-      received.status < 300 && !whyNotStored(request, terms) && !startsSession && !variesByCookie;
+      received.status < 300 && !whyNotStored(request, policy) && !startsSession && !variesByCookie;
     const response = isUsable && expected ? await measured(received, expected.length) : received;
     if (isUsable && response && (!expected || matchesHead(expected.fingerprint, response))) {
       const folder = this.#folders.get(folderOf(resolved));
@@ -152,9 +152,9 @@ export class Stripping {
     // A file that is missing for everyone says nothing about cookies, and any client could name three of those.
     if (isAfterRefusal && (response.status < 300 || response.status === 304)) this.#refused(resolved);
     if ((!isRestored && lines('cookie').length === 0) || isDistress(response.status)) return undefined;
-    const terms = this.#termsOf(request, response);
-    if (!isWithheld(whyNotStored(request, terms))) return undefined;
-    const { names } = terms;
+    const policy = this.#cachePolicyOf(request, response);
+    if (!isWithheld(whyNotStored(request, policy))) return undefined;
+    const { names } = policy;
     const isOwnVariant = names.includes('cookie') && hasPersonalCookies(lines, names);
     if (isOwnVariant || String(names).length > NAMES_LENGTH_MAX) return {};
     const mark = (length: number) => {
@@ -222,20 +222,24 @@ export class Stripping {
     this.#context.deps.markers.update(nameOf(resolved), (marker = EMPTY) => change(marker));
   }
 
-  #termsOf({ resolved }: FillRequest, { status, headers, receivedAt }: OriginResponse): Terms {
-    return this.#context.termsOf(resolved, { status: status === 206 ? 200 : status, headers }, receivedAt);
+  #cachePolicyOf({ resolved }: FillRequest, { status, headers, receivedAt }: OriginResponse): CachePolicy {
+    return this.#context.cachePolicyOf(
+      resolved,
+      { status: status === 206 ? 200 : status, headers },
+      receivedAt,
+    );
   }
 }
 
 /** A marker holds only for the rules under which it was made. */
-const nameOf = ({ key16, ruling }: Resolved): string =>
-  `${key16} ${ruling.recipe} ${ruling.settings.stripCookies === true}`;
+const nameOf = ({ key16, effectiveRules }: Resolved): string =>
+  `${key16} ${effectiveRules.configHash} ${effectiveRules.settings.stripCookies === true}`;
 
 const folderOf = ({ key }: Resolved): number => patternOf(withoutQuery(key));
 
 /** The cookies that `key.cookies` leaves in a request select its variant, whatever the origin says. */
-const keyedNames = ({ ruling }: Resolved, names: readonly string[]): readonly string[] =>
-  ruling.settings.key?.cookies ? ['cookie'] : names;
+const keyedNames = ({ effectiveRules }: Resolved, names: readonly string[]): readonly string[] =>
+  effectiveRules.settings.key?.cookies ? ['cookie'] : names;
 
 const variantHashOf = (names: readonly string[], lines: RequestLines): string =>
   hash('sha256', variantOf(names, lines) + unknownPartOf(lines), 'base64').slice(0, 12);

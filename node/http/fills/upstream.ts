@@ -3,7 +3,7 @@ import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
 import { arrived, type FetchTicket } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, PeerFill, PeerUse, ShieldRoute } from '../cache/cluster.ts';
@@ -22,7 +22,7 @@ import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
-import type { Fill, FillRequest, Outcome } from './fill.ts';
+import type { Fill, FillOutcome, FillRequest } from './fill.ts';
 import { extentOf, peerUseOf } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import { type FetchedManifest, type Manifests, pullingOf } from './manifests.ts';
@@ -41,7 +41,8 @@ const STALL_MS = 3_000;
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica or none, and must not be stored. */
 export type Obtained =
-  Extract<Outcome, { kind: 'stored' }> | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
+  | Extract<FillOutcome, { kind: 'stored' }>
+  | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
 /** Those on whose behalf an origin request is sent. */
 interface Sender extends Pick<Fill, 'ticket'> {
@@ -66,8 +67,8 @@ export class Upstream {
   }
 
   /** Records the purges that are applied now, and the rules that shape the request. */
-  ticket({ key, key16, site, ruling }: Resolved): FetchTicket {
-    return this.#context.deps.index.begin(key, key16, site.id, ruling.recipe);
+  ticket({ key, key16, site, effectiveRules }: Resolved): FetchTicket {
+    return this.#context.deps.index.begin(key, key16, site.id, effectiveRules.configHash);
   }
 
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
@@ -100,9 +101,9 @@ export class Upstream {
       (request.staleIfError || (request.stored && PURPOSES[request.purpose].status === 'same'))
     )
       throw new PresageError('ORIGIN_UNREACHABLE', 'the origin has asked for a pause', { status: 429 });
-    if (request.copying?.isPeersOnly && fill.waiters.abandonIfAlone())
+    if (request.replication?.isPeersOnly && fill.waiters.abandonIfAlone())
       throw new PresageError('CONTENT_MISSING', 'no other PoP has sent the file');
-    fill.patience.start();
+    fill.lockTimeout.start();
     if (use) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
     if (!suspect) {
@@ -129,12 +130,12 @@ export class Upstream {
 
   /** Keeps the holders in reserve if the stored response is too old to be served when the origin fails. */
   #newerAtPeers(fill: Fill, request: FillRequest): HedgedPull | undefined {
-    const { standIns, deps } = this.#context;
+    const { stalePolicy, deps } = this.#context;
     const { purpose, stored, staleIfError, uncollapsed, resolved } = request;
     const peers = deps.cluster?.peers;
     if (purpose !== 'client' || !stored?.isReusable || staleIfError || uncollapsed) return undefined;
     // The replicas of other PoPs have the same version, and mostly expire at the same time.
-    if (standIns.limitOf(stored) === undefined && deps.index.validity(stored.replica) === 'valid')
+    if (stalePolicy.limitOf(stored) === undefined && deps.index.validity(stored.replica) === 'valid')
       return undefined;
     if (!peers?.isHeld?.(resolved.key16)) return undefined;
     const { source } = request;
@@ -156,7 +157,7 @@ export class Upstream {
 
   /**
    * Takes only a replica that the client can get as it is, because its request must not reach the origin again. A stale
-   * one is stored, where `StandIns` finds it if the origin fails.
+   * one is stored, where `StaleIfErrorPolicy` finds it if the origin fails.
    */
   #hedged(origin: Promise<Obtained>, request: FillRequest, { afterMs, pull }: HedgedPull): Promise<Obtained> {
     const { index, demand, clock } = this.#context.deps;
@@ -244,7 +245,7 @@ export class Upstream {
   #isPurged(request: FillRequest, { ticket, response }: Fetched): boolean {
     if (!this.#context.deps.index.purgedSince(ticket, surrogateKeysOf(response.headers))) return false;
     const whole = response.status === 206 ? { ...response, status: 200 } : response;
-    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
+    return !whyNotStored(request, this.#context.cachePolicyOf(request.resolved, whole, response.receivedAt));
   }
 
   #fetch(request: FillRequest, stored: StoredResponse | undefined, fill: Fill): Promise<Fetched> {
@@ -297,11 +298,11 @@ export class Upstream {
     const { demand, origin, clock, fetchTimes } = this.#context.deps;
     const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
       request;
-    const { site, ruling } = resolved;
+    const { site, effectiveRules } = resolved;
     // This PoP could read the index, and the URL names its hash, so the content is not personal.
     const mayBePublic = purpose === 'published' && namedHashOf(resolved.key) !== undefined;
     // An audit would take the origin's refusal for proof that a replica is wrong.
-    if (isBackground && !mayBePublic && needsClient(ruling.settings))
+    if (isBackground && !mayBePublic && needsClient(effectiveRules.settings))
       return Promise.reject(new PresageError('CONTENT_UNCACHEABLE'));
     if (isBackground && this.#hasOldRules(resolved))
       return Promise.reject(
@@ -313,7 +314,7 @@ export class Upstream {
     const sent = origin.fetch({
       site,
       host: ruled.host,
-      settings: ruling.settings,
+      settings: effectiveRules.settings,
       path: ruled.path,
       headers: isRegistryContent(resolved) ? uncoded(ruled.headers) : ruled.headers,
       method,
@@ -326,7 +327,7 @@ export class Upstream {
     });
     return sent.then((response) => {
       if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-      request.copying?.responded?.({
+      request.replication?.responded?.({
         status: response.status,
         firstByteMs: clock.monotonic() - startedAt,
         retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
@@ -335,9 +336,9 @@ export class Upstream {
     });
   }
 
-  #hasOldRules({ name, key, ruling }: Resolved): boolean {
+  #hasOldRules({ name, key, effectiveRules }: Resolved): boolean {
     const site = this.#context.deps.site(name);
-    return site !== undefined && rulingOfKey(site, key).recipe !== ruling.recipe;
+    return site !== undefined && effectiveRulesOfKey(site, key).configHash !== effectiveRules.configHash;
   }
 
   async #askPeers(
@@ -357,7 +358,7 @@ export class Upstream {
       younger,
       lines,
       uncollapsed,
-      copying,
+      replication,
       isArriving = false,
     } = request;
     const isManifest = isRegistryManifest(resolved) && use !== 'younger';
@@ -382,13 +383,13 @@ export class Upstream {
         headers: request.headers,
         superseded: () => this.#slicer.abandon(requester),
         onSlowerPeers,
-        overdue: () => fill.patience.spentAtPeer(),
+        overdue: () => fill.lockTimeout.spentAtPeer(),
         holdersOnly:
           uncollapsed ||
           // Other PoPs must not wait for a fill that will not pull.
           (isManifest && pullingOf(request) === 'never') ||
-          copying?.isPeersOnly ||
-          copying?.isLocal ||
+          replication?.isPeersOnly ||
+          replication?.isLocal ||
           resolved.signed ||
           resolved.key.length > this.#context.limits.key.max ||
           lines(FACTS.unknown).length > 0,
@@ -411,13 +412,13 @@ export class Upstream {
 
 /** Whether a client waits for a fill, or soon will, and other PoPs may see its request. */
 function isAwaitedMiss(request: FillRequest): boolean {
-  const { uncollapsed, copying, path, resolved, lines } = request;
+  const { uncollapsed, replication, path, resolved, lines } = request;
   const isPlain = !uncollapsed && path === resolved.path && lines(FACTS.unknown).length === 0;
-  return peerUseOf(request) === 'if-faster' && isPlain && !copying?.isLocal;
+  return peerUseOf(request) === 'if-faster' && isPlain && !replication?.isLocal;
 }
 
-const isRegistryContent = ({ ruling, key }: Resolved): boolean =>
-  ruling.settings.originAuth?.kind === 'registry' && namedHashOf(key) !== undefined;
+const isRegistryContent = ({ effectiveRules, key }: Resolved): boolean =>
+  effectiveRules.settings.originAuth?.kind === 'registry' && namedHashOf(key) !== undefined;
 
 /** A large layer that a proxy compresses once more could not be checked, and so not be stored. */
 const uncoded = (headers: Fields): Fields =>
@@ -426,7 +427,7 @@ const uncoded = (headers: Fields): Fields =>
 /** Adds the Vary that the rules and the request imply. */
 function keyed({ resolved, headers, stored }: FillRequest, response: OriginResponse): OriginResponse {
   const varied = withImpliedVary(
-    withRuledVary(response, resolved.ruling.settings.key),
+    withRuledVary(response, resolved.effectiveRules.settings.key),
     headers,
     stored?.headers,
   );

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Claim } from '../../platform/fair-queue.ts';
+import type { SlotClaim } from '../../platform/fair-queue.ts';
 import { ABANDONED, type Requester } from '../admission/quotas.ts';
 import { Cancellation, type Signal } from '../messages/cancellation.ts';
 import { type StreamingBody, WINDOW_BYTES } from './streaming-body.ts';
@@ -16,7 +16,7 @@ export class Waiters {
   readonly #leader: Requester;
   /** Whether another network than the leader's has joined. */
   #isShared = false;
-  #claim: Claim | undefined;
+  #claim: SlotClaim | undefined;
   #arriving: { readonly body: StreamingBody; readonly length: number | undefined } | undefined;
   #isRetained = false;
 
@@ -46,7 +46,7 @@ export class Waiters {
   }
 
   /** Reports that the origin request has to wait for a connection. */
-  queued(claim: Claim): void {
+  queued(claim: SlotClaim): void {
     this.#claim = claim;
     for (const { network } of this.#waiting.keys()) claim.share(network);
   }

@@ -13,14 +13,14 @@ const CONCLUSIVE = new Set([200, 204, 301, 302, 303, 307, 308, 401, 403, 404, 41
  * private would still be served while it is revalidated, and would return whenever the origin fails.
  */
 export function dropIfWithdrawn(context: EdgeContext, request: FillRequest, status: number): void {
-  const { stored, resolved, lines, hasAuthorization, needsConsent, isRestored } = request;
+  const { stored, resolved, lines, hasAuthorization, needsForwardAuth, isRestored } = request;
   const { index, demand } = context.deps;
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
   if (request.directives.has('no-store') || sliceOf(resolved.key)) return;
   // An origin may refuse the requests that Presage makes up, and still serve clients.
   if (isOwnRequest(request)) return;
   // What a signed-in client gets says nothing about the response for others.
-  if (hasAuthorization || needsConsent || isRestored || hasUnkeyedCookies(request, stored.names)) return;
+  if (hasAuthorization || needsForwardAuth || isRestored || hasUnkeyedCookies(request, stored.names)) return;
   if (!stored.isParticular && unkeyedNames(lines, stored).length > 0) return;
   // If the write fails, the replica is still removed from memory.
   index.drop(resolved.key16, stored.replica.variant).catch(() => undefined);

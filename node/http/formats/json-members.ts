@@ -5,7 +5,7 @@ const [QUOTE, BACKSLASH, COMMA, COLON, OPEN_LIST, CLOSE_LIST, OPEN, CLOSE] = Buf
 const NAME_MAX = 256;
 
 /** A member of an object that is itself the member `parent` of a document. Its value lies between two byte offsets. */
-export interface Member {
+export interface JsonMember {
   readonly parent: string;
   readonly name: string;
   readonly start: number;
@@ -24,10 +24,10 @@ export class MemberFinder {
   /** The last text at the first two levels. */
   #text = '';
   #parent = '';
-  #open: Omit<Member, 'end'> | undefined;
+  #open: Omit<JsonMember, 'end'> | undefined;
 
-  write(piece: Buffer): Member[] {
-    const members: Member[] = [];
+  write(piece: Buffer): JsonMember[] {
+    const members: JsonMember[] = [];
     for (let at = this.#isInText ? this.#skipText(piece, 0) + 1 : 0; at < piece.length; at += 1) {
       const byte = piece[at];
       if (byte === QUOTE) {
@@ -45,7 +45,7 @@ export class MemberFinder {
     if (this.#depth !== 0) throw malformed('it is incomplete');
   }
 
-  #note(byte: number | undefined, offset: number, members: Member[]): void {
+  #note(byte: number | undefined, offset: number, members: JsonMember[]): void {
     if (byte === COLON && this.#depth === 1) this.#parent = this.#text;
     else if (byte === COLON) this.#open = { parent: this.#parent, name: this.#text, start: offset + 1 };
     else if (this.#open && (byte === COMMA || byte === CLOSE)) {

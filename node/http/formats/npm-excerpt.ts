@@ -1,5 +1,5 @@
 import { bounded, LISTED_MAX } from './indexes.ts';
-import { type Member, MemberFinder } from './json-members.ts';
+import { type JsonMember, MemberFinder } from './json-members.ts';
 import { malformed } from './listing.ts';
 import { chosen, rangesOf } from './npm.ts';
 import { type Body, TEXT_BYTES_MAX } from './text.ts';
@@ -17,8 +17,8 @@ export type Run = <T>(steps: Generator<void, T>) => Promise<T | undefined>;
 export async function excerptOf(read: () => Body, wanted: readonly string[], run: Run): Promise<string> {
   const ranges = rangesOf(wanted);
   const finder = new MemberFinder();
-  const tagged = new Map<string, Member>();
-  const versions = new Map<string, Member>();
+  const tagged = new Map<string, JsonMember>();
+  const versions = new Map<string, JsonMember>();
   function* search(piece: Buffer): Generator<void, void> {
     for (let at = 0; at < piece.length; at += STEP) {
       for (const member of finder.write(piece.subarray(at, at + STEP))) {
@@ -34,7 +34,7 @@ export async function excerptOf(read: () => Body, wanted: readonly string[], run
     await run(search(Buffer.from(piece.buffer, piece.byteOffset, piece.length)));
   finder.end();
   const tags = await objectOf([...tagged.values()], read());
-  const taken: Member[] = [];
+  const taken: JsonMember[] = [];
   for (const range of ranges) {
     const version = versions.get((await run(chosen(JSON.parse(tags), versions.keys(), range))) ?? '');
     if (version) taken.push(version);
@@ -43,7 +43,7 @@ export async function excerptOf(read: () => Body, wanted: readonly string[], run
 }
 
 /** Returns the text of an object with these members of a body. */
-async function objectOf(members: readonly Member[], body: Body): Promise<string> {
+async function objectOf(members: readonly JsonMember[], body: Body): Promise<string> {
   const values = members
     .filter(({ start, end }) => end - start <= TEXT_BYTES_MAX)
     .map((member) => ({ ...member, pieces: [] as Uint8Array[] }));

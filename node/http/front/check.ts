@@ -41,8 +41,8 @@ export class FrontCheck {
   /** Runs the tests on which purges depend, and records the result in the front. */
   async essentials(): Promise<CheckResult[]> {
     const caching = await this.#caching();
-    const canRecall = caching.status === 'ok' && this.#front.adapter.recaller;
-    const results = canRecall ? [caching, await this.#clearing()] : [caching];
+    const canPurge = caching.status === 'ok' && this.#front.adapter.purger;
+    const results = canPurge ? [caching, await this.#clearing()] : [caching];
     this.#front.checkFailure = results.find(({ status }) => status === 'error')?.message;
     return results;
   }
@@ -62,7 +62,7 @@ export class FrontCheck {
     const remedy = `check front.address, and that http.trusted contains the front; ${this.#reinstall}`;
     return this.#run('caching', LASTING_SECONDS, remedy, async (test) => {
       await this.#cache(test);
-      if (!test.request || (adapter.recaller && headerOf(test.request, 'presage-front') !== settings.name))
+      if (!test.request || (adapter.purger && headerOf(test.request, 'presage-front') !== settings.name))
         throw new Error(`the front does not send "Presage-Front: ${settings.name}" to this PoP`);
       return `${printEndpoint(settings.address)} reuses a leased response`;
     });
@@ -78,7 +78,7 @@ export class FrontCheck {
       // An earlier recall that clears everything would hide a failure.
       await this.#recalled();
       const cached = await this.#cache(test);
-      leases.recall(test.lease?.tokens ?? []);
+      leases.purgeDownstream(test.lease?.tokens ?? []);
       await this.#recalled();
       if ((await this.#get(test)) === cached) throw new Error('the front serves a response after its recall');
       return 'a recalled response is gone';
@@ -87,7 +87,7 @@ export class FrontCheck {
 
   #expiry(): Promise<CheckResult> {
     const { settings, adapter } = this.#front;
-    const seconds = adapter.recaller ? SHORT_LEASE_SECONDS : settings.leaseSeconds;
+    const seconds = adapter.purger ? SHORT_LEASE_SECONDS : settings.leaseSeconds;
     const remedy = 'remove settings that override lifetimes or serve stale responses, such as a fixed TTL';
     return this.#run('expiry', seconds, remedy, async (test) => {
       const cached = await this.#cache(test);

@@ -4,7 +4,7 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import type { ReplicaIndex } from '../../../protocol/core/replica.ts';
 import type { PurgeNotice } from '../../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
-import type { Lender, Loan } from '../cache/lease-issuer.ts';
+import type { LeaseIssuer, PendingLease } from '../cache/lease-issuer.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import {
   type ClientSocket,
@@ -47,7 +47,7 @@ export interface FrontDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
 }
 
 /** The cache in front of this PoP: decides which responses it may reuse, and removes those that are purged. */
-export class Front implements Lender {
+export class Front implements LeaseIssuer {
   readonly settings: FrontSettings;
   readonly adapter: Adapter;
   readonly leases: Leases;
@@ -67,8 +67,8 @@ export class Front implements Lender {
     this.adapter = ADAPTERS[settings.kind];
     this.#deps = deps;
     this.#deliveries = new Deliveries(deps.clock);
-    const recaller = this.adapter.recaller?.(settings);
-    this.leases = new Leases(settings.leaseSeconds, { ...deps, recaller, deliveries: this.#deliveries });
+    const purger = this.adapter.purger?.(settings);
+    this.leases = new Leases(settings.leaseSeconds, { ...deps, purger, deliveries: this.#deliveries });
     void this.leases.clearance(Number.POSITIVE_INFINITY).then(() => {
       this.isReset = true;
     });
@@ -76,18 +76,18 @@ export class Front implements Lender {
 
   /** Recalls what active purges match. A hashed prefix cannot be matched at the front, so it recalls its whole site. */
   purged(purges: readonly PurgeNotice[]): void {
-    this.leases.recall(
+    this.leases.purgeDownstream(
       purges.map(({ body: { target } }) => (target.kind === 'prefix' ? target.site : target.scope)),
     );
   }
 
   async invalidate(key16: Key16): Promise<void> {
-    if (!this.adapter.recaller) return;
-    this.leases.recall([key16]);
+    if (!this.adapter.purger) return;
+    this.leases.purgeDownstream([key16]);
     if (this.leases.failure === undefined) await this.leases.recalled(INVALIDATE_MS);
   }
 
-  lend(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): Loan {
+  issue(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): PendingLease {
     this.#deliveries.confirm(message.socket);
     const written = Promise.withResolvers<number>();
     return {
@@ -141,7 +141,7 @@ export class Front implements Lender {
     response: HttpResponse,
     written: Promise<number>,
   ): Lease | undefined {
-    if (!this.adapter.recaller) return this.leases.grantFixed(wanted);
+    if (!this.adapter.purger) return this.leases.grantFixed(wanted);
     const owner = headerOf(message, 'presage-front');
     // `Deliveries` needs a connection that stays open, and that serves one request at a time.
     if (owner === undefined || !response.shouldKeepAlive) return undefined;

@@ -4,7 +4,7 @@ import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import { type Clearance, REASON_LENGTH_MAX } from '../../../protocol/purge/invalidation/fronts.ts';
 import type { Deliveries } from './deliveries.ts';
-import type { Lease, Recaller } from './kinds/adapter.ts';
+import type { DownstreamPurger, Lease } from './kinds/adapter.ts';
 import { INDEX_BYTES_MAX, LeaseIndex } from './lease-index.ts';
 import { SHORT_LEASE_SECONDS } from './settings.ts';
 
@@ -15,7 +15,7 @@ const RETRY_MS = 500;
 const PENDING_MAX = 4_096;
 
 export interface LeasesDeps extends Pick<World, 'clock' | 'metrics'> {
-  readonly recaller: Recaller | undefined;
+  readonly purger: DownstreamPurger | undefined;
   readonly deliveries: Pick<Deliveries, 'settle'>;
 }
 
@@ -45,13 +45,13 @@ export class Leases {
   #pending: Set<string> | undefined;
   #requested = 0;
   #confirmed = 0;
-  #isRecalling = false;
+  #isPurging = false;
   #isClosed = false;
 
   /** Starts by clearing the front, because the leases of an earlier process are unknown. */
   constructor(seconds: number, deps: LeasesDeps) {
     this.#seconds = seconds;
-    this.#fixedSeconds = deps.recaller ? Math.min(seconds, SHORT_LEASE_SECONDS) : seconds;
+    this.#fixedSeconds = deps.purger ? Math.min(seconds, SHORT_LEASE_SECONDS) : seconds;
     this.#deps = deps;
     this.#indexLimit = declareLimit(deps.metrics, 'front.index', {
       max: INDEX_BYTES_MAX,
@@ -59,7 +59,7 @@ export class Leases {
     });
     this.#ends = { recallable: this.#endOf(seconds), fixed: this.#endOf(this.#fixedSeconds) };
     this.#purgedEnds = { ...this.#ends };
-    this.recall([]);
+    this.purgeDownstream([]);
   }
 
   /** Grants at most the wanted lease, which will not be recalled. */
@@ -70,8 +70,8 @@ export class Leases {
   /** Grants at most the wanted lease to this PoP's front. See `Adapter.nameOf` for the name. */
   grant(wanted: Lease, name: string | undefined): Lease {
     const lease = { ...wanted, seconds: Math.min(wanted.seconds, this.#seconds) };
-    const isRecallable = this.#deps.recaller && this.failure === undefined && this.track(lease, name);
-    return isRecallable ? this.#grant('recallable', lease) : this.grantFixed(wanted);
+    const isPurgeable = this.#deps.purger && this.failure === undefined && this.track(lease, name);
+    return isPurgeable ? this.#grant('recallable', lease) : this.grantFixed(wanted);
   }
 
   /** Lets recalls find a response. Returns false if there is no space. */
@@ -83,19 +83,19 @@ export class Leases {
   }
 
   /** Starts to remove responses. Their purge must be active, or the front could fetch them again. */
-  recall(tokens: readonly string[]): void {
+  purgeDownstream(tokens: readonly string[]): void {
     this.#purgedEnds = { ...this.#ends };
     this.#requested += 1;
     for (const token of tokens) this.#pending?.add(token);
     if (this.#pending && this.#pending.size > PENDING_MAX) this.#pending = undefined;
-    const { recaller } = this.#deps;
-    if (recaller && !this.#isRecalling) void this.#recallPending(recaller);
+    const { purger } = this.#deps;
+    if (purger && !this.#isPurging) void this.#purgePending(purger);
   }
 
   /** Starts to remove all responses. */
-  recallAll(): void {
+  purgeAllDownstream(): void {
     this.#pending = undefined;
-    this.recall([]);
+    this.purgeDownstream([]);
   }
 
   /** Waits at most `waitMs` for the recalls so far, and returns whether the front has confirmed them. */
@@ -119,10 +119,10 @@ export class Leases {
     const { clock } = this.#deps;
     const { recallable, fixed } = this.#purgedEnds;
     const deadline = clock.monotonic() + waitMs;
-    const isRecalled = await this.recalled(Math.min(waitMs, recallable - clock.monotonic()));
-    const end = isRecalled ? fixed : Math.max(fixed, recallable);
+    const isPurged = await this.recalled(Math.min(waitMs, recallable - clock.monotonic()));
+    const end = isPurged ? fixed : Math.max(fixed, recallable);
     const leftMs = end - clock.monotonic();
-    if (leftMs <= 0) return { state: isRecalled ? 'recalled' : 'expired', reason: '' };
+    if (leftMs <= 0) return { state: isPurged ? 'recalled' : 'expired', reason: '' };
     if (end > deadline) {
       const cause = this.failure === undefined ? '' : `; ${this.failure}`;
       const reason = `leases expire in ${Math.ceil(leftMs / 1000)} s${cause}`;
@@ -137,9 +137,9 @@ export class Leases {
   }
 
   /** Sends one recall at a time. Purges that arrive meanwhile share the next one. */
-  async #recallPending(recaller: Recaller): Promise<void> {
+  async #purgePending(purger: DownstreamPurger): Promise<void> {
     const { deliveries, metrics } = this.#deps;
-    this.#isRecalling = true;
+    this.#isPurging = true;
     while (this.#confirmed < this.#requested && !this.#isClosed) {
       const [tokens, requested] = [this.#pending, this.#requested];
       this.#pending = new Set();
@@ -147,7 +147,7 @@ export class Leases {
       const names = this.#index.take([...(tokens ?? [])]);
       try {
         await deliveries.settle(tokens);
-        await (tokens ? recaller.remove([...tokens], names) : recaller.removeAll());
+        await (tokens ? purger.remove([...tokens], names) : purger.removeAll());
         metrics.count('front_recalls_total', { outcome: 'confirmed' });
         this.failure = undefined;
         this.#confirmed = requested;
@@ -159,7 +159,7 @@ export class Leases {
         await this.#sleep(RETRY_MS);
       }
     }
-    this.#isRecalling = false;
+    this.#isPurging = false;
   }
 
   #grant(kind: keyof Ends, lease: Lease): Lease {

@@ -22,7 +22,7 @@ export function frontSettings(
   { name, privateKey }: Pick<Identity, 'name' | 'privateKey'>,
 ): FrontSettings {
   const adapter = ADAPTERS[kind];
-  const preset = adapter.recaller ? LONG_LEASE_SECONDS : SHORT_LEASE_SECONDS;
+  const preset = adapter.purger ? LONG_LEASE_SECONDS : SHORT_LEASE_SECONDS;
   const key = privateKey.export({ type: 'pkcs8', format: 'der' });
   return {
     kind,

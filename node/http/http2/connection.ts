@@ -24,7 +24,7 @@ import {
 } from './frames.ts';
 import { Receiver } from './receiver.ts';
 import { Sender } from './sender.ts';
-import { type Http2Deps, type StreamHost, Streams } from './streams.ts';
+import { type Http2Deps, Http2Streams, type StreamHost } from './streams.ts';
 
 /** The connection's window for request bodies, bytes. It reopens immediately, because stream windows limit memory. */
 const RECEIVE_WINDOW = 16 * 1024 * 1024;
@@ -39,14 +39,14 @@ const GREETING = [
 
 /**
  * An HTTP/2 connection (RFC 9113) without Node's session and stream objects, which cost more than the rest of a
- * hit. It handles the frames that concern the whole connection, and leaves the others to `Streams`.
+ * hit. It handles the frames that concern the whole connection, and leaves the others to `Http2Streams`.
  */
 export class Http2Connection implements ServedConnection, StreamHost {
   readonly socket: Socket;
   readonly sender: Sender;
   readonly overhead: Overhead;
   readonly #deps: Http2Deps;
-  readonly #streams: Streams;
+  readonly #streams: Http2Streams;
   readonly #receiver: Receiver;
   #state: 'open' | 'retired' | 'closed' = 'open';
   /** Set after the last response. The client must close first, or its next frame would reset the unread data. */
@@ -61,7 +61,7 @@ export class Http2Connection implements ServedConnection, StreamHost {
     this.sender = new Sender(socket, (stream, frame, length) => this.#streams.onSent(stream, frame, length));
     this.overhead = new Overhead(deps.clock, deps.limits.overhead);
     this.#deps = deps;
-    this.#streams = new Streams(this, deps);
+    this.#streams = new Http2Streams(this, deps);
     this.#receiver = new Receiver(socket, deps.clock, deps.timeouts.head, {
       frame: (frame) => this.#onFrame(frame),
       done: () => this.#afterRead(),

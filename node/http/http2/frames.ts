@@ -55,7 +55,7 @@ export interface Frame<Payload extends Uint8Array = Buffer> {
 }
 
 export type OutgoingFrame = Frame<Uint8Array>;
-export type Setting = readonly [key: number, value: number];
+export type Http2Setting = readonly [key: number, value: number];
 
 /** An error that ends the connection (RFC 9113 §5.4.1). The client gets its code and message in GOAWAY. */
 export class ConnectionError extends Error {
@@ -140,8 +140,8 @@ export function checkShape(frame: Frame): void {
 }
 
 /** Parses and validates the payload of SETTINGS. */
-export function readSettings(payload: Buffer): Setting[] {
-  const settings: Setting[] = [];
+export function readSettings(payload: Buffer): Http2Setting[] {
+  const settings: Http2Setting[] = [];
   for (let at = 0; at < payload.length; at += 6) {
     const key = payload.readUInt16BE(at);
     const value = payload.readUInt32BE(at + 2);
@@ -172,7 +172,7 @@ export const windowUpdateFrame = (id: number, bytes: number) =>
 export const goAwayFrame = (lastId: number, code: number, reason = '') =>
   frameOf(TYPE.goAway, 0, 0, Buffer.concat([uint32(lastId), uint32(code), Buffer.from(reason)]));
 
-export const settingsFrame = (...settings: Setting[]) =>
+export const settingsFrame = (...settings: Http2Setting[]) =>
   frameOf(
     TYPE.settings,
     0,

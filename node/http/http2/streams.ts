@@ -70,7 +70,7 @@ export interface StreamHost {
 }
 
 /** The streams of a connection (RFC 9113 §5.1). Each gets a prepared response, or is passed to the slow path. */
-export class Streams {
+export class Http2Streams {
   /** The highest stream that may have been processed. */
   lastAccepted = 0;
   isAccepting = true;

@@ -2,7 +2,7 @@ import { type OriginTls, OWN_HOST } from '../../../protocol/cluster/charter/orig
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { memoized } from '../../../protocol/core/memoized.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { OriginRequest, OriginResponse } from './origin.ts';
 
@@ -40,7 +40,7 @@ export type Send<R extends Routed = Attempt> = (request: R) => Promise<OriginRes
 const NO_SERVER: Server = { url: '' };
 
 export function routed(request: OriginRequest): Routed {
-  const { site, host, path, settings = rulingOf(site, host, path).settings } = request;
+  const { site, host, path, settings = effectiveRulesOf(site, host, path).settings } = request;
   return copyOf(request, settings, originsOf(site, settings));
 }
 

@@ -4,7 +4,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import { highest } from '../../../protocol/core/ports/limits.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
-import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
+import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
 import { type SharedCounts, UNSHARED } from '../../platform/shared-counts.ts';
 import type { RawResponse } from '../messages/origin-call.ts';
 import { endToEnd, type Fields, firstOf, forEachLine, trailingFields } from '../semantics/fields.ts';
@@ -70,7 +70,7 @@ export class ServerConnections {
   };
 
   /** Sends a request, and releases its claim when the connection is free again. */
-  #occupy(pool: OriginPool, request: Attempt, { release }: Claim): Promise<OriginResponse> {
+  #occupy(pool: OriginPool, request: Attempt, { release }: SlotClaim): Promise<OriginResponse> {
     const { clock, metrics } = this.#deps;
     const startedAt = clock.monotonic();
     const observe = () => metrics.observe('origin_response_seconds', (clock.monotonic() - startedAt) / 1000);
@@ -93,13 +93,16 @@ export class ServerConnections {
   }
 
   /** Returns a promise if the request must wait for a connection. Throws `ORIGIN_BUSY` or `CANCELLED`. */
-  #claim(queue: FairQueue, request: OriginRequest): Claim | Promise<Claim> {
+  #claim(queue: FairQueue, request: OriginRequest): SlotClaim | Promise<SlotClaim> {
     const { network = OWN_NETWORK, signal } = request;
     if (signal?.aborted) throw new PresageError('CANCELLED');
     return (queue.hasSlotFor(network) && queue.claim(network, ignore)) || this.#wait(queue, request);
   }
 
-  async #wait(queue: FairQueue, { network = OWN_NETWORK, signal, queued }: OriginRequest): Promise<Claim> {
+  async #wait(
+    queue: FairQueue,
+    { network = OWN_NETWORK, signal, queued }: OriginRequest,
+  ): Promise<SlotClaim> {
     const { promise: granted, resolve, reject } = Promise.withResolvers<void>();
     const claim = queue.claim(network, resolve);
     if (!claim) throw busy(this.#limits.queue);

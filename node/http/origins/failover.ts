@@ -13,7 +13,7 @@ import type { OriginHealth } from './health.ts';
 import type { OriginResponse } from './origin.ts';
 
 /** How much longer than usual a client waits if its request is the trial of an origin that hung, real ms. */
-const TRIAL_MS = 250;
+const CANARY_MS = 250;
 /** Maximum number of versions of files, and of sign-ins, whose origin is remembered. */
 const SOURCES_MAX = 4_096;
 
@@ -70,7 +70,7 @@ export class Failover {
     const passed: string[] = [];
     for (const origin of origins) {
       const { isSkipped, hangs } = this.#health.of(origin);
-      if (!isSkipped || ((canMoveOn || !hangs) && this.#health.claimTrial(origin))) yield origin;
+      if (!isSkipped || ((canMoveOn || !hangs) && this.#health.claimShadow(origin))) yield origin;
       else passed.push(origin);
     }
     yield* passed.length === origins.length ? passed : passed.filter((one) => !this.#health.of(one).hangs);
@@ -99,7 +99,7 @@ export class Failover {
     // A trial continues without its client, or an origin that has become slower could never return.
     const stopWatching =
       isSkipped && hangs
-        ? this.#deps.clock.after(TRIAL_MS + responseMs, leave)
+        ? this.#deps.clock.after(CANARY_MS + responseMs, leave)
         : this.#health.onHang(origin, () => leave() && own.abort());
     const sent = this.#watched(origin, { ...request, signal: own.signal });
     try {

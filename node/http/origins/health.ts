@@ -20,7 +20,7 @@ const GAIN = 1 / 8;
 const UNREACHABLE = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS']);
 
 /** What this PoP has seen of one origin. */
-export interface Health {
+export interface ServerHealth {
   /** Whether requests prefer the other origins of their list. */
   readonly isSkipped: boolean;
   /** Whether the last failure was a timeout, so that another request would probably wait as well. */
@@ -46,7 +46,7 @@ interface State {
   goodResponses: number;
   /** Consecutive failures. */
   failures: number;
-  failure: Health['failure'];
+  failure: ServerHealth['failure'];
   hangs: boolean;
   /** When the next request may try a skipped origin, monotonic ms. */
   retryAt: number;
@@ -70,7 +70,7 @@ export class OriginHealth {
   }
 
   /** `origin` is a URL as the charter has it. */
-  of(origin: string): Health {
+  of(origin: string): ServerHealth {
     const { failures, hangs, failure, outage, responseMs } = this.#stateOf(origin);
     return { isSkipped: failures >= FAILURES_MAX, hangs, failure, downSince: outage?.since, responseMs };
   }
@@ -112,7 +112,7 @@ export class OriginHealth {
   }
 
   /** Whether the caller may try a skipped origin. One request in `SKIP_MS` may. */
-  claimTrial(origin: string): boolean {
+  claimShadow(origin: string): boolean {
     const state = this.#stateOf(origin);
     const now = this.#deps.clock.monotonic();
     if (now < state.retryAt) return false;

@@ -1,6 +1,10 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
-import { type Ruling, rulingOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import {
+  type EffectiveRules,
+  effectiveRulesOf,
+  withoutQuery,
+} from '../../../protocol/sites/effective-rules.ts';
 import { escapeBytes, hostName, requestedTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { firstOf } from '../semantics/fields.ts';
@@ -82,7 +86,7 @@ function withClientPath(reference: string, attempt: Attempt): string {
   const url = URL.parse(authority, server.url);
   if (!url || !isOfSite(url, attempt)) return reference;
   const path = clientTarget(rest, url.host, attempt);
-  return path !== undefined && hasSameOrigin(rulingOf(site, url.host, path), attempt)
+  return path !== undefined && hasSameOrigin(effectiveRulesOf(site, url.host, path), attempt)
     ? authority + path
     : reference;
 }
@@ -120,23 +124,25 @@ function withOriginDestination(attempt: Attempt): Attempt {
     url && host !== clientHost && isOfSite(url, attempt)
       ? `${new URL(server.url).protocol}//${host}`
       : authority;
-  if (!basePath && !settings.rewrite && !rulingOf(site, clientHost, rest).settings.rewrite)
+  if (!basePath && !settings.rewrite && !effectiveRulesOf(site, clientHost, rest).settings.rewrite)
     return start === authority ? attempt : withField(attempt, 'destination', start + rest);
   // Some servers ignore the host, so the path is translated for any.
   const { path, verbatim, isAmbiguous } = requestedTarget(clientHost, escapeBytes(rest), VERBATIM);
   if (isAmbiguous)
     checkReadings(site, clientHost, path, { method: attempt.method, query: '', address: '', raw: [] });
-  const ruling = rulingOf(site, clientHost, path);
-  if (!hasSameOrigin(ruling, attempt))
+  const effectiveRules = effectiveRulesOf(site, clientHost, path);
+  if (!hasSameOrigin(effectiveRules, attempt))
     throw new PresageError('HTTP_MALFORMED', 'Destination belongs to another origin', { status: 502 });
-  if (ruling.settings.rewrite && ruling.rewritten === undefined)
+  if (effectiveRules.settings.rewrite && effectiveRules.rewritten === undefined)
     throw new PresageError('HTTP_MALFORMED', 'the rewritten Destination has a dot segment');
   const target =
-    ruling.rewritten === undefined ? verbatim : ruling.rewritten + verbatim.replace(/^[^?]*/, '');
+    effectiveRules.rewritten === undefined
+      ? verbatim
+      : effectiveRules.rewritten + verbatim.replace(/^[^?]*/, '');
   return withField(attempt, 'destination', start + basePath + target);
 }
 
-const hasSameOrigin = ({ settings }: Ruling, { site, origins }: Attempt): boolean =>
+const hasSameOrigin = ({ settings }: EffectiveRules, { site, origins }: Attempt): boolean =>
   origins.includes(settings.origin?.[0] ?? site.origin);
 
 /** Whether a URL has the client's host, or another one that the site names in full. */

@@ -1,7 +1,7 @@
 import type { Readable } from 'node:stream';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
-import type { Claim } from '../../platform/fair-queue.ts';
+import type { SlotClaim } from '../../platform/fair-queue.ts';
 import type { SharedCounts } from '../../platform/shared-counts.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
@@ -38,7 +38,7 @@ export interface OriginRequest {
   /** The client network or peer whose share of the connections the request uses. By default, that of this PoP. */
   readonly network?: string | undefined;
   /** Called if the request has to wait for a connection. */
-  readonly queued?: ((claim: Claim) => void) | undefined;
+  readonly queued?: ((claim: SlotClaim) => void) | undefined;
   /** Receives interim responses other than 101. 100 is among them only if the request has a body. */
   readonly interim?: ((status: number, headers: Fields) => void) | undefined;
 }

@@ -5,7 +5,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { escapeBytes, hostName } from '../../../protocol/sites/key.ts';
 import { actsInOwnName, followsTo } from '../../../protocol/sites/origins.ts';
-import { markPrivate, OTHER_CACHE_CONTROL, policyOf } from '../semantics/cache-control.ts';
+import { cacheControlOf, markPrivate, OTHER_CACHE_CONTROL } from '../semantics/cache-control.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { SURROGATE_KEY_FIELDS } from '../semantics/surrogate-keys.ts';
@@ -172,7 +172,7 @@ function combined(attempt: Attempt, { url, redirect }: Target, response: OriginR
     ([name]) => name === 'vary' || name === 'set-cookie' || SURROGATE_KEY_FIELDS.includes(name),
   );
   const headers = [...own, ...policy, ...carried];
-  const { directives } = policyOf(response.headers);
+  const { directives } = cacheControlOf(response.headers);
   const isPersonal =
     directives.has('no-store') ||
     directives.unqualified('private') ||
@@ -196,7 +196,7 @@ function isMirrored(attempt: Attempt, url: URL): boolean {
 }
 
 function isRefused(headers: Fields): boolean {
-  const { directives } = policyOf(headers);
+  const { directives } = cacheControlOf(headers);
   return directives.has('no-store') || directives.unqualified('private');
 }
 

@@ -2,7 +2,7 @@ import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { OriginBody } from '../messages/origin-body.ts';
-import { policyOf } from '../semantics/cache-control.ts';
+import { cacheControlOf } from '../semantics/cache-control.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
@@ -47,7 +47,7 @@ export function resumable(
   const { headers, receivedAt } = response;
   const range = rangeIn(response);
   const validator = preferredValidator(headers) ?? '';
-  const { directives } = policyOf(headers);
+  const { directives } = cacheControlOf(headers);
   // A personal response may be due to a link that works only once.
   const isPersonal = directives.has('no-store') || directives.has('private');
   if (!range?.end || isPersonal || !ifRangeMatches(validator, headers, receivedAt)) return response;

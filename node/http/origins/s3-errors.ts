@@ -25,7 +25,7 @@ const OF_REGION = new Set([
 const KEPT = /^(?:date|content-range|retry-after|vary|access-control-.*)$/;
 
 /** Why a bucket refuses all requests of this PoP. It quotes only known codes and the name of a region. */
-export interface Refusal {
+export interface S3Refusal {
   readonly cause: 'credentials' | 'clock' | 'region';
   readonly reason: string;
   readonly remedy?: string;
@@ -36,7 +36,7 @@ export function refusalIn(
   { status, headers }: Pick<OriginResponse, 'status' | 'headers'>,
   xml: string,
   region: string,
-): Refusal | undefined {
+): S3Refusal | undefined {
   const [, code = ''] = /<Code>(\w{1,64})<\/Code>/.exec(xml) ?? [];
   const [, actual] =
     /^([\w-]{1,32})$/.exec(firstOf(headers, 'x-amz-bucket-region') ?? '') ??

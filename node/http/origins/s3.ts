@@ -1,7 +1,7 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
-import { rulingOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf, withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import { pathBeforeRewrite } from '../../../protocol/sites/rewrites.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
@@ -69,7 +69,7 @@ export class Buckets {
     const path = attempt.path.slice(basePath.length);
     // Browsers would read a second slash as the start of a host.
     if (settings.rewrite || /^\/[/\\]|\.[a-z]\w*$/i.test(path)) return false;
-    const { rewritten } = rulingOf(site, clientHost, `${path}/`);
+    const { rewritten } = effectiveRulesOf(site, clientHost, `${path}/`);
     if (!rewritten || rewritten.endsWith('/')) return false;
     const headers = attempt.headers.filter(([name]) => !NARROWING.has(name));
     const index = await this.#signed(
@@ -140,8 +140,8 @@ const withBlanks = (path: string): string => path.replaceAll('+', '%20');
 function hasRulesOfBlanks({ site, clientHost, basePath, path, settings }: Attempt): boolean {
   const inner = path.slice(basePath.length);
   const own = (settings.rewrite && pathBeforeRewrite(site, clientHost, settings.rewrite, inner)) || inner;
-  const passed = rulingOf(site, clientHost, own).responders;
-  const other = rulingOf(site, clientHost, withBlanks(own));
+  const passed = effectiveRulesOf(site, clientHost, own).responders;
+  const other = effectiveRulesOf(site, clientHost, withBlanks(own));
   return (
     other.settings.authorize === settings.authorize && other.responders.every((rule) => passed.includes(rule))
   );

@@ -66,11 +66,11 @@ export class LazyScripts {
   }
 
   #add(file: Waiting): void {
-    const { site, key, key16, ruling } = file.resolved;
+    const { site, key, key16, effectiveRules } = file.resolved;
     const now = this.#context.deps.clock.monotonic();
     // Clients can invent queries.
     if (now < (this.#seen.get(key16) ?? 0) || key.includes('?') || !isVersionedCode(key)) return;
-    if (keepMsOf(ruling.settings, key) === 0 || isNeverCached(site, key)) return;
+    if (keepMsOf(effectiveRules.settings, key) === 0 || isNeverCached(site, key)) return;
     const queue = this.#queues.get(site.id);
     if (queue && queue.length >= WAITING_MAX) return;
     this.#seen.set(key16, now + REPEAT_MS);
@@ -97,7 +97,7 @@ export class LazyScripts {
     const replica = await this.#obtain(file);
     if (!replica || !SCRIPT.test(resolved.key) || isRemoved(replica.headers)) return;
     // The files of one build are kept alike.
-    if (keepMsOf(resolved.ruling.settings, resolved.key, replica.headers) === 0) return;
+    if (keepMsOf(resolved.effectiveRules.settings, resolved.key, replica.headers) === 0) return;
     const coding = firstOf(replica.headers, 'content-encoding');
     for (const url of await importsOf(`http://${resolved.key}`, this.#context.read(replica), coding)) {
       const key = keyOf(new URL(url), resolved);

@@ -9,14 +9,14 @@ import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { HEAD_BYTES, type Slice, sliceKey } from '../../../protocol/core/slices.ts';
 import { algorithmOf, type ListedFile } from '../../../protocol/replication/preload/preload.ts';
-import { type Failure, failure } from '../../../protocol/replication/preload/progress.ts';
+import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup, Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import type { Asked, FillRequest, Pace, Uncacheable } from '../fills/fill.ts';
+import type { FillRequest, Pace, Uncacheable, UpstreamRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import { backgroundRequest, commonFields } from '../fills/requests.ts';
@@ -43,7 +43,7 @@ const OF_BROWSERS =
 const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
 
 /** A file of a list, with its site. */
-export interface SiteFile extends ListedFile {
+export interface FileOfSite extends ListedFile {
   readonly site: Site;
 }
 
@@ -87,24 +87,24 @@ export class ListedFiles {
   }
 
   /** Returns why the rules of its site keep a file out of the store, if they do. */
-  forbids(file: SiteFile): Failure | undefined {
+  forbids(file: FileOfSite): PreloadFailure | undefined {
     if (isNeverCached(file.site, file.key))
       return failure('uncacheable', 'a rule answers or passes on this URL');
-    const { settings } = this.#requestFor(file).resolved.ruling;
+    const { settings } = this.#requestFor(file).resolved.effectiveRules;
     return needsClient(settings)
       ? failure('uncacheable', "the origin needs a client's credentials")
       : undefined;
   }
 
   /** Returns why the clients of a file would not get the response with these `headers`, if they would not. */
-  missedBy(file: SiteFile, headers: Fields): Failure | undefined {
+  missedBy(file: FileOfSite, headers: Fields): PreloadFailure | undefined {
     const { resolved, lines } = this.#requestFor(file);
     if (hasUnkeyedCoding(headers, lines) && !DECODERS.has(codingOf(headers)))
       return failure(
         'uncacheable',
         `its Content-Encoding is "${codingOf(headers)}", which no client has asked for`,
       );
-    const { requestHeaders = {} } = resolved.ruling.settings;
+    const { requestHeaders = {} } = resolved.effectiveRules.settings;
     const isForBrowsers = file.accept === undefined && file.acceptEncoding === undefined;
     const isNegotiated = NEGOTIATED_TYPES.test(firstOf(headers, 'content-type') ?? '');
     const differs = (name: string) =>
@@ -120,20 +120,24 @@ export class ListedFiles {
   }
 
   /** Returns the stored response, which is only the head if the file is sliced. */
-  async find(file: SiteFile): Promise<Selected | undefined> {
+  async find(file: FileOfSite): Promise<Selected | undefined> {
     const { resolved, lines } = this.#requestFor(file);
     return this.#lookup.select(resolved, lines, await this.#context.deps.index.load(resolved.key16));
   }
 
   /** Returns a slice that is stored and trusted. */
-  async findSlice({ site }: SiteFile, slice: Slice): Promise<Replica | undefined> {
+  async findSlice({ site }: FileOfSite, slice: Slice): Promise<Replica | undefined> {
     const { index } = this.#context.deps;
     const replicas = await index.load(key16Of(sliceKey(slice), site.secret));
     return replicas.find((replica) => index.validity(replica) !== 'gone' && index.isTrusted(replica));
   }
 
   /** Fetches a file or its head, or revalidates `held`. Returns why the response is useless. Throws if the origin fails. */
-  async fetch(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Failure | undefined> {
+  async fetch(
+    file: FileOfSite,
+    held: StoredResponse | undefined,
+    how: Fetching,
+  ): Promise<PreloadFailure | undefined> {
     await this.#context.repeated.learn(file.site, file.key);
     const { fill, leader } = this.#fills.join(this.#fillFor(file, how, held));
     const outcome = await fill.outcome;
@@ -150,7 +154,7 @@ export class ListedFiles {
   }
 
   /** Fetches a slice. Throws if it cannot be stored. */
-  async fetchSlice(file: SiteFile, slice: Slice, how: Fetching): Promise<Replica> {
+  async fetchSlice(file: FileOfSite, slice: Slice, how: Fetching): Promise<Replica> {
     const request = this.#fillFor(file, how);
     const stored = await new SliceReader(this.#context, this.#fills, slice.file, request).store(slice.index);
     if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${slice.index} could not be stored`);
@@ -161,7 +165,7 @@ export class ListedFiles {
    * Hashes a stored file as a client would save it: without its content coding, unless the coded bytes have the hash in
    * the list. Many servers label a `.tar.gz` as a coded `.tar`. Throws if the store fails.
    */
-  async hash(file: SiteFile, stored: StoredResponse, slices: readonly Replica[]): Promise<Hashes> {
+  async hash(file: FileOfSite, stored: StoredResponse, slices: readonly Replica[]): Promise<Hashes> {
     const { content, size } = stored.replica;
     const algorithm = file.hash === undefined ? 'sha256' : algorithmOf(file.hash);
     const read = () => this.#read(stored, slices);
@@ -184,9 +188,9 @@ export class ListedFiles {
 
   /** Asks the origin for the size of a file, and whether it can be stored. Throws if the origin fails. */
   async probe(
-    file: SiteFile,
+    file: FileOfSite,
     signal: AbortSignal,
-  ): Promise<{ status: number; size?: number | undefined; failure?: Failure | undefined }> {
+  ): Promise<{ status: number; size?: number | undefined; failure?: PreloadFailure | undefined }> {
     const request = this.#requestFor(file);
     const response = await this.#context.deps.origin.fetch({
       ...underRules(request.resolved, request.path, request.headers),
@@ -200,7 +204,7 @@ export class ListedFiles {
     // Many servers refuse HEAD alone, or leave out fields.
     if (status === 404 || status === 410) return { status, size: 0, failure: failureOf(status, 'status') };
     if (status !== 200) return { status };
-    const why = whyNotStored(request, this.#context.termsOf(request.resolved, response, receivedAt));
+    const why = whyNotStored(request, this.#context.cachePolicyOf(request.resolved, response, receivedAt));
     return {
       status,
       size: length,
@@ -210,7 +214,7 @@ export class ListedFiles {
 
   /** Returns the current content of an index from the origin, and stores it if it can. Throws unless that is a success. */
   async open(
-    file: SiteFile,
+    file: FileOfSite,
   ): Promise<{ headers: Fields; body: AsyncIterable<Uint8Array>; isReusable: boolean }> {
     const held = (await this.find(file))?.stored;
     const request = fillFor('index', this.#requestFor(file), { source: 'plan' });
@@ -235,12 +239,12 @@ export class ListedFiles {
     };
   }
 
-  #fillFor(file: SiteFile, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {
-    const details = { stored, source: 'plan', copying: { pace }, skipsPeers: !askPeers } as const;
+  #fillFor(file: FileOfSite, { pace, askPeers, requester }: Fetching, stored?: StoredResponse): FillRequest {
+    const details = { stored, source: 'plan', replication: { pace }, skipsPeers: !askPeers } as const;
     return fillFor('release', { ...this.#requestFor(file), requester }, details);
   }
 
-  #requestFor({ site, key, isHttps, accept, acceptEncoding }: SiteFile): Asked {
+  #requestFor({ site, key, isHttps, accept, acceptEncoding }: FileOfSite): UpstreamRequest {
     const isForBrowsers = accept === undefined && acceptEncoding === undefined;
     const repeated = isForBrowsers ? this.#context.repeated.fieldsFor(site, key) : [];
     const fields = new Map([...repeated, ...commonFields(isHttps)]);
@@ -271,7 +275,7 @@ async function hashesOf(pieces: AsyncIterable<Uint8Array>, algorithm: string): P
 }
 
 /** Explains a response that was not stored, or that is not the file. */
-export function failureOf(status: number, why: Uncacheable): Failure {
+export function failureOf(status: number, why: Uncacheable): PreloadFailure {
   if (status === 404 || status === 410) return failure('not-found', `status ${status}`);
   if (isDistress(status)) return failure('unavailable', `status ${status}`);
   if (status !== 200 && status !== 206) return failure('status', `status ${status}`);

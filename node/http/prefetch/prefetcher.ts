@@ -41,7 +41,7 @@ const HOLD_MAX_MS = 2_000;
 const TIMER_SLACK_MS = 10;
 
 /** How a response was reached. */
-interface Trail {
+interface RequestSequence {
   /** Number of prefetches between a client's request and the response. */
   readonly depth: number;
   /** Whether the URLs that the response names may be personal. */
@@ -68,7 +68,7 @@ export class Prefetcher {
   readonly #sizes = new ImageSizes();
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
-  readonly #ordered = new BoundedMap<Key16, Trail>(ORDERED_MAX);
+  readonly #ordered = new BoundedMap<Key16, RequestSequence>(ORDERED_MAX);
   /** Callbacks for the segments on which a live playlist waits. */
   readonly #awaited = new Map<Key16, () => void>();
 
@@ -110,10 +110,10 @@ export class Prefetcher {
       this.#dependencies.served({ request, resolved }, content);
     const listed = format ? undefined : this.#playback.play(key);
     if (listed)
-      this.#order('segments', resolved, listed.next, trailOf({ request, resolved }, listed.isPersonal));
+      this.#order('segments', resolved, listed.next, sequenceOf({ request, resolved }, listed.isPersonal));
     if (!format && firstOf(headers, 'link') === undefined) return;
     const isLocal = !isReusable || resolved.signed;
-    this.#scan(resolved, content, trailOf({ request, resolved }, isLocal, format))
+    this.#scan(resolved, content, sequenceOf({ request, resolved }, isLocal, format))
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
@@ -126,11 +126,11 @@ export class Prefetcher {
   fetched(resolved: Resolved, replica: Replica): void {
     this.#awaited.get(resolved.key16)?.();
     this.#dependencies.fetched(resolved, replica);
-    const trail = this.#ordered.get(resolved.key16);
+    const sequence = this.#ordered.get(resolved.key16);
     this.#ordered.delete(resolved.key16);
     // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
-    if (trail && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
-      this.#scan(resolved, this.#context.contentOf(replica), trail).catch(this.#failed);
+    if (sequence && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
+      this.#scan(resolved, this.#context.contentOf(replica), sequence).catch(this.#failed);
   }
 
   close(): void {
@@ -138,16 +138,20 @@ export class Prefetcher {
     this.#scripts.close();
   }
 
-  async #scan(resolved: Resolved, content: Content, trail: Trail): Promise<References | undefined> {
+  async #scan(
+    resolved: Resolved,
+    content: Content,
+    sequence: RequestSequence,
+  ): Promise<References | undefined> {
     const references = await this.#reader.read(resolved, content);
     if (!references) return undefined;
-    const { depth, isLocal } = trail;
+    const { depth, isLocal } = sequence;
     // Sizes come last, so that they cannot displace the parts that every client loads.
     const keys = new Set([...references.parts, ...this.#sizes.list(resolved.site.id, references.sizes)]);
-    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), trail);
+    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), sequence);
     if (depth + 1 < DEPTH_MAX)
-      for (const key16 of parts) this.#ordered.set(key16, { ...trail, depth: depth + 1 });
-    this.#order('segments', resolved, this.#playback.list(references, isLocal), trail);
+      for (const key16 of parts) this.#ordered.set(key16, { ...sequence, depth: depth + 1 });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), sequence);
     return references;
   }
 
@@ -163,16 +167,16 @@ export class Prefetcher {
     const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
     const { key, key16, variant } = held;
     const { clientHeaders = '' } = this.#context.stored(held);
-    const trail = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
+    const sequence = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
     const beforeStore = (content: Content) =>
-      this.#awaitSegments(resolved, content, trail, this.#freshForMs(held)).catch(this.#failed);
+      this.#awaitSegments(resolved, content, sequence, this.#freshForMs(held)).catch(this.#failed);
     const replica =
       this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
         ? held
         : await this.#refresher.refreshOnBehalf(resolved.site, { key, key16, variant }, { beforeStore });
     // Reloading a playlist that no client can reuse would only add to the requests of the players.
     if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
-    const references = await this.#scan(resolved, this.#context.contentOf(replica), trail);
+    const references = await this.#scan(resolved, this.#context.contentOf(replica), sequence);
     if (references?.updateMs === undefined) return undefined;
     const freshMs = this.#freshForMs(replica);
     return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
@@ -182,12 +186,12 @@ export class Prefetcher {
   async #awaitSegments(
     resolved: Resolved,
     playlist: Content,
-    trail: Trail,
+    sequence: RequestSequence,
     timeoutMs: number,
   ): Promise<void> {
     const references = await this.#reader.read(resolved, playlist);
     if (!references) return;
-    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), trail);
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), sequence);
     const arrivals = ordered.map(
       (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
     );
@@ -210,7 +214,7 @@ export class Prefetcher {
     kind: PartKind,
     { site }: Resolved,
     keys: readonly ResourceKey[],
-    { isLocal, fields, clientHeaders }: Omit<Trail, 'depth'>,
+    { isLocal, fields, clientHeaders }: Omit<RequestSequence, 'depth'>,
   ): Key16[] {
     const { deps, audience } = this.#context;
     if (!audience.allowsSelf(site)) return [];
@@ -243,7 +247,11 @@ export class Prefetcher {
 }
 
 /** Returns how a client will request the URLs that a response of this `format` names. */
-function trailOf({ request, resolved }: CountedRequest, isLocal: boolean, format?: Format): Trail {
+function sequenceOf(
+  { request, resolved }: CountedRequest,
+  isLocal: boolean,
+  format?: Format,
+): RequestSequence {
   // Accept depends on the type of each file.
   const headers = new Map(withoutFields(unpackHeaders(request.clientHeaders), 'accept'));
   // A visitor may come from a search engine, but the parts of the page then name the page.

@@ -1,4 +1,4 @@
-import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -8,7 +8,7 @@ import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Lookup } from '../cache/lookup.ts';
-import type { Asked } from '../fills/fill.ts';
+import type { UpstreamRequest } from '../fills/fill.ts';
 import { fillFor } from '../fills/fill-request.ts';
 import type { Fills } from '../fills/fills.ts';
 import {
@@ -35,7 +35,7 @@ export interface CopyingDeps {
 }
 
 /** Fetches into the store what no client of this PoP has requested. */
-export class Copying {
+export class ReplicaFills {
   readonly #context: EdgeContext;
   readonly #deps: CopyingDeps;
 
@@ -51,21 +51,21 @@ export class Copying {
   async copy(
     site: Site,
     name: Pick<Resolved, 'key' | 'key16'>,
-    options: CopyOptions,
+    options: ReplicationOptions,
   ): Promise<Replica | undefined> {
     const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
     const { deps, via, repeated } = this.#context;
     if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
-    const details = { source, copying: options };
+    const details = { source, replication: options };
     const learning = options.clientHeaders === undefined && repeated.learn(site, name.key);
     // A copy from a peer should not wait for headers that only the origin needs.
     if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
     const readerOf = async (file: SlicedFile) => {
       const asked = await this.#requestFor(site, file, { isNamed: isAnnounced });
       // A client that is about to request a file needs only its head at once.
-      const ofSlices = purpose === 'warming' || purpose === 'trail' ? purpose : 'copy';
+      const ofSlices = purpose === 'warming' || purpose === 'sequence' ? purpose : 'copy';
       return asked && new SliceReader(this.#context, fills, file, fillFor(ofSlices, asked, details));
     };
     const slice = sliceOf(name.key);
@@ -120,7 +120,7 @@ export class Copying {
     isHttps: boolean,
     ofClients: Fields,
     usual: Fields,
-    { fields = [], variant, clientHeaders }: CopyOptions,
+    { fields = [], variant, clientHeaders }: ReplicationOptions,
   ): Fields {
     const common = commonFields(isHttps);
     const exact = variant ? fieldsSelecting(variant, ofClients) : undefined;
@@ -131,7 +131,11 @@ export class Copying {
   }
 
   /** Returns the request for the slices of a file, or `undefined` if only a client can select the variant. */
-  async #requestFor(site: Site, { key, variant }: SlicedFile, how: Occasion): Promise<Asked | undefined> {
+  async #requestFor(
+    site: Site,
+    { key, variant }: SlicedFile,
+    how: Occasion,
+  ): Promise<UpstreamRequest | undefined> {
     const key16 = key16Of(key, site.secret);
     const head = (await this.#context.deps.index.load(key16)).find((held) => held.variant === variant);
     return repeatedRequest(this.#context, site, head ?? { key, key16, variant }, how);

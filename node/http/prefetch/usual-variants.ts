@@ -18,7 +18,7 @@ export class UsualVariants {
   count({ request, resolved }: CountedRequest, headers: Fields): void {
     const varied = varyNames(headers);
     if (varied === '*' || (varied.length === 0 && this.#leaders.isEmpty)) return;
-    const { key, requestHeaders = {} } = resolved.ruling.settings;
+    const { key, requestHeaders = {} } = resolved.effectiveRules.settings;
     const lines = (name: string) => (GIVEN.has(name) ? [] : [headerOf(request.head, name) ?? []].flat());
     // The head is as the client sent it, so it says nothing about a field that a rule changes.
     const isRuled = (name: string) =>

@@ -1,34 +1,34 @@
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { FileList } from '../../../actors/preload/list.ts';
-import type { DraftedList, ReleasesMessage } from '../../../actors/preload/preloads.ts';
-import { type Finding, pageKey, type ReleaseTables } from '../../../actors/preload/tables.ts';
+import type { DraftedList, PreloadsMessage } from '../../../actors/preload/preloads.ts';
+import { type PreloadFinding, type PreloadTables, pageKey } from '../../../actors/preload/tables.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { VariantId } from '../../../protocol/replication/catalogue/versions.ts';
-import type { PopReport } from '../../../protocol/replication/preload/messages.ts';
-import { type ListedFile, nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
-import type { ReleaseParts } from './parts.ts';
+import type { PreloadPopReport } from '../../../protocol/replication/preload/messages.ts';
+import { type ListedFile, nameOf, type Preload } from '../../../protocol/replication/preload/preload.ts';
+import type { PreloadParts } from './parts.ts';
 
 /** Longest wait for the actor, real ms. It may be writing a list of a million files. */
 const ASK_MS = 5 * 60_000;
 
 /** The operator's access to releases. Commands go to the actor, and lists are read from the disk. */
-export class ReleaseCommands {
-  readonly parts: ReleaseParts;
-  readonly #actor: ActorRef<ReleasesMessage>;
-  readonly #tables: ReleaseTables;
+export class PreloadCommands {
+  readonly parts: PreloadParts;
+  readonly #actor: ActorRef<PreloadsMessage>;
+  readonly #tables: PreloadTables;
 
-  constructor(parts: ReleaseParts, actor: ActorRef<ReleasesMessage>, tables: ReleaseTables) {
+  constructor(parts: PreloadParts, actor: ActorRef<PreloadsMessage>, tables: PreloadTables) {
     this.parts = parts;
     this.#actor = actor;
     this.#tables = tables;
   }
 
-  all(): Promise<Release[]> {
+  all(): Promise<Preload[]> {
     return this.#actor.ask((reply) => ({ type: 'list', reply }), ASK_MS);
   }
 
   /** Returns the releases that keep one of these replicas. */
-  async keeping(ids: readonly VariantId[]): Promise<Release[]> {
+  async keeping(ids: readonly VariantId[]): Promise<Preload[]> {
     const owners = ids.flatMap((id) => this.parts.store.replicas.catalogue.kept.ownersOf(id));
     return owners.length === 0 ? [] : (await this.all()).filter((one) => owners.includes(nameOf(one)));
   }
@@ -43,21 +43,21 @@ export class ReleaseCommands {
   }
 
   /** Sends the releases with this id to all connected PoPs. Returns their reports, and that of this PoP. */
-  collect(id: string): Promise<ReadonlyMap<PopId, PopReport>> {
+  collect(id: string): Promise<ReadonlyMap<PopId, PreloadPopReport>> {
     return this.#actor.ask((reply) => ({ type: 'collect', id, reply }), ASK_MS);
   }
 
-  file(release: Release, index: number): Promise<ListedFile | undefined> {
-    return new FileList(this.parts, this.#tables, release).file(index);
+  file(preload: Preload, index: number): Promise<ListedFile | undefined> {
+    return new FileList(this.parts, this.#tables, preload).file(index);
   }
 
   /** Returns the files of a page with what this PoP last found out about them. */
   async findings(
-    release: Release,
+    preload: Preload,
     page: number,
-  ): Promise<{ file: ListedFile; finding: Finding | undefined }[]> {
-    const files = (await this.#tables.pages.get(pageKey(release, page))) ?? [];
-    const findings = await this.#tables.findings.get(pageKey(release, page));
+  ): Promise<{ file: ListedFile; finding: PreloadFinding | undefined }[]> {
+    const files = (await this.#tables.pages.get(pageKey(preload, page))) ?? [];
+    const findings = await this.#tables.findings.get(pageKey(preload, page));
     return files.map((file, offset) => ({ file, finding: findings?.[offset] }));
   }
 }

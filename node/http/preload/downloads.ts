@@ -1,19 +1,19 @@
 import type { Downloads } from '../../../actors/preload/parts.ts';
-import type { Finding } from '../../../actors/preload/tables.ts';
+import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { atMost, sleep } from '../../../protocol/core/ports/waiting.ts';
 import { isShareable } from '../../../protocol/replication/messages.ts';
-import { type FileReply, RELEASE_FILE_PROTOCOL } from '../../../protocol/replication/preload/messages.ts';
-import { nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
+import { type FileReply, PRELOAD_FILE_PROTOCOL } from '../../../protocol/replication/preload/messages.ts';
+import { nameOf, type Preload } from '../../../protocol/replication/preload/preload.ts';
 import { type FailureReason, failure } from '../../../protocol/replication/preload/progress.ts';
 import { isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import { type Claim, FairQueue } from '../../platform/fair-queue.ts';
-import type { SiteFile } from '../prefetch/listed-files.ts';
-import type { ReleaseParts } from './parts.ts';
-import { failed, type Outcome, VerifiedFiles } from './verified-files.ts';
+import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
+import type { FileOfSite } from '../prefetch/listed-files.ts';
+import type { PreloadParts } from './parts.ts';
+import { failed, type VerificationOutcome, VerifiedPreloads } from './verified-files.ts';
 
 /** Files of one release that are checked concurrently. */
 const CONCURRENT_FILES = 32;
@@ -22,7 +22,7 @@ const REPLY_MS = 5_000;
 const CALL_MS = 20_000;
 const PENDING_PAUSE_MS = 200;
 /** Time after which a PoP stops waiting for another one, real ms. Its own miss then shares a download in progress. */
-const PATIENCE_MS = 15 * 60_000;
+const MAX_WAIT_MS = 15 * 60_000;
 /** Pauses between the attempts to get a file from a PoP that is connected, real ms. */
 const RETRIES_MS = [250, 1_000, 3_000, 6_000];
 /** Maximum number of files that are being fetched when a call for another one is put off. */
@@ -37,38 +37,38 @@ const STANDS_MS: Partial<Record<FailureReason, number>> = {
 };
 
 /** Returns a function that creates the downloads of a release. All releases take turns. */
-export function releaseDownloads(parts: ReleaseParts): (release: Release, signal: AbortSignal) => Downloads {
+export function preloadDownloads(parts: PreloadParts): (preload: Preload, signal: AbortSignal) => Downloads {
   // A single release gets half of the slots.
   const turns = new FairQueue(2 * CONCURRENT_FILES, Number.POSITIVE_INFINITY);
-  return (release, signal) => new ReleaseDownloads(parts, release, signal, turns);
+  return (preload, signal) => new PreloadDownloads(parts, preload, signal, turns);
 }
 
 /**
  * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and copy from it. Unlike a
  * miss, they do not fall back to the origin when it is slow, and they also take over its failures.
  */
-class ReleaseDownloads implements Downloads {
-  readonly #parts: ReleaseParts;
-  readonly #release: Release;
+class PreloadDownloads implements Downloads {
+  readonly #parts: PreloadParts;
+  readonly #preload: Preload;
   readonly #signal: AbortSignal;
-  readonly #files: VerifiedFiles;
+  readonly #files: VerifiedPreloads;
   readonly #turns: FairQueue;
   /** By position in the list. Times are monotonic ms. */
-  readonly #fetches = new Map<number, Promise<Outcome>>();
-  readonly #failures = new BoundedMap<number, { outcome: Outcome; until: number }>(FAILURES_MAX);
+  readonly #fetches = new Map<number, Promise<VerificationOutcome>>();
+  readonly #failures = new BoundedMap<number, { outcome: VerificationOutcome; until: number }>(FAILURES_MAX);
 
-  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal, turns: FairQueue) {
+  constructor(parts: PreloadParts, preload: Preload, signal: AbortSignal, turns: FairQueue) {
     this.#turns = turns;
     this.#parts = parts;
-    this.#release = release;
+    this.#preload = preload;
     this.#signal = signal;
-    this.#files = new VerifiedFiles(parts, release, signal);
+    this.#files = new VerifiedPreloads(parts, preload, signal);
   }
 
   async hold(...request: Parameters<Downloads['hold']>): ReturnType<Downloads['hold']> {
-    let claim: Claim | undefined;
+    let claim: SlotClaim | undefined;
     await new Promise<void>((resolve) => {
-      claim = this.#turns.claim(nameOf(this.#release), resolve);
+      claim = this.#turns.claim(nameOf(this.#preload), resolve);
     });
     try {
       this.#signal.throwIfAborted();
@@ -82,11 +82,11 @@ class ReleaseDownloads implements Downloads {
   }
 
   async #hold(
-    file: SiteFile,
+    file: FileOfSite,
     index: number,
-    before: Finding | undefined,
+    before: PreloadFinding | undefined,
     fetchers: () => readonly PopId[],
-  ): Promise<Outcome> {
+  ): Promise<VerificationOutcome> {
     const refusal = this.#refusalOf(file);
     if (refusal) return refusal;
     if (before) this.#files.remember(file, before);
@@ -107,7 +107,7 @@ class ReleaseDownloads implements Downloads {
     }
   }
 
-  async serve(file: SiteFile, index: number): Promise<FileReply> {
+  async serve(file: FileOfSite, index: number): Promise<FileReply> {
     if (this.#fetches.size >= FETCHES_MAX && !this.#fetches.has(index)) return { kind: 'pending' };
     const outcome =
       this.#refusalOf(file) ?? (await atMost(this.#parts.clock, REPLY_MS, this.#fetch(file, index)));
@@ -120,7 +120,7 @@ class ReleaseDownloads implements Downloads {
   }
 
   /** The list may come from a faulty PoP, or be older than the charter. */
-  #refusalOf(file: SiteFile): Outcome | undefined {
+  #refusalOf(file: FileOfSite): VerificationOutcome | undefined {
     const { sites, files } = this.#parts;
     if (sites.ofKey(file.key)?.id !== file.site.id || !isCanonicalKey(file.key, keyingOf(file.site)))
       return failed(failure('uncacheable', 'no client of the site can request this key'));
@@ -129,15 +129,15 @@ class ReleaseDownloads implements Downloads {
   }
 
   /** Returns undefined if `fetcher` cannot provide the file. */
-  async #through(fetcher: PopId, file: SiteFile, index: number): Promise<Outcome | undefined> {
+  async #through(fetcher: PopId, file: FileOfSite, index: number): Promise<VerificationOutcome | undefined> {
     const { streams, peers, clock, store } = this.#parts;
-    const { id, site, revision } = this.#release;
+    const { id, site, revision } = this.#preload;
     const signal = this.#signal;
-    const patientUntil = clock.monotonic() + PATIENCE_MS;
-    for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < patientUntil; ) {
+    const waitUntil = clock.monotonic() + MAX_WAIT_MS;
+    for (let retries = 0; peers.connected().includes(fetcher) && clock.monotonic() < waitUntil; ) {
       signal.throwIfAborted();
       const reply = await streams
-        .call(fetcher, RELEASE_FILE_PROTOCOL, { id, site, index, revision }, { deadlineMs: CALL_MS })
+        .call(fetcher, PRELOAD_FILE_PROTOCOL, { id, site, index, revision }, { deadlineMs: CALL_MS })
         .catch(() => undefined);
       if (reply?.kind === 'declined') return undefined;
       if (reply?.kind === 'failed') return failed(reply.failure);
@@ -158,14 +158,14 @@ class ReleaseDownloads implements Downloads {
   }
 
   /** Gets a file without asking another PoP to fetch it, once for all callers. */
-  #fetch(file: SiteFile, index: number): Promise<Outcome> {
+  #fetch(file: FileOfSite, index: number): Promise<VerificationOutcome> {
     const running =
       this.#fetches.get(index) ?? this.#fetchOnce(file, index).finally(() => this.#fetches.delete(index));
     this.#fetches.set(index, running);
     return running;
   }
 
-  async #fetchOnce(file: SiteFile, index: number): Promise<Outcome> {
+  async #fetchOnce(file: FileOfSite, index: number): Promise<VerificationOutcome> {
     const { clock } = this.#parts;
     if (this.#signal.aborted) return failed(failure('unavailable'));
     const known = this.#failures.get(index);

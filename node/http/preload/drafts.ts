@@ -5,14 +5,14 @@ import { type ListedFile, urlOf } from '../../../protocol/replication/preload/pr
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { canonicalTarget, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import type { SiteFile } from '../prefetch/listed-files.ts';
-import type { ReleaseParts } from './parts.ts';
+import type { FileOfSite } from '../prefetch/listed-files.ts';
+import type { PreloadParts } from './parts.ts';
 
 /** Time after its last use at which a draft is dropped, real ms. */
 const DRAFT_MS = 5 * 60_000;
 const DRAFTS_MAX = 16;
 
-export interface DraftDeps extends Pick<ReleaseParts, 'clock' | 'random' | 'self' | 'files'> {
+export interface DraftDeps extends Pick<PreloadParts, 'clock' | 'random' | 'self' | 'files'> {
   readonly audience: OwnAudience;
   readonly filesMax: number;
   /** Whether clients can reach this PoP with HTTPS. */
@@ -20,7 +20,7 @@ export interface DraftDeps extends Pick<ReleaseParts, 'clock' | 'random' | 'self
 }
 
 /** A URL with the site of its host. */
-export interface Located {
+export interface LocatedFile {
   readonly site: Site;
   readonly host: string;
   readonly target: string;
@@ -33,12 +33,12 @@ export type Stated = { readonly [Name in 'hash' | 'accept' | 'acceptEncoding']?:
   readonly size?: number | undefined;
 };
 
-export interface DraftedFile extends SiteFile {
+export interface DraftedFile extends FileOfSite {
   readonly size: number | undefined;
 }
 
 /** The list of a release that has not started yet. */
-export class Draft {
+export class PreloadDraft {
   readonly #deps: DraftDeps;
   readonly #files = new Map<string, DraftedFile>();
 
@@ -56,7 +56,7 @@ export class Draft {
   }
 
   /** Returns the file that clients get for a URL. Throws `CONTENT_FORBIDDEN`, `RPC_PARAMS` or `HTTP_BAD_REQUEST`. */
-  describe({ site, host, target, scheme }: Located, stated: Stated): DraftedFile {
+  describe({ site, host, target, scheme }: LocatedFile, stated: Stated): DraftedFile {
     const { self, audience, files, servesHttps } = this.#deps;
     if (!audience.allowsSelf(site))
       throw new PresageError('CONTENT_FORBIDDEN', `the site ${site.id} does not allow ${self.name}`, {
@@ -96,15 +96,15 @@ export class Draft {
 /** The lists that arrive in several calls. They are only in memory. */
 export class Drafts {
   readonly #deps: DraftDeps;
-  readonly #open = new Map<string, { readonly draft: Draft; readonly cancelTimer: () => void }>();
+  readonly #open = new Map<string, { readonly draft: PreloadDraft; readonly cancelTimer: () => void }>();
 
   constructor(deps: DraftDeps) {
     this.#deps = deps;
   }
 
   /** Removes and returns a draft, or an empty one if there is no id. Throws `RPC_PARAMS`. */
-  take(id: string | undefined): Draft {
-    if (id === undefined) return new Draft(this.#deps);
+  take(id: string | undefined): PreloadDraft {
+    if (id === undefined) return new PreloadDraft(this.#deps);
     const open = this.#open.get(id);
     if (!open)
       throw new PresageError('RPC_PARAMS', `draft ${id}: unknown, or dropped; upload the list again`);
@@ -114,7 +114,7 @@ export class Drafts {
   }
 
   /** Keeps a draft for the next call, and returns its id. Throws `MAILBOX_FULL`. */
-  put(draft: Draft, id = this.#deps.random.uint32().toString(36)): string {
+  put(draft: PreloadDraft, id = this.#deps.random.uint32().toString(36)): string {
     if (this.#open.size >= DRAFTS_MAX)
       throw new PresageError('MAILBOX_FULL', `${DRAFTS_MAX} lists are being uploaded already`);
     this.#open.set(id, { draft, cancelTimer: this.#deps.clock.after(DRAFT_MS, () => this.#open.delete(id)) });

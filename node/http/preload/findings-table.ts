@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { Finding } from '../../../actors/preload/tables.ts';
+import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { failureRow, packFailure } from '../../../protocol/replication/preload/messages.ts';
 import { recordTable } from '../../storage/record-table.ts';
 
@@ -14,7 +14,7 @@ export const FINDINGS = recordTable(
         v.nullable(failureRow),
       ]),
       v.transform(
-        ([kept, held, failure]): Finding => ({
+        ([kept, held, failure]): PreloadFinding => ({
           kept,
           held: held ?? undefined,
           failure: failure ?? undefined,

@@ -9,7 +9,7 @@ import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
 import { decompressed } from '../formats/text.ts';
 import type { ListedFiles } from '../prefetch/listed-files.ts';
 import { codingOf, firstOf } from '../semantics/fields.ts';
-import type { Draft, Located, Stated } from './drafts.ts';
+import type { LocatedFile, PreloadDraft, Stated } from './drafts.ts';
 
 /** Maximum number of indexes that one release reads, such as the sitemaps of a sitemap index. */
 const INDEXES_MAX = 1_000;
@@ -19,7 +19,7 @@ const START_BYTES = 4_096;
 export interface IndexDeps {
   readonly files: ListedFiles;
   /** Throws if no site serves the URL. */
-  locate(url: string): Located;
+  locate(url: string): LocatedFile;
 }
 
 type Named = Pick<Listed, 'url' | 'isIndex' | 'isOptional'> &
@@ -38,7 +38,7 @@ export interface Skipped {
  * those that can be stored are added too.
  */
 export async function addIndex(
-  draft: Draft,
+  draft: PreloadDraft,
   url: string,
   deps: IndexDeps,
   signal: AbortSignal,
@@ -72,10 +72,10 @@ export async function addIndex(
   return skipped;
 }
 
-const baseOf = ({ scheme = 'http', host, target }: Located): string => `${scheme}://${host}${target}`;
+const baseOf = ({ scheme = 'http', host, target }: LocatedFile): string => `${scheme}://${host}${target}`;
 
 /** Opens the first form of an index that the origin has. */
-async function open(draft: Draft, named: Named, { files, locate }: IndexDeps) {
+async function open(draft: PreloadDraft, named: Named, { files, locate }: IndexDeps) {
   let failure: unknown;
   for (const form of [named, ...(named.fallbacks ?? [])]) {
     const located = locate(form.url);
@@ -91,7 +91,7 @@ async function open(draft: Draft, named: Named, { files, locate }: IndexDeps) {
 }
 
 async function* filesOf(
-  draft: Draft,
+  draft: PreloadDraft,
   named: Named,
   deps: IndexDeps,
   signal: AbortSignal,

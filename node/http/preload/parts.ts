@@ -1,4 +1,4 @@
-import type { Member } from '../../../actors/preload/parts.ts';
+import type { PreloadPop } from '../../../actors/preload/parts.ts';
 import type { Peers } from '../../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
@@ -9,8 +9,8 @@ import type { Pace } from '../fills/fill.ts';
 import type { ListedFiles } from '../prefetch/listed-files.ts';
 
 /** The parts of a PoP that the downloads and the commands of releases use. */
-export interface ReleaseParts extends Pick<World, 'clock' | 'demand' | 'random'> {
-  readonly self: Member;
+export interface PreloadParts extends Pick<World, 'clock' | 'demand' | 'random'> {
+  readonly self: PreloadPop;
   readonly sites: Sites;
   readonly store: Pick<Store, 'replicas' | 'purges'>;
   readonly streams: Streams;

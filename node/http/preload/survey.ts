@@ -1,7 +1,7 @@
 import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
-import type { Failure } from '../../../protocol/replication/preload/progress.ts';
+import type { PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import type { DraftedFile } from './drafts.ts';
-import type { ReleaseParts } from './parts.ts';
+import type { PreloadParts } from './parts.ts';
 
 /** Time for finding the sizes that a list does not state, real ms. The rest is estimated from those. */
 const SURVEY_MS = 15_000;
@@ -10,28 +10,28 @@ const CONCURRENT_FILES = 16;
 const ERRORS_MAX = 32;
 
 /** What is known about files before they are copied. */
-export interface Survey {
+export interface PreloadSurvey {
   /** Returns the size of a file, or the mean of those that were asked for. */
   sizeOf(file: DraftedFile): number;
   /** Number of files whose size is estimated. */
   readonly estimated: number;
-  readonly failures: ReadonlyMap<DraftedFile, Failure>;
+  readonly failures: ReadonlyMap<DraftedFile, PreloadFailure>;
 }
 
 /** Finds sizes in the store, or else with HEAD requests. Their order is random, so that they are a fair sample. */
 export async function survey(
-  { files, clock, random }: Pick<ReleaseParts, 'files' | 'clock' | 'random'>,
+  { files, clock, random }: Pick<PreloadParts, 'files' | 'clock' | 'random'>,
   listed: readonly DraftedFile[],
-): Promise<Survey> {
+): Promise<PreloadSurvey> {
   const unknown = listed.filter(({ size }) => size === undefined);
   const sizes = new Map<DraftedFile, number>();
-  const failures = new Map<DraftedFile, Failure>();
+  const failures = new Map<DraftedFile, PreloadFailure>();
   const ended = new AbortController();
   const cancelTimer = clock.after(SURVEY_MS, () => ended.abort());
   let errors = 0;
   const examine = async (
     file: DraftedFile,
-  ): Promise<{ size?: number | undefined; failure?: Failure | undefined }> => {
+  ): Promise<{ size?: number | undefined; failure?: PreloadFailure | undefined }> => {
     const forbidden = files.forbids(file);
     if (forbidden) return { size: 0, failure: forbidden };
     const { stored } = (await files.find(file)) ?? {};

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import type { Finding } from '../../../actors/preload/tables.ts';
+import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
@@ -7,56 +7,60 @@ import { forEachOf } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { type Slice, sliceCount, sliceKey } from '../../../protocol/core/slices.ts';
 import { type VariantId, variantHash, variantId } from '../../../protocol/replication/catalogue/versions.ts';
-import { nameOf, type Release } from '../../../protocol/replication/preload/preload.ts';
-import { type Failure, failure } from '../../../protocol/replication/preload/progress.ts';
-import { type Renewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
+import { nameOf, type Preload } from '../../../protocol/replication/preload/preload.ts';
+import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
+import { type PreloadRenewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import {
   downloader,
   type Fetching,
+  type FileOfSite,
   failureOf,
   type Hashes,
-  type SiteFile,
 } from '../prefetch/listed-files.ts';
-import type { ReleaseParts } from './parts.ts';
+import type { PreloadParts } from './parts.ts';
 
 /** Slices of one file that are fetched concurrently. */
 const SLICES_MAX = 4;
 const HASHES_MAX = 4_096;
 
 /** The result of an attempt to hold a file. */
-export type Outcome = Finding & {
+export type VerificationOutcome = PreloadFinding & {
   /** Set if the file is held. */
   readonly stored?: StoredResponse;
-  readonly renewal?: Renewal | undefined;
+  readonly renewal?: PreloadRenewal | undefined;
 };
 
-export const failed = (why: Failure): Outcome => ({ kept: [], held: undefined, failure: why });
+export const failed = (why: PreloadFailure): VerificationOutcome => ({
+  kept: [],
+  held: undefined,
+  failure: why,
+});
 
 /** Provides a slice that is not stored. Returns undefined if it cannot. */
 type GetSlice = (slice: Slice) => Promise<Replica | undefined>;
 
 /** Gets the files of one revision of a release into the store, verifies them, and keeps them there. */
-export class VerifiedFiles {
-  readonly #parts: ReleaseParts;
-  readonly #release: Release;
+export class VerifiedPreloads {
+  readonly #parts: PreloadParts;
+  readonly #preload: Preload;
   readonly #signal: AbortSignal;
   /** By `contents`. */
   readonly #hashes = new BoundedMap<string, Hashes>(HASHES_MAX);
 
-  constructor(parts: ReleaseParts, release: Release, signal: AbortSignal) {
+  constructor(parts: PreloadParts, preload: Preload, signal: AbortSignal) {
     this.#parts = parts;
-    this.#release = release;
+    this.#preload = preload;
     this.#signal = signal;
   }
 
   /** Saves reading a file again whose replicas have not changed since an earlier check. */
-  remember({ hash: listed }: SiteFile, { held }: Finding): void {
+  remember({ hash: listed }: FileOfSite, { held }: PreloadFinding): void {
     if (held) this.#hashes.set(held.contents, { sha256: held.sha256, listed: listed ?? held.sha256 });
   }
 
   /** Verifies what is stored. Returns undefined if the file is missing, incomplete, purged or due for renewal. */
-  async inStore(file: SiteFile): Promise<Outcome | undefined> {
+  async inStore(file: FileOfSite): Promise<VerificationOutcome | undefined> {
     const stored = await this.#valid(file);
     return stored && !this.#isDue(stored, 'from')
       ? this.#verify(file, stored, async () => undefined)
@@ -65,17 +69,17 @@ export class VerifiedFiles {
 
   /** Copies a variant that `holder` has just verified, and never asks the origin. Returns undefined if that fails. */
   async fromPeer(
-    file: SiteFile,
+    file: FileOfSite,
     holder: PopId,
     variant: string,
     isFirstTry: boolean,
-  ): Promise<Outcome | undefined> {
+  ): Promise<VerificationOutcome | undefined> {
     const { files, store, peers, puller, pace } = this.#parts;
     // Nearer PoPs may have the file, too, but also the very version that is being replaced.
     const takesAny = isFirstTry && !(await files.find(file));
     const pull = async (
-      key: SiteFile['key'],
-      how: { variant: string } | { isBulk: true; file: SiteFile['key'] },
+      key: FileOfSite['key'],
+      how: { variant: string } | { isBulk: true; file: FileOfSite['key'] },
     ) => {
       const key16 = key16Of(key, file.site.secret);
       const holders = new Set([
@@ -91,7 +95,7 @@ export class VerifiedFiles {
   }
 
   /** Fetches a file as a miss would: from PoPs that are known to have it, or else from the origin. Never rejects. */
-  async fromAnywhere(file: SiteFile): Promise<Outcome> {
+  async fromAnywhere(file: FileOfSite): Promise<VerificationOutcome> {
     const done = new AbortController();
     try {
       return await this.#fromAnywhere(file, {
@@ -108,7 +112,7 @@ export class VerifiedFiles {
     }
   }
 
-  async #fromAnywhere(file: SiteFile, how: Fetching): Promise<Outcome> {
+  async #fromAnywhere(file: FileOfSite, how: Fetching): Promise<VerificationOutcome> {
     const { files, demand } = this.#parts;
     const found = await files.find(file);
     if (found?.validity !== 'valid') {
@@ -123,7 +127,7 @@ export class VerifiedFiles {
     if (!stored || this.#isDue(stored, 'from')) return this.#fromOrigin(file, stored, how);
     const outcome = await this.#complete(file, stored, how);
     const { provenance, requestedAt } = stored.replica;
-    const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#release.revision);
+    const isOwnAndNew = !provenance && requestedAt >= demand.at(this.#preload.revision);
     if (outcome.failure?.reason !== 'wrong-hash' || isOwnAndNew) return outcome;
     // The cache may have an earlier version. A 304 would also confirm a body that a peer has forged.
     if (provenance) await this.#dropSlices(file, stored);
@@ -131,7 +135,11 @@ export class VerifiedFiles {
   }
 
   /** `how.askPeers` applies only to the slices. */
-  async #fromOrigin(file: SiteFile, held: StoredResponse | undefined, how: Fetching): Promise<Outcome> {
+  async #fromOrigin(
+    file: FileOfSite,
+    held: StoredResponse | undefined,
+    how: Fetching,
+  ): Promise<VerificationOutcome> {
     const { files } = this.#parts;
     const refusal = await files.fetch(file, held, { ...how, askPeers: false });
     if (refusal) return failed(refusal);
@@ -142,7 +150,7 @@ export class VerifiedFiles {
     return this.#complete(file, found.stored, how);
   }
 
-  async #complete(file: SiteFile, stored: StoredResponse, how: Fetching): Promise<Outcome> {
+  async #complete(file: FileOfSite, stored: StoredResponse, how: Fetching): Promise<VerificationOutcome> {
     const askPeers = how.askPeers && file.site.verify !== 'origin';
     const outcome = await this.#verify(file, stored, (slice) =>
       this.#parts.files.fetchSlice(file, slice, { ...how, askPeers }),
@@ -150,7 +158,7 @@ export class VerifiedFiles {
     return outcome ?? failed(failure('unavailable'));
   }
 
-  async #dropSlices(file: SiteFile, stored: StoredResponse): Promise<void> {
+  async #dropSlices(file: FileOfSite, stored: StoredResponse): Promise<void> {
     const { files, store } = this.#parts;
     for (const slice of slicesOf(stored)) {
       const replica = await files.findSlice(file, slice);
@@ -159,30 +167,34 @@ export class VerifiedFiles {
   }
 
   /** Returns the stored response if it is the file, and may be served while it is fresh. */
-  async #valid(file: SiteFile): Promise<StoredResponse | undefined> {
+  async #valid(file: FileOfSite): Promise<StoredResponse | undefined> {
     const found = await this.#parts.files.find(file);
     return found?.validity === 'valid' && found.stored.status === 200 ? found.stored : undefined;
   }
 
-  #renewalOf({ replica, bornAt, lifetimeMs }: StoredResponse): Renewal | undefined {
-    return renewalOf(replica.receivedAt, bornAt + lifetimeMs, this.#release.files);
+  #renewalOf({ replica, bornAt, lifetimeMs }: StoredResponse): PreloadRenewal | undefined {
+    return renewalOf(replica.receivedAt, bornAt + lifetimeMs, this.#preload.files);
   }
 
-  #isDue(stored: StoredResponse, limit: keyof Renewal): boolean {
+  #isDue(stored: StoredResponse, limit: keyof PreloadRenewal): boolean {
     const { demand } = this.#parts;
     const renewal = this.#renewalOf(stored);
     if (renewal) return demand.now() >= renewal[limit];
     // A response that expired before the release may be of any age.
-    return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#release.revision);
+    return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#preload.revision);
   }
 
   /** Keeps a response with its slices, and hashes it. Returns undefined if a slice is missing. */
-  async #verify(file: SiteFile, stored: StoredResponse, getSlice: GetSlice): Promise<Outcome | undefined> {
+  async #verify(
+    file: FileOfSite,
+    stored: StoredResponse,
+    getSlice: GetSlice,
+  ): Promise<VerificationOutcome | undefined> {
     const { files, store } = this.#parts;
     const missed = files.missedBy(file, stored.headers);
     if (missed) return failed(missed);
     const { kept: keptReplicas } = store.replicas.catalogue;
-    const owner = nameOf(this.#release);
+    const owner = nameOf(this.#preload);
     const kept = new Map<VariantId, number>();
     const keep = ({ key16, variant, size }: Replica) => {
       this.#signal.throwIfAborted();
@@ -190,7 +202,7 @@ export class VerifiedFiles {
       if (!keptReplicas.add(owner, id, size)) throw new PresageError('STORE_FULL');
       kept.set(id, size);
     };
-    const giveUp = (why: Failure): Outcome => {
+    const giveUp = (why: PreloadFailure): VerificationOutcome => {
       for (const id of kept.keys()) keptReplicas.remove(owner, id);
       return failed(why);
     };

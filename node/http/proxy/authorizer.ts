@@ -26,7 +26,7 @@ const SOURCE = { why: 'bypass', detail: 'authorize' } as const;
 export class Authorizer {
   readonly #context: EdgeContext;
   /** The end of each consent by a hash of the whole question, monotonic ms. */
-  readonly #consents = new BoundedMap<string, number>(REMEMBERED_MAX);
+  readonly #grants = new BoundedMap<string, number>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
     this.#context = context;
@@ -63,14 +63,14 @@ export class Authorizer {
       JSON.stringify([resolved.key, question.method, question.path, question.headers]),
     );
     const askedAt = clock.monotonic();
-    if (askedAt < (this.#consents.get(key) ?? 0)) return void count('remembered');
+    if (askedAt < (this.#grants.get(key) ?? 0)) return void count('remembered');
     const validMs = expiryOf(resolved.verbatim, request.lines('authorization')[0]) - clock.now();
     const { response } = await askOrigin(this.#context, exchange, question);
-    const isAllowed = isConsent(response, resolved);
+    const isAllowed = isGranted(response, resolved);
     count(isAllowed ? 'allowed' : 'refused');
     if (!isAllowed) return response;
     discard(response);
-    this.#consents.set(key, askedAt + Math.min(REMEMBERED_MS, validMs));
+    this.#grants.set(key, askedAt + Math.min(REMEMBERED_MS, validMs));
     return undefined;
   }
 }
@@ -95,7 +95,7 @@ function withoutOddities(
 /** Returns the smallest request for which the client's credentials are valid. */
 function questionFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
   // A redirect may lead to a login page, whose success proves nothing.
-  const asked = { ...whole, settings: { ...resolved.ruling.settings, follow: [] } };
+  const asked = { ...whole, settings: { ...resolved.effectiveRules.settings, follow: [] } };
   if (request.signsNarrowing) return asked;
   const headers = whole.headers.filter(([name]) => !NARROWING.has(name));
   const signsMethod = isSigned(resolved.verbatim) || /^AWS/.test(request.lines('authorization')[0] ?? '');
@@ -105,10 +105,10 @@ function questionFor({ request, resolved }: Exchange, whole: OriginRequest): Ori
 }
 
 /** A redirect is consent only if it evidently hands out the content: as a presigned URL, or under its hash. */
-function isConsent(response: OriginResponse, { host, key, ruling }: Resolved): boolean {
+function isGranted(response: OriginResponse, { host, key, effectiveRules }: Resolved): boolean {
   if (response.status === 200 || response.status === 206) return true;
   const target = targetOf(response, `http://${host}`);
-  if (!target || target.host === host || !followsTo(ruling.settings.follow, target)) return false;
+  if (!target || target.host === host || !followsTo(effectiveRules.settings.follow, target)) return false;
   const named = namedHashOf(key);
   return isPresigned(target.search) || (named !== undefined && target.pathname.includes(named.hex));
 }

@@ -40,11 +40,11 @@ export function forwarded(
 
 /** Returns where a request for a resource goes, with `rewrite` and `requestHeaders` applied. */
 export function underRules(
-  { site, host, ruling }: Resolved,
+  { site, host, effectiveRules }: Resolved,
   path: string,
   headers: Fields,
 ): Pick<OriginRequest, 'site' | 'host' | 'settings' | 'path' | 'headers'> {
-  const { settings, rewritten } = ruling;
+  const { settings, rewritten } = effectiveRules;
   return {
     site,
     host,
@@ -67,7 +67,7 @@ export function originRequest(
   return {
     site: ruled.site,
     host: ruled.host,
-    settings: resolved.ruling.settings,
+    settings: resolved.effectiveRules.settings,
     path: ruled.path,
     headers: ruled.headers,
     method: request.method,

@@ -23,14 +23,14 @@ export async function askOrigin(
   request: OriginRequest,
 ): Promise<Fetched> {
   const { index, demand, origin } = context.deps;
-  const { key, key16, site, ruling } = exchange.resolved;
-  const ticket = index.begin(key, key16, site.id, ruling.recipe);
+  const { key, key16, site, effectiveRules } = exchange.resolved;
+  const ticket = index.begin(key, key16, site.id, effectiveRules.configHash);
   const requestedAt = demand.now();
   await exchange.permit.beforeFetch();
   const response = await (exchange.hasBody
     ? new Upload(context, exchange).send(request)
     : origin.fetch(request));
-  const headers = exchange.bypass ? response.headers : withRuledVary(response, ruling.settings.key);
+  const headers = exchange.bypass ? response.headers : withRuledVary(response, effectiveRules.settings.key);
   const keyed = headers === response.headers ? response : { ...response, headers };
   return { ticket, response: keyed, requestedAt, receivedAt: demand.now() };
 }

@@ -85,7 +85,7 @@ export class OriginProxy {
     for (const key16 of keys) {
       const replicas = [...(await deps.index.load(key16))];
       for (const { variant } of replicas) await deps.index.drop(key16, variant);
-      if (replicas.length > 0) await deps.lender?.invalidate(key16);
+      if (replicas.length > 0) await deps.leaseIssuer?.invalidate(key16);
     }
     await purged;
   }
@@ -94,15 +94,15 @@ export class OriginProxy {
   #isForGet({ request, resolved, action, signIn }: Exchange, response: OriginResponse): boolean {
     if (request.method !== 'POST' || response.status !== 200 || signIn) return false;
     // A POST keeps all its cookies, so its response is not the one that the rules would fetch.
-    if (action || resolved.ruling.recipe !== '') return false;
+    if (action || resolved.effectiveRules.configHash !== '') return false;
     const target = resourceAt(
       this.#resolver,
       firstOf(response.headers, 'content-location') || undefined,
       resolved,
     );
     if (target?.key16 !== resolved.key16 || !this.#context.audience.allowsSelf(resolved.site)) return false;
-    const terms = this.#context.termsOf(resolved, response, response.receivedAt);
-    return terms.isExplicit && terms.lifetimeMs > 0 && !whyNotStored(request, terms);
+    const policy = this.#context.cachePolicyOf(resolved, response, response.receivedAt);
+    return policy.isExplicit && policy.lifetimeMs > 0 && !whyNotStored(request, policy);
   }
 
   /** Copies a response to the store while its client reads it. */

@@ -15,13 +15,13 @@ export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/
  * The caching directives of a response. A valid targeted field overrides Cache-Control and Expires (RFC 9213 §2.1), except
  * for `private`: a web server often adds the field to all responses, and only the application knows which are personal.
  */
-export interface Policy {
+export interface CacheControl {
   readonly directives: Directives;
   /** Whether the directives come from a targeted field. */
   readonly targeted: boolean;
 }
 
-export function policyOf(headers: Fields): Policy {
+export function cacheControlOf(headers: Fields): CacheControl {
   const lines = generalLines(headers);
   const general = lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? '');
   const targeted =

@@ -1,7 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
-import { policyOf } from './cache-control.ts';
+import { cacheControlOf } from './cache-control.ts';
 import { Directives } from './directives.ts';
 import { type Fields, firstOf } from './fields.ts';
 import {
@@ -46,7 +46,7 @@ export type NotStored =
   | 'unchanged';
 
 /** The operator's settings for the responses of one URL. */
-export interface Rule {
+export interface PolicySettings {
   /** Key of the resource. */
   readonly key?: string;
   readonly lifetime?: Settings['lifetime'];
@@ -61,7 +61,7 @@ export interface Rule {
 }
 
 /** How a shared cache may reuse a response. */
-export interface Terms {
+export interface CachePolicy {
   readonly lifetimeMs: number;
   /** Whether the origin has stated the lifetime. */
   readonly isExplicit: boolean;
@@ -83,28 +83,28 @@ export interface StoringRequest {
   readonly hasAuthorization: boolean;
   readonly directives: Directives;
   readonly lines: RequestLines;
-  /** See `EdgeRequest.needsConsent`. */
-  readonly needsConsent?: boolean;
+  /** See `EdgeRequest.needsForwardAuth`. */
+  readonly needsForwardAuth?: boolean;
   /** Whether the origin has got the cookies and parameters that the rules remove. */
   readonly isRestored?: boolean | undefined;
 }
 
 /** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
-export function termsOf(response: ResponseHead, given: Rule, now: number): Terms {
+export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now: number): CachePolicy {
   const rule = given.isPresetIgnoring ? withinPresetLimits(given, response, now) : given;
   const { status, headers } = response;
-  const policy = policyOf(headers);
-  const { directives } = policy;
+  const control = cacheControlOf(headers);
+  const { directives } = control;
   const names = varyNames(headers);
   const { ignore = [] } = rule;
   const ignoresLifetime = ignore.includes('lifetime');
   const ignoresCookie = ignore.includes('set-cookie');
-  const explicit = ignoresLifetime ? undefined : explicitLifetime(policy, headers, now);
+  const explicit = ignoresLifetime ? undefined : explicitLifetime(control, headers, now);
   const isNoCache = !ignoresLifetime && directives.unqualified('no-cache');
   const ofRule = rule.lifetime?.[status];
   const ruledMs = explicit === undefined && !isNoCache ? ofRule : undefined;
   let lifetimeMs =
-    ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, policy, headers, rule.heuristic, now));
+    ruledMs ?? 1000 * (explicit ?? heuristicLifetime(status, control, headers, rule.heuristic, now));
   if (explicit === undefined && lifetimeMs > FALLBACK_MS && status === 200 && isFallback(rule.key, headers))
     lifetimeMs = FALLBACK_MS;
   const hasLifetime = lifetimeMs > 0 && !isNoCache;
@@ -141,7 +141,11 @@ export function termsOf(response: ResponseHead, given: Rule, now: number): Terms
 }
 
 /** Returns the age from which a response needs the origin, whatever it states, ms. */
-function longestLifetime({ maxLifetime }: Rule, { status, headers }: ResponseHead, isRuled: boolean): number {
+function longestLifetime(
+  { maxLifetime }: PolicySettings,
+  { status, headers }: ResponseHead,
+  isRuled: boolean,
+): number {
   if (isRemoved(headers) || (isFailure(status) && !isRuled))
     return Math.min(FALLBACK_MS, maxLifetime ?? FALLBACK_MS);
   if (maxLifetime === undefined) return Number.POSITIVE_INFINITY;
@@ -150,16 +154,16 @@ function longestLifetime({ maxLifetime }: Rule, { status, headers }: ResponseHea
 }
 
 /** Returns the time at which the age of a stored response was 0, in the unit and clock of `receivedAt`: ms. */
-export const bornAtOf = ({ isRuled }: Terms, stored: Fields, receivedAt: number): number =>
+export const bornAtOf = ({ isRuled }: CachePolicy, stored: Fields, receivedAt: number): number =>
   isRuled ? receivedAt : receivedAt - ageValue(stored) * 1000;
 
 /** Returns why the response to a request may not be stored, or `undefined` if it may. */
-export function whyNotStored(request: StoringRequest, terms: Terms): NotStored | undefined {
-  if (terms.refusal) return terms.refusal;
+export function whyNotStored(request: StoringRequest, policy: CachePolicy): NotStored | undefined {
+  if (policy.refusal) return policy.refusal;
   if (request.directives.has('no-store')) return 'no-store';
-  if (request.hasAuthorization && !terms.allowsAuthorization) return 'authorization';
+  if (request.hasAuthorization && !policy.allowsAuthorization) return 'authorization';
   if (request.isRestored) return 'unchanged';
-  return hasUnkeyedCookies(request, terms.names) ? 'cookie' : undefined;
+  return hasUnkeyedCookies(request, policy.names) ? 'cookie' : undefined;
 }
 
 /** Whether only the cookies or parameters of its request keep a response from the store. */
@@ -167,11 +171,11 @@ export const isWithheld = (why: string | undefined): boolean => why === 'cookie'
 
 /** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
 export const hasUnkeyedCookies = (
-  { lines, needsConsent }: StoringRequest,
+  { lines, needsForwardAuth }: StoringRequest,
   names: readonly string[],
 ): boolean =>
   lines('cookie').length > 0 &&
-  !needsConsent &&
+  !needsForwardAuth &&
   !names.includes('cookie') &&
   !lines(FACTS.unknown).some((line) => line.startsWith('cookie: '));
 

@@ -1,4 +1,4 @@
-import type { Policy } from './cache-control.ts';
+import type { CacheControl } from './cache-control.ts';
 import { parseDate } from './date.ts';
 import { DELTA_MAX, type Directives, INVALID } from './directives.ts';
 import { type Fields, firstOf, linesOf } from './fields.ts';
@@ -18,14 +18,14 @@ const HEURISTIC = new Set([200, 203, 204, 206, 300, 301, 308, 404, 405, 410, 414
  * Returns the freshness lifetime for a shared cache (RFC 9111 §4.2.1), seconds: `undefined` if the response states
  * none, 0 if it is malformed. `now` (Unix ms) replaces a missing Date.
  */
-export function explicitLifetime(policy: Policy, headers: Fields, now: number): number | undefined {
-  const { directives } = policy;
+export function explicitLifetime(control: CacheControl, headers: Fields, now: number): number | undefined {
+  const { directives } = control;
   for (const name of ['s-maxage', 'max-age']) {
     const seconds = directives.seconds(name);
     if (seconds === INVALID) return 0;
     if (seconds !== undefined) return seconds;
   }
-  if (policy.targeted) return undefined;
+  if (control.targeted) return undefined;
   const [expires, duplicate] = linesOf(headers, 'expires');
   if (expires === undefined) return undefined;
   const at = duplicate === undefined ? parseDate(expires, now) : undefined;
@@ -37,12 +37,12 @@ export function explicitLifetime(policy: Policy, headers: Fields, now: number): 
 /** Estimates the lifetime from Last-Modified, seconds. Returns 0 if heuristic freshness is not allowed. */
 export function heuristicLifetime(
   status: number,
-  policy: Policy,
+  control: CacheControl,
   headers: Fields,
   heuristic: Heuristic | undefined,
   now: number,
 ): number {
-  if (!heuristic || (!HEURISTIC.has(status) && !policy.directives.has('public'))) return 0;
+  if (!heuristic || (!HEURISTIC.has(status) && !control.directives.has('public'))) return 0;
   const modified = parseDate(firstOf(headers, 'last-modified') ?? '', now);
   if (modified === undefined) return 0;
   const date = parseDate(firstOf(headers, 'date') ?? '', now) ?? now;

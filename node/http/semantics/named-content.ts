@@ -1,4 +1,4 @@
-import type { Ruling } from '../../../protocol/sites/effective-rules.ts';
+import type { EffectiveRules } from '../../../protocol/sites/effective-rules.ts';
 import { type Fields, firstOf } from './fields.ts';
 
 /** The hash with which a URL names its content. */
@@ -22,12 +22,12 @@ export const isManifest = (path: string): boolean => /^[^?]+\/manifests\/[^/?]+(
 
 /** Whether a resource is a manifest of a site that has declared its origin a registry. */
 export const isRegistryManifest = ({
-  ruling,
+  effectiveRules,
   path,
 }: {
-  readonly ruling: Ruling;
+  readonly effectiveRules: EffectiveRules;
   readonly path: string;
-}): boolean => ruling.settings.originAuth?.kind === 'registry' && isManifest(path);
+}): boolean => effectiveRules.settings.originAuth?.kind === 'registry' && isManifest(path);
 
 /** Returns the digest by which a registry names the manifest of a response. */
 export const digestOf = (headers: Fields): string | undefined =>

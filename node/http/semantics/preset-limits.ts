@@ -1,7 +1,7 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { fileKeyOf } from '../../../protocol/core/slices.ts';
-import { policyOf } from './cache-control.ts';
+import { cacheControlOf } from './cache-control.ts';
 import { ageValue, explicitLifetime } from './freshness.ts';
 import { namedHashOf } from './named-content.ts';
 import type { ResponseHead } from './variants.ts';
@@ -29,7 +29,7 @@ export function withinPresetLimits<Rule extends Overruling>(
   const ignore = rule.ignore?.filter((what) => what !== 'no-store');
   const ruledMs = rule.lifetime?.[status];
   if (ruledMs === undefined || !ignore?.includes('lifetime')) return { ...rule, ignore };
-  const policy = policyOf(headers);
+  const policy = cacheControlOf(headers);
   const stated = policy.directives.unqualified('no-cache') ? 0 : explicitLifetime(policy, headers, now);
   if (stated === undefined || 1000 * (stated - ageValue(headers)) > ruledMs) return { ...rule, ignore };
   // The lifetime 0 still lets a `no-cache` response be stored and revalidated.

@@ -44,7 +44,10 @@ export const isRemoved = (headers: Fields): boolean => firstOf(headers, REMOVED_
 
 /** Whether a `stored` file is served although the origin has sent this `response`. */
 export const outlives = (
-  { key, ruling: { settings } }: { readonly key: string; readonly ruling: { readonly settings: Settings } },
+  {
+    key,
+    effectiveRules: { settings },
+  }: { readonly key: string; readonly effectiveRules: { readonly settings: Settings } },
   stored: ResponseHead,
   response: ResponseHead,
 ): boolean => isRemoval(settings, key, response) && keepMsOf(settings, key, stored.headers) > 0;

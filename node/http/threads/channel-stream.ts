@@ -1,5 +1,5 @@
 import { Duplex } from 'node:stream';
-import type { Frame, Link } from './link.ts';
+import type { Link, LinkFrame } from './link.ts';
 
 /** A byte stream with backpressure whose other end is in another thread. Destroying one end destroys both. */
 export class ChannelStream extends Duplex {
@@ -55,7 +55,7 @@ export class ChannelStream extends Duplex {
     written?.();
   }
 
-  #receive(frame: Frame): void {
+  #receive(frame: LinkFrame): void {
     switch (frame[0]) {
       case 'data':
         this.#isFull = !this.push(frame[2]);

@@ -11,7 +11,7 @@ import { CODINGS } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 import type { Link } from './link.ts';
 import type { SharedIndexWriter } from './shared-index-writer.ts';
-import { type Copy, NAMES_MAX } from './thread-cache.ts';
+import { NAMES_MAX, type ThreadCopy } from './thread-cache.ts';
 
 /** A thread gets a copy after two hits within this time, real ms. Rarer hits would only evict other copies. */
 const POPULAR_MS = 10_000;
@@ -64,7 +64,7 @@ export class CopySender {
     const small = (bytes?: Uint8Array) =>
       bytes && bytes.length <= PIECE_BYTES ? this.#link.copy(bytes) : undefined;
     const body = small(replica.body ?? edge.context.deps.blobs.peek(replica.content));
-    const encoded: Copy['encoded'] = {};
+    const encoded: ThreadCopy['encoded'] = {};
     for (const coding of CODINGS) {
       const bytes = small(edge.encoded(replica, coding));
       if (bytes) encoded[coding] = bytes;

@@ -40,7 +40,7 @@ export const declineExtent = (link: Link, response: number): void =>
 export async function writeLentExtent(
   link: Link,
   [responseChannel, response]: readonly [number, HttpResponse],
-  { fd, stamp, doubt, position, length }: LentExtent,
+  { fd, stamp, markUnverified, position, length }: LentExtent,
   timeoutMs: number,
 ): Promise<void> {
   const channel = channelFor(responseChannel);
@@ -53,7 +53,7 @@ export async function writeLentExtent(
       });
       link.send(['load', channel, from, count]);
     });
-  const file = new OpenFile(fd, { stamp, doubt, load, close: () => undefined });
+  const file = new OpenFile(fd, { stamp, markUnverified, load, close: () => undefined });
   const { bytes, failure } = await writeExtent(response, new Extent(file, position, length), timeoutMs);
   file.release();
   link.send(['taken', channel, bytes, failure === undefined ? undefined : codeOf(failure)]);

@@ -2,7 +2,7 @@ import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { LentFile } from '../../../protocol/core/ports/extents.ts';
 import type { RequestHead } from '../messages/messages.ts';
-import type { Copy, NamedSite } from './thread-cache.ts';
+import type { NamedSite, ThreadCopy } from './thread-cache.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
 const BATCH_FRAMES = 128;
@@ -29,8 +29,8 @@ export interface LentExtent extends LentFile {
 }
 
 /** A message between threads. A channel is a connection, a response, its extents, or the body of a request. */
-export type Frame =
-  | readonly [type: 'copy', channel: 0, copy: Copy]
+export type LinkFrame =
+  | readonly [type: 'copy', channel: 0, copy: ThreadCopy]
   | readonly [type: 'site', channel: 0, site: NamedSite]
   | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
   | readonly [type: 'request', channel: number, request: RelayedRequest]
@@ -47,7 +47,7 @@ export type Frame =
   // The sender of `wait` writes no more until it receives `drain`.
   | readonly [type: 'wait' | 'drain' | 'close', channel: number];
 
-export type Receiver = (frame: Frame) => void;
+export type LinkReceiver = (frame: LinkFrame) => void;
 
 /** One end of a link. It can be transferred to a thread. */
 export interface LinkEnd {
@@ -69,20 +69,20 @@ export function linkEnds(): [LinkEnd, LinkEnd] {
 
 /** Ordered channels between two threads. The frames of one turn of the event loop travel as one message. */
 export class Link {
-  readonly channels = new Map<number, Receiver>();
+  readonly channels = new Map<number, LinkReceiver>();
   readonly #end: LinkEnd;
-  readonly #otherwise: Receiver;
-  readonly #inbox: (readonly Frame[])[] = [];
-  #frames: Frame[] = [];
+  readonly #otherwise: LinkReceiver;
+  readonly #inbox: (readonly LinkFrame[])[] = [];
+  #frames: LinkFrame[] = [];
   #buffers: ArrayBuffer[] = [];
   #bytes = 0;
 
   /** `otherwise` receives the frames of channels that are not open. If the other thread exits, all channels close. */
-  constructor(end: LinkEnd, otherwise: Receiver) {
+  constructor(end: LinkEnd, otherwise: LinkReceiver) {
     this.#end = end;
     this.#otherwise = otherwise;
     // Node delivers up to 1,000 messages in a row. Processing them here would stall the event loop for seconds.
-    end.port.on('message', (frames: readonly Frame[]) => {
+    end.port.on('message', (frames: readonly LinkFrame[]) => {
       if (this.#inbox.push(frames) === 1) setImmediate(() => this.#receive());
     });
     end.port.once('close', () => {
@@ -104,7 +104,7 @@ export class Link {
     return copy;
   }
 
-  send(frame: Frame): void {
+  send(frame: LinkFrame): void {
     const frames = this.#frames.push(frame);
     if (frames >= BATCH_FRAMES || this.#bytes >= BATCH_BYTES) this.#flush();
     else if (frames === 1) setImmediate(() => this.#flush());

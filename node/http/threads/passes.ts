@@ -16,7 +16,7 @@ import type { OriginOptions } from '../origins/options.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { originRequest } from '../proxy/origin-request.ts';
 import { passedReply } from '../proxy/pass.ts';
-import { isWithheld, termsOf, whyNotStored } from '../semantics/cache-policy.ts';
+import { cachePolicyOf, isWithheld, whyNotStored } from '../semantics/cache-policy.ts';
 import { isEventStream } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 
@@ -58,7 +58,7 @@ export class Passes {
 
   /** Whether this thread can send a request. The main thread has the credentials, the failover and the queues. */
   accepts({ request, resolved }: Admitted): boolean {
-    const { origin = [], originAuth, follow } = resolved.ruling.settings;
+    const { origin = [], originAuth, follow } = resolved.effectiveRules.settings;
     if (origin.length > 1 || originAuth || follow || isEventStream(request.lines('accept')[0])) return false;
     const hasRoom = this.#active + this.#fetches.elsewhere() < this.#context.options.originConnections / 2;
     return hasRoom && this.#deps.clock.monotonic() >= this.#waryUntil && !this.returned.has(resolved.key16);
@@ -84,12 +84,12 @@ export class Passes {
     const { status, length = 0, receivedAt } = response;
     if (isServerError(status)) this.#relayToMainThread();
     if (action) return passedReply(this.#context, exchange, response, { why: 'bypass', action });
-    const { site, ruling, key, key16 } = resolved;
-    const rule = ruleOf(site, ruling, key, this.#context.options.heuristic);
-    const detail = whyNotStored(request, termsOf(response, rule, receivedAt));
+    const { site, effectiveRules, key, key16 } = resolved;
+    const rule = ruleOf(site, effectiveRules, key, this.#context.options.heuristic);
+    const detail = whyNotStored(request, cachePolicyOf(response, rule, receivedAt));
     const mayBeShared = detail === undefined || isWithheld(detail);
     if (mayBeShared || detail === 'event-stream' || length > PIECE_BYTES) this.returned.add(key16);
-    const keyed = { ...response, headers: withRuledVary(response, ruling.settings.key) };
+    const keyed = { ...response, headers: withRuledVary(response, effectiveRules.settings.key) };
     return passedReply(this.#context, exchange, keyed, { why: 'uri-miss', originStatus: status, detail });
   }
 

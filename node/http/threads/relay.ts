@@ -2,12 +2,12 @@ import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
-import type { Verdict } from '../admission/admission.ts';
-import type { Channel, Delivery } from '../delivery/delivery.ts';
+import type { AdmissionVerdict } from '../admission/admission.ts';
+import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
-import { type Frame, Link, type LinkEnd } from './link.ts';
+import { Link, type LinkEnd, type LinkFrame } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
 const BACKLOG_MAX = 8_192;
@@ -74,7 +74,7 @@ export class Relay {
 
   forward(message: HttpRequest, response: HttpResponse): void {
     if (response.destroyed || message.socket.destroyed) return;
-    const verdict = message.received as Verdict | undefined;
+    const verdict = message.received as AdmissionVerdict | undefined;
     // The main thread admits the request again, and counts it then.
     if (verdict?.kind === 'admitted') verdict.request.rate?.release();
     if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
@@ -83,7 +83,7 @@ export class Relay {
   }
 
   /** Counts a complete body until its client has read it. Call this before the response ends. */
-  countUnsent({ message, response }: Channel, size: number): void {
+  countUnsent({ message, response }: ClientChannel, size: number): void {
     if (!message.stream || size === 0 || response.destroyed) return;
     response.once('close', () => this.#unsent.delete(response));
     this.#unsent.set(response, true, { size });
@@ -163,7 +163,7 @@ export class Relay {
     response.once('close', () => connection.off('data', pipe));
   }
 
-  #apply(frame: Frame, relayed: Relayed): void {
+  #apply(frame: LinkFrame, relayed: Relayed): void {
     const { response } = relayed;
     const channel = frame[1];
     switch (frame[0]) {

@@ -4,7 +4,7 @@ import type { HttpResponse } from '../messages/messages.ts';
 import type { Transit } from '../messages/transit.ts';
 import { forEachLine } from '../semantics/fields.ts';
 import { lendExtent } from './lent-extents.ts';
-import type { Frame, Link, NamedFields, RelayedRequest } from './link.ts';
+import type { Link, LinkFrame, NamedFields, RelayedRequest } from './link.ts';
 
 /** Bytes that may be written before the client's thread must confirm that it has sent them. */
 const WINDOW_BYTES = 64 * 1024;
@@ -95,7 +95,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
     process.nextTick(() => this.emit('close'));
   }
 
-  #receive([type]: Frame): void {
+  #receive([type]: LinkFrame): void {
     if (type === 'close') {
       this.destroy();
       return;

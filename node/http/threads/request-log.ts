@@ -19,7 +19,7 @@ const ANY_HEAD = { method: 'GET', rawHeaders: [], httpVersionMajor: 1 };
 const LOADS = { perSecond: 20, burst: 100 };
 
 /** A request that a thread has served. */
-export interface Row {
+export interface RequestLogRow {
   readonly method: string;
   readonly host: string;
   readonly target: string;
@@ -58,8 +58,8 @@ export class RequestLog {
   readonly #sampler: Sampler;
   readonly #headSampler = new Sampler(SAMPLED_PER_SECOND, Math.random);
   /** The rows with sums, by the names of their rules and by the rest of their labels. */
-  readonly #sums = new Map<readonly string[], Map<string, Row>>();
-  #rows: Row[] = [];
+  readonly #sums = new Map<readonly string[], Map<string, RequestLogRow>>();
+  #rows: RequestLogRow[] = [];
   #length = 0;
 
   /** @param keepsHeads whether each request needs its own row with its head, for the access log or traces */
@@ -132,21 +132,21 @@ export class RequestLog {
   };
 
   /** Returns and clears the rows. */
-  take(): Row[] {
+  take(): RequestLogRow[] {
     this.#sums.clear();
     this.#length = 0;
     return this.#rows.splice(0);
   }
 
-  #sumsOf({ ruling: { names } }: Resolved): Map<string, Row> {
-    const known = this.#sums.get(names) ?? new Map<string, Row>();
+  #sumsOf({ effectiveRules: { names } }: Resolved): Map<string, RequestLogRow> {
+    const known = this.#sums.get(names) ?? new Map<string, RequestLogRow>();
     if (known.size === 0) this.#sums.set(names, known);
     return known;
   }
 }
 
 /** Counts the rows of a thread in the main thread, as if that had served the requests. */
-export class Replay {
+export class RequestLogReplay {
   readonly #edge: EdgeCore;
   readonly #loads = new TokenBucket(LOADS, 0);
 
@@ -154,7 +154,7 @@ export class Replay {
     this.#edge = edge;
   }
 
-  count(row: Row): void {
+  count(row: RequestLogRow): void {
     const { context, resolver, clients, observe } = this.#edge;
     const { clock, metrics, waits } = context.deps;
     const {
@@ -211,7 +211,7 @@ export class Replay {
     report(1, row.bytes - (count - 1) * usual);
   }
 
-  #use({ key16, site }: Resolved, { variant, at }: Row) {
+  #use({ key16, site }: Resolved, { variant, at }: RequestLogRow) {
     const { context } = this.#edge;
     const { index, clock } = context.deps;
     const replica = index.get(key16).find((held) => held.variant === variant);

@@ -3,8 +3,8 @@ import type { Key16 } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { type EntryLocation, prefixOfTag, tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Invalidations, Replica } from '../../../protocol/core/replica.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
-import type { ShelfPaths } from '../../storage/disk-reads.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import type { StorePaths } from '../../storage/disk-reads.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { Source } from '../cache/source.ts';
@@ -18,8 +18,8 @@ const PASSED_SECONDS = 10;
 const MIXED_MAX = 16_384;
 
 /** The stored responses, as far as other threads can read them. */
-export interface Shelf {
-  readonly paths: ShelfPaths;
+export interface DiskEntries {
+  readonly paths: StorePaths;
   /** Returns `undefined` unless the replica is the current one of its variant, and unencrypted. */
   locate(replica: Replica): EntryLocation | undefined;
 }
@@ -29,7 +29,7 @@ export interface SharedIndexWriterDeps {
   readonly directory: SharedIndex;
   readonly changes: ChangeCounters;
   readonly invalidations: Invalidations;
-  readonly shelf: Shelf | undefined;
+  readonly disk: DiskEntries | undefined;
 }
 
 /** Decides what HTTP threads may serve by themselves, and writes it to the directory. Runs in the main thread. */
@@ -42,7 +42,7 @@ export class SharedIndexWriter {
   }
 
   /** Returns the state that a copy of a response is valid for, or `undefined` if threads must not have one. */
-  snapshotOf({ replica, names, followsTwin }: StoredResponse): Snapshot | undefined {
+  snapshotOf({ replica, names, followsSidecar }: StoredResponse): Snapshot | undefined {
     const { context, changes, invalidations } = this.#deps;
     const { index } = context.deps;
     // A newer variant with another Vary could match the same requests. The thread would not know of it.
@@ -52,24 +52,24 @@ export class SharedIndexWriter {
         (other) =>
           other.receivedAt > replica.receivedAt && String(context.stored(other).names) !== String(names),
       );
-    if (isShadowed || followsTwin || index.validity(replica) !== 'valid') return undefined;
+    if (isShadowed || followsSidecar || index.validity(replica) !== 'valid') return undefined;
     // No `await` since the check of the validity, or the snapshot could include a purge of this replica.
     return changes.snapshot([...invalidations.scopesOf(replica), prefixOfTag(tagOf(replica.key16))]);
   }
 
   /** Handles a response that was stored for a client, or sent to one. */
   readonly stored = (stored: StoredResponse): void => {
-    const { context, directory, shelf } = this.#deps;
+    const { context, directory, disk } = this.#deps;
     const { replica } = stored;
     if (stored.file || replica.size > PIECE_BYTES || !stored.fresh(context.deps.demand.now())) return;
     // Only the main thread has compressed forms.
-    if (stored.isCompressible && rulingOfKey(stored.site, replica.key).settings.compress) return;
-    const location = shelf?.locate(replica);
+    if (stored.isCompressible && effectiveRulesOfKey(stored.site, replica.key).settings.compress) return;
+    const location = disk?.locate(replica);
     const snapshot = location && this.snapshotOf(stored);
     if (!snapshot) return;
     const { segment, unit, units } = location;
     const marks = { receivedAt: replica.receivedAt >>> 0, content: tagOf(replica.content) };
-    directory.set(replica.key16, { kind: 'shelved', segment, unit, units, ...marks }, snapshot);
+    directory.set(replica.key16, { kind: 'on-disk', segment, unit, units, ...marks }, snapshot);
   };
 
   /** Handles a reply that the main thread has delivered. */

@@ -14,7 +14,7 @@ const PASSED = 0;
 
 /** Where the response for a resource is on disk. The last two members tell it from an older one in the same place. */
 export interface DiskLocation {
-  readonly kind: 'shelved';
+  readonly kind: 'on-disk';
   readonly segment: number;
   readonly unit: number;
   readonly units: number;
@@ -74,7 +74,7 @@ export class SharedIndex {
       segment === PASSED
         ? { kind: 'passed', until: word(AT.note + 1) }
         : {
-            kind: 'shelved',
+            kind: 'on-disk',
             segment,
             unit: word(AT.note + 1),
             units: word(AT.note + 2),

@@ -6,7 +6,7 @@ import { totalsOf } from './connection-counts.ts';
 import type { CopySenderDeps } from './copy-sender.ts';
 import { linkEnds } from './link.ts';
 import { serveRemoteClients } from './remote-clients.ts';
-import { Replay } from './request-log.ts';
+import { RequestLogReplay } from './request-log.ts';
 import type { HttpWorker, WorkerData, WorkerReport, WorkerSettings } from './worker.ts';
 
 const HEAP_MB = 1_024;
@@ -19,12 +19,12 @@ const RESTART_MS = 500;
 const LOAD_MS = 2_000;
 
 /** Keeps one HTTP thread running, and counts its activity. Runs in the main thread. */
-export class Supervisor {
+export class ThreadSupervisor {
   readonly #number: number;
   readonly #settings: WorkerSettings;
   readonly #deps: CopySenderDeps;
   readonly #totals = { hits: 0, relayed: 0, restarts: 0, busy: 0 };
-  readonly #replay: Replay;
+  readonly #replay: RequestLogReplay;
   #thread: Thread<HttpWorker>;
   #plan: ListenerPlan = { listeners: [], tls: undefined };
   /** The last call of the thread's `apply`, because they must not overlap. Never rejects. */
@@ -38,7 +38,7 @@ export class Supervisor {
     this.#number = number;
     this.#settings = settings;
     this.#deps = deps;
-    this.#replay = new Replay(deps.edge);
+    this.#replay = new RequestLogReplay(deps.edge);
     this.#thread = this.#start();
   }
 

@@ -14,7 +14,7 @@ const OVERHEAD_BYTES = 3_072;
 const NONE: readonly Kept[] = [];
 
 /** A replica that a thread may serve while its snapshot is current. */
-export interface Copy {
+export interface ThreadCopy {
   /** Has its `body`, unless only its compressed forms are small enough. */
   readonly replica: Replica;
   readonly encoded: Partial<Record<Coding, Uint8Array>>;
@@ -22,7 +22,7 @@ export interface Copy {
 }
 
 /** A copy in memory. A thread has no other replicas. */
-export interface Kept extends Replica, Omit<Copy, 'replica'> {
+export interface Kept extends Replica, Omit<ThreadCopy, 'replica'> {
   parsed: StoredResponse | undefined;
 }
 
@@ -60,7 +60,7 @@ export class ThreadCache {
     });
   }
 
-  add({ replica, encoded, snapshot }: Copy): void {
+  add({ replica, encoded, snapshot }: ThreadCopy): void {
     const others = this.get(replica.key16).filter(
       (other) => other.variant !== replica.variant && this.validity(other) === 'valid',
     );

@@ -1,12 +1,12 @@
 import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import { readShelved, type ShelfPaths } from '../../storage/disk-reads.ts';
-import type { Verdict } from '../admission/admission.ts';
+import { readFromDisk, type StorePaths } from '../../storage/disk-reads.ts';
+import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
-import { type Channel, sendPrepared } from '../delivery/delivery.ts';
+import { type ClientChannel, sendPrepared } from '../delivery/delivery.ts';
 import type { OpenExchange } from '../exchanges.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
@@ -27,7 +27,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
   readonly resolver: Resolver;
   readonly directory: SharedIndex;
   readonly copies: ThreadCache;
-  readonly shelf: ShelfPaths | undefined;
+  readonly disk: StorePaths | undefined;
   readonly passes: Passes | undefined;
   readonly picker: Picker;
   readonly relay: Relay;
@@ -37,7 +37,7 @@ export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'excha
 type Serve = (exchange: OpenExchange) => Promise<void>;
 
 /** Serves a request that its connection has not answered from memory. */
-export function handleInThread(parts: ThreadParts, channel: Channel): void {
+export function handleInThread(parts: ThreadParts, channel: ClientChannel): void {
   const { exchanges, relay, log, context } = parts;
   const { message, response } = channel;
   // A request without `pipe` comes from the fast path, which has already looked for a hit.
@@ -47,7 +47,7 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
     return;
   }
   const forward = () => relay.forward(message, response);
-  const verdict = message.received as Verdict | undefined;
+  const verdict = message.received as AdmissionVerdict | undefined;
   // The main thread may admit a request that this thread has not. Its client must then get no more hits here.
   if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
@@ -59,14 +59,18 @@ export function handleInThread(parts: ThreadParts, channel: Channel): void {
 }
 
 function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
-  const { context, directory, copies, shelf, passes } = parts;
+  const { context, directory, copies, disk, passes } = parts;
   const { request, resolved, bypass, action } = admitted;
   // Only the main thread asks for consent, and leases responses to a front.
-  if (request.method !== 'GET' || request.needsConsent || (request.isFromFront && context.deps.lender))
+  if (
+    request.method !== 'GET' ||
+    request.needsForwardAuth ||
+    (request.isFromFront && context.deps.leaseIssuer)
+  )
     return undefined;
   if (request.range !== undefined) return undefined;
   const passOn = () =>
-    passes?.accepts(admitted) && !parts.picker.takesForTrial(resolved, context.deps.clock.monotonic())
+    passes?.accepts(admitted) && !parts.picker.takesForShadow(resolved, context.deps.clock.monotonic())
       ? (exchange: OpenExchange) => pass(parts, passes, exchange)
       : undefined;
   if (bypass) return bypass === 'rule' && action?.kind !== 'respond' ? passOn() : undefined;
@@ -76,19 +80,19 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
   // A copy that has not answered this request would not do so after another read.
   const isCopied = copies
     .get(resolved.key16)
-    .some((copy) => isMeant(note, copy) && copies.validity(copy) === 'valid');
-  if (!shelf || isCopied || !request.directives.empty) return undefined;
-  return async (exchange) => serveShelved(parts, exchange, await readShelved(shelf, note), note, snapshot);
+    .some((copy) => matchesIndexEntry(note, copy) && copies.validity(copy) === 'valid');
+  if (!disk || isCopied || !request.directives.empty) return undefined;
+  return async (exchange) => serveFromDisk(parts, exchange, await readFromDisk(disk, note), note, snapshot);
 }
 
 /** Whether the entry on disk is the one in the note. After a failed write, it is an older one. */
-const isMeant = (
+const matchesIndexEntry = (
   note: DiskLocation,
   { receivedAt, content }: { receivedAt: number; content: string },
 ): boolean => receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
 
 /** Brings a response from the disk into memory, where the usual lookup decides whether it answers the request. */
-function serveShelved(
+function serveFromDisk(
   { copies, resolver, memory, relay }: ThreadParts,
   exchange: OpenExchange,
   replica: Replica | undefined,
@@ -96,7 +100,8 @@ function serveShelved(
   snapshot: Snapshot,
 ): void {
   const { resolved, message, response } = exchange;
-  if (replica?.key === resolved.key && isMeant(note, replica)) copies.add({ replica, encoded: {}, snapshot });
+  if (replica?.key === resolved.key && matchesIndexEntry(note, replica))
+    copies.add({ replica, encoded: {}, snapshot });
   if (response.destroyed) return;
   const hit = resolver.isCurrent(resolved) && memory.hit(exchange);
   if (!hit) {

@@ -9,9 +9,9 @@ import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
 import { declareRelayLimits } from './relay.ts';
 import { directoryMemory, SharedIndex } from './shared-index.ts';
-import { SharedIndexWriter, type Shelf } from './shared-index-writer.ts';
+import { type DiskEntries, SharedIndexWriter } from './shared-index-writer.ts';
 import { quotaTables, sharedQuotas } from './shared-quotas.ts';
-import { Supervisor } from './supervisor.ts';
+import { ThreadSupervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
 
 const TICKET_KEYS_BYTES = 48;
@@ -21,7 +21,7 @@ const REPLY_MS = 1_000;
 export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'unsentBytes'> {
   readonly threads: number;
   /** Without it, the main thread reads all responses from the disk. */
-  readonly shelf?: Shelf;
+  readonly disk?: DiskEntries;
 }
 
 /**
@@ -30,12 +30,12 @@ export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 
  */
 export class HttpThreads implements ListenerGroup {
   readonly #edge: EdgeCore;
-  readonly #supervisors: readonly Supervisor[];
+  readonly #supervisors: readonly ThreadSupervisor[];
   #plan: ListenerPlan = { listeners: [], tls: undefined };
   #bindings: readonly Binding[] = [];
 
   private constructor(
-    { threads, shelf, ...rest }: HttpThreadsOptions,
+    { threads, disk, ...rest }: HttpThreadsOptions,
     edge: EdgeCore,
     invalidations: Invalidations,
   ) {
@@ -48,13 +48,13 @@ export class HttpThreads implements ListenerGroup {
       via,
       pop,
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
-      hasLender: deps.lender !== undefined,
+      hasLeaseIssuer: deps.leaseIssuer !== undefined,
       changes: changes.memory,
       directory: directoryMemory(rest.copyBytes),
       connections: connectionTable(threads),
       quotas,
       clientKey: edge.clients.key,
-      shelf: shelf?.paths,
+      disk: disk?.paths,
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
     edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
@@ -64,7 +64,7 @@ export class HttpThreads implements ListenerGroup {
       directory,
       changes,
       invalidations,
-      shelf,
+      disk,
     });
     edge.context.threads = publisher;
     invalidations.watch((scope) => changes.increment(scope));
@@ -76,7 +76,7 @@ export class HttpThreads implements ListenerGroup {
     this.#edge = edge;
     this.#supervisors = Array.from(
       { length: threads },
-      (_, number) => new Supervisor(number, settings, { edge, changes, publisher }),
+      (_, number) => new ThreadSupervisor(number, settings, { edge, changes, publisher }),
     );
   }
 
@@ -147,7 +147,7 @@ export class HttpThreads implements ListenerGroup {
     await this.#each((supervisor) => supervisor.terminate());
   }
 
-  #each<T>(run: (supervisor: Supervisor, number: number) => Promise<T>): Promise<T[]> {
+  #each<T>(run: (supervisor: ThreadSupervisor, number: number) => Promise<T>): Promise<T[]> {
     return Promise.all(this.#supervisors.map(run));
   }
 

@@ -9,7 +9,7 @@ import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
-import type { ShelfPaths } from '../../storage/disk-reads.ts';
+import type { StorePaths } from '../../storage/disk-reads.ts';
 import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
 import { Resolver } from '../admission/resolver.ts';
@@ -31,7 +31,7 @@ import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import type { LinkEnd } from './link.ts';
 import { Passes } from './passes.ts';
 import { Relay, type RelayOptions } from './relay.ts';
-import { RequestLog, type Row } from './request-log.ts';
+import { RequestLog, type RequestLogRow } from './request-log.ts';
 import { SharedIndex } from './shared-index.ts';
 import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
 import { type Kept, ThreadCache } from './thread-cache.ts';
@@ -46,7 +46,7 @@ const NO_REGION = '' as RegionId;
 export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'pop'>, RelayOptions {
   readonly demand: { readonly offsetMs: number; readonly speed: number };
   /** Whether trusted addresses are caches. Only the main thread can lease responses to them. */
-  readonly hasLender: boolean;
+  readonly hasLeaseIssuer: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
   /** Memory for `ThreadCache`. */
@@ -58,7 +58,7 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   /** See `Clients.key`. */
   readonly clientKey: Uint8Array;
   /** Absent if threads cannot read the store. */
-  readonly shelf: ShelfPaths | undefined;
+  readonly disk: StorePaths | undefined;
   /** Absent if threads must not ask origins. */
   readonly origin: OriginOptions | undefined;
 }
@@ -71,7 +71,7 @@ export interface WorkerData extends WorkerSettings {
 
 /** The activity of a thread since its last report. */
 export interface WorkerReport extends ThreadReport {
-  readonly served: readonly Row[];
+  readonly served: readonly RequestLogRow[];
   /** See `Passes.returned`. */
   readonly returned: readonly Key16[];
   readonly relayed: number;
@@ -98,7 +98,7 @@ export class HttpWorker {
 
   constructor(data: WorkerData) {
     const { metrics, log } = this.#records;
-    const { options, via, pop, number, quotas, shelf } = data;
+    const { options, via, pop, number, quotas, disk } = data;
     const changes = new ChangeCounters(data.changes);
     const copies = new ThreadCache(data.copyBytes, changes);
     const context = hitContext(data, copies);
@@ -127,7 +127,7 @@ export class HttpWorker {
       exchanges,
       directory: new SharedIndex(data.directory, changes),
       copies,
-      shelf,
+      disk,
       passes:
         data.origin &&
         new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
@@ -205,7 +205,7 @@ export class HttpWorker {
 
 /** Presents the copies as the store of an edge, so that hits follow the same rules as in the main thread. */
 function hitContext(
-  { options, via, pop, demand, hasLender }: WorkerSettings,
+  { options, via, pop, demand, hasLeaseIssuer }: WorkerSettings,
   copies: ThreadCache,
 ): HitContext {
   return {
@@ -222,7 +222,7 @@ function hitContext(
     deps: {
       clock,
       demand: demandClock(clock, demand),
-      lender: hasLender,
+      leaseIssuer: hasLeaseIssuer,
       site: (hostName) => copies.siteOf(hostName),
       // Copies contain their bodies, and `Replay` counts their uses.
       blobs: { peek: () => undefined },

@@ -1,12 +1,12 @@
 import type { CertificateState } from '../../../actors/certificates/renewer.ts';
-import type { Fault, Reason } from '../../../protocol/certificates/schedule.ts';
+import type { Fault, OrderReason } from '../../../protocol/certificates/schedule.ts';
 import { ERRORS } from '../../../protocol/core/errors.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
-const NEEDS: Record<Reason, string> = {
+const NEEDS: Record<OrderReason, string> = {
   missing: 'ordered',
   changed: 'replaced after a change of its names or authority',
   exposed: 'replaced although a former PoP may have its key',

@@ -18,14 +18,14 @@ const IDLE_MS = 30 * 60_000;
 /** Silence after which TCP probes a connection, ms. Firewalls forget quiet ones. */
 const PROBE_MS = 30_000;
 
-export interface Timeouts {
+export interface TransferTimeouts {
   /** Maximum time without data while a request is pending, ms. */
   readonly silenceMs: number;
   /** Maximum time for one chunk, ms, so that a peer cannot stall a transfer by trickling bytes. */
   readonly chunkMs: number;
 }
 
-const TIMEOUTS: Timeouts = { silenceMs: 5_000, chunkMs: 60_000 };
+const TIMEOUTS: TransferTimeouts = { silenceMs: 5_000, chunkMs: 60_000 };
 
 /** Address of a PoP's transfer port. */
 export interface TransferAddress {
@@ -38,7 +38,7 @@ export interface ConnectionOptions {
   readonly fingerprint: string;
   readonly own: TransferCertificate;
   readonly buffers: ChunkBuffers;
-  readonly timeouts?: Timeouts;
+  readonly timeouts?: TransferTimeouts;
 }
 
 export interface RangeRequest {
@@ -65,7 +65,7 @@ interface Pending extends RangeRequest {
 export class PeerConnection {
   readonly #socket: TLSSocket;
   readonly #buffers: ChunkBuffers;
-  readonly #timeouts: Timeouts;
+  readonly #timeouts: TransferTimeouts;
   readonly #pending: Pending[] = [];
   readonly #head = Buffer.allocUnsafeSlow(HEAD_MAX);
   #headBytes = 0;

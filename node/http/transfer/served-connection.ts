@@ -22,9 +22,9 @@ const STATUS: Partial<Record<ErrorCode, string>> = {
  * A peer's connection to the transfer port. Pipelined requests are handled one at a time, so each connection needs
  * memory for only one chunk. Node's HTTP server does not reliably resume reading after pipelined requests.
  */
-export class ServedConnection {
+export class ServedTransfer {
   readonly socket: TLSSocket;
-  readonly #answer: (head: Head, connection: ServedConnection) => Promise<void>;
+  readonly #answer: (head: Head, connection: ServedTransfer) => Promise<void>;
   readonly #refused: (code: ErrorCode) => void;
   /** Received bytes that have not been parsed yet. */
   #rest: Buffer = Buffer.alloc(0);
@@ -32,7 +32,7 @@ export class ServedConnection {
 
   constructor(
     socket: TLSSocket,
-    answer: (head: Head, connection: ServedConnection) => Promise<void>,
+    answer: (head: Head, connection: ServedTransfer) => Promise<void>,
     refused: (code: ErrorCode) => void,
   ) {
     this.socket = socket;

@@ -13,7 +13,7 @@ import type { Head } from '../http1/request-head.ts';
 import type { ArrivingChunk } from './arriving-chunk.ts';
 import type { ChunkBuffers } from './buffers.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
-import { PEER_IDLE_MS, ServedConnection } from './served-connection.ts';
+import { PEER_IDLE_MS, ServedTransfer } from './served-connection.ts';
 import { SharedFiles } from './shared-files.ts';
 import { checkToken } from './token.ts';
 
@@ -75,7 +75,7 @@ export class TransferServer {
         handshakeTimeout: HANDSHAKE_MS,
       },
       (socket) => {
-        new ServedConnection(socket, this.#send, (code) => this.#refused(code));
+        new ServedTransfer(socket, this.#send, (code) => this.#refused(code));
         this.#authenticate(socket);
       },
     );
@@ -155,7 +155,7 @@ export class TransferServer {
     return fingerprint;
   }
 
-  readonly #send = async (head: Head, connection: ServedConnection): Promise<void> => {
+  readonly #send = async (head: Head, connection: ServedTransfer): Promise<void> => {
     const fingerprint = this.#authenticate(connection.socket);
     if (fingerprint === undefined) throw new PresageError('TRANSFER_IDENTITY');
     const content = head.target.slice(1);
@@ -174,7 +174,7 @@ export class TransferServer {
     });
   };
 
-  async #forward({ socket, write }: ServedConnection, chunk: ArrivingChunk): Promise<void> {
+  async #forward({ socket, write }: ServedTransfer, chunk: ArrivingChunk): Promise<void> {
     const { size } = chunk;
     const buffer = this.#deps.buffers.take();
     let length = 0;
@@ -197,7 +197,7 @@ export class TransferServer {
 
   async #sendFile(
     head: Head,
-    { socket, write, writeExtent }: ServedConnection,
+    { socket, write, writeExtent }: ServedTransfer,
     file: ChunkFile,
   ): Promise<void> {
     const range = fieldOf(head, 'range');

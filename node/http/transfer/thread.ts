@@ -26,7 +26,7 @@ export interface TransferPeer {
 }
 
 /** An error as plain data, because an `Error` loses its code between threads. */
-export interface Failure {
+export interface TransferFailure {
   readonly code: ErrorCode;
   readonly message: string;
 }
@@ -52,7 +52,10 @@ export class TransferThread {
   #server: TransferServer | undefined;
 
   /** Serves peers at an address; returns the port. */
-  async start(options: ServerOptions, listen: TransferAddress | undefined): Promise<number | Failure> {
+  async start(
+    options: ServerOptions,
+    listen: TransferAddress | undefined,
+  ): Promise<number | TransferFailure> {
     this.#options = options;
     this.#server = new TransferServer(options, {
       buffers: this.#buffers,
@@ -94,7 +97,7 @@ export class TransferThread {
     connections: number,
     token: string,
     chunk: ChunkRequest,
-  ): Promise<number | Failure> {
+  ): Promise<number | TransferFailure> {
     const { content, size } = chunk;
     const arriving = size > CHUNK_BYTES || this.#arriving.has(content) ? undefined : new ArrivingChunk(size);
     if (arriving) this.#arriving.set(content, arriving);

@@ -1,5 +1,5 @@
 import { createHash, hash } from 'node:crypto';
-import { idOf, Names, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
+import { IndexNames, idOf, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import type { IndexVersions } from '../../../actors/indexes/versions.ts';
 import type { CheckOutcome } from '../../../actors/indexes/watcher.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -9,7 +9,7 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { isNamedInWatch } from '../../../protocol/sites/watching.ts';
 import { readIndex } from '../formats/indexes.ts';
 import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
@@ -92,7 +92,7 @@ export class Check {
   #hidesChanges = false;
   /** Ids of the pages that have left a sitemap, or whose sitemap has gone. They are not new in another one. */
   readonly #moved = new Set<number>();
-  #hasRecalled = false;
+  #hasPurged = false;
   /** The changed sitemaps, until it is known which of their pages have only moved. */
   readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
@@ -124,7 +124,7 @@ export class Check {
     const reading = { key, inner: '', family, isNew: uploadedAt > 0, depth: 0 };
     const last = await this.#deps.versions.get(key, '');
     const digest =
-      isRegistryManifest({ ruling: rulingOfKey(this.#site, key), path: key }) &&
+      isRegistryManifest({ effectiveRules: effectiveRulesOfKey(this.#site, key), path: key }) &&
       (await this.#requests.digestOf(key));
     if (digest) return this.#followTag(digest, family, last);
     const revision = hash('sha256', lists.join());
@@ -205,7 +205,7 @@ export class Check {
       return;
     }
     const isSitemap = listed.series === undefined;
-    if (isSitemap && isNew) await this.#recallUnnamed();
+    if (isSitemap && isNew) await this.#purgeUnnamed();
     const found = await this.#read(reading, last, stated ?? '');
     if (!found) return;
     const { files, indexes, headers } = found;
@@ -272,7 +272,7 @@ export class Check {
   }
 
   async #compare({ key, listed, response }: Fetched, last: IndexVersion | undefined, isNew: boolean) {
-    const earlier = last && (await this.#inSteps(Names.unpack(last.names)));
+    const earlier = last && (await this.#inSteps(IndexNames.unpack(last.names)));
     const url = `${this.#scheme}://${key}`;
     const comparison = new Comparison(this.#site, url, { names: earlier, isNew, moved: this.#moved });
     for await (const files of readIndex(
@@ -314,13 +314,13 @@ export class Check {
   }
 
   /** Loads the pages of the sitemaps that no index has named so far. Shops rename a sitemap with each new product. */
-  async #recallUnnamed(): Promise<void> {
-    if (this.#hasRecalled) return;
-    this.#hasRecalled = true;
+  async #purgeUnnamed(): Promise<void> {
+    if (this.#hasPurged) return;
+    this.#hasPurged = true;
     for (const inner of this.#stored) {
       if (this.#named.has(inner) || this.#moved.size >= MOVED_MAX) continue;
       const version = await this.#deps.versions.get(this.#watch.key, inner);
-      const names = version && (await this.#inSteps(Names.unpack(version.names)));
+      const names = version && (await this.#inSteps(IndexNames.unpack(version.names)));
       this.#noteMoved(names?.ids() ?? []);
     }
   }
@@ -331,7 +331,7 @@ export class Check {
 
   async #finishSitemaps(): Promise<void> {
     for (const { index, files, version } of this.#waiting.splice(0)) {
-      await this.#recallUnnamed();
+      await this.#purgeUnnamed();
       await this.#publish({ index, files: files.filter(({ key }) => !this.#moved.has(idOf(key))) });
       await this.#put(version);
     }
@@ -358,7 +358,7 @@ export class Check {
     this.#isChanged = true;
   }
 
-  #published({ key, size, series, fields = [] }: File, earlier: Names | undefined): PublishedFile {
+  #published({ key, size, series, fields = [] }: File, earlier: IndexNames | undefined): PublishedFile {
     return {
       key,
       size,

@@ -1,4 +1,4 @@
-import { idOf, markOf, Names } from '../../../actors/indexes/names.ts';
+import { IndexNames, idOf, markOf } from '../../../actors/indexes/names.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
@@ -19,7 +19,7 @@ export type File = Listed & { readonly key: ResourceKey };
 
 /** What was known before an index was read. */
 export interface Before {
-  readonly names: Names | undefined;
+  readonly names: IndexNames | undefined;
   /** Whether the files are new if there are no `names`. */
   readonly isNew: boolean;
   /** Ids of the pages that other sitemaps have named. */
@@ -28,7 +28,7 @@ export interface Before {
 
 /** Sorts the files of one version of an index. */
 export class Comparison {
-  readonly names = new Names();
+  readonly names = new IndexNames();
   /** The new files, and those with new content. */
   readonly added: File[] = [];
   readonly replaced: ResourceKey[] = [];

@@ -1,9 +1,9 @@
-import type { Signal } from '../../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../../forecasting/signals/signals.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
-import type { Gossip, Verdict } from '../../../protocol/core/ports/gossip.ts';
+import type { Gossip, GossipVerdict } from '../../../protocol/core/ports/gossip.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import {
@@ -24,7 +24,7 @@ export interface SignalRelayDeps {
   horizonMs(): number;
   /** Whether signals for a resource may be sent to other PoPs. */
   shareable(key16: Key16): boolean;
-  deliver(signals: readonly Signal[]): void;
+  deliver(signals: readonly DemandSignal[]): void;
 }
 
 /** Rate limit per sending PoP. Further signals are dropped. */
@@ -49,7 +49,7 @@ export class SignalRelay {
   }
 
   /** Publishes the signals that this PoP received by webhook or RPC. Never throws. */
-  async tell(signals: readonly Signal[]): Promise<void> {
+  async tell(signals: readonly DemandSignal[]): Promise<void> {
     const { gossip, metrics, shareable } = this.#deps;
     const shared = signals.flatMap(({ source, key16, site, strength, at, region }): SharedSignal[] => {
       const way = SIGNAL_WAYS.find((one) => one === source);
@@ -64,7 +64,7 @@ export class SignalRelay {
     }
   }
 
-  #receive(author: PopId, shared: readonly SharedSignal[]): Verdict {
+  #receive(author: PopId, shared: readonly SharedSignal[]): GossipVerdict {
     const { demand, horizonMs, regions, nameOf, metrics, deliver } = this.#deps;
     const now = demand.now();
     const name = nameOf(author);

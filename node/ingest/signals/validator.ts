@@ -1,4 +1,4 @@
-import type { Signal } from '../../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../../forecasting/signals/signals.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import {
@@ -45,7 +45,7 @@ export interface SignalValidatorDeps {
   readonly clock: Clock;
   readonly demand: DemandClock;
   readonly metrics: Metrics;
-  deliver(signals: readonly Signal[]): void;
+  deliver(signals: readonly DemandSignal[]): void;
 }
 
 /** The outcome of a mention: accepted (`taken`), a duplicate (`repeated`), or the reason for rejecting it. */
@@ -118,7 +118,7 @@ export class SignalValidator {
   take(source: string, mentions: readonly Mention[]): SignalVerdict[] {
     const { clock, metrics } = this.#deps;
     const known = this.#source(source);
-    const signals: Signal[] = [];
+    const signals: DemandSignal[] = [];
     const verdicts = mentions.map((one): SignalVerdict => {
       const verdict = known === undefined ? 'MAILBOX_FULL' : this.#validate(source, known, one, signals);
       const outcome = verdict === 'taken' || verdict === 'repeated' ? verdict : 'refused';
@@ -140,7 +140,7 @@ export class SignalValidator {
       .sort((a, b) => (a.source < b.source ? -1 : 1));
   }
 
-  #validate(source: string, counts: Source, one: Mention, signals: Signal[]): SignalVerdict {
+  #validate(source: string, counts: Source, one: Mention, signals: DemandSignal[]): SignalVerdict {
     const { names, demand, horizonMs, regions } = this.#deps;
     try {
       const { url, strength, at, region } = one;

@@ -6,12 +6,12 @@ import { JoinRelay } from '../../../protocol/cluster/joining/relay.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { encode } from '../../../protocol/core/wire/codec.ts';
-import { hostRelay, type Outcome, openRelayClient, POLL_MS } from './relays.ts';
+import { hostRelay, openRelayClient, POLL_MS, type RelayOutcome } from './relays.ts';
 
 /** Maximum time for which a founder keeps relaying after it has received its own grant, ms. */
 const LINGER_MS = 10_000;
 
-export interface Application {
+export interface JoinApplication {
   readonly token: Token;
   /** The PoP's private key. */
   readonly key: KeyObject;
@@ -27,7 +27,7 @@ export interface Application {
 /** A way to submit the request. */
 interface Route {
   readonly name: string;
-  submit(): Promise<Outcome>;
+  submit(): Promise<RelayOutcome>;
   close?(granted: boolean): Promise<void>;
 }
 
@@ -35,7 +35,7 @@ interface Route {
  * The new machine's side of joining: repeats the request at all relays until one returns the grant. Throws
  * `JOIN_TOKEN` if the token expires or all relays refuse it, and `JOIN_MISSING` after the timeout.
  */
-export async function requestGrant(application: Application): Promise<Grant> {
+export async function requestGrant(application: JoinApplication): Promise<Grant> {
   const { invitation } = application.token;
   const client = await openRelayClient();
   const own = invitation.founding ? await ownRelay(application) : undefined;
@@ -59,11 +59,11 @@ export async function requestGrant(application: Application): Promise<Grant> {
 
 async function poll(
   route: Route,
-  { token, key, timeoutMs, report }: Application,
+  { token, key, timeoutMs, report }: JoinApplication,
   signal: AbortSignal,
 ): Promise<Grant> {
   const deadline = performance.now() + timeoutMs;
-  let before: Outcome[0] | undefined;
+  let before: RelayOutcome[0] | undefined;
   do {
     checkExpiry(token.invitation, Date.now());
     const [kind, detail] = await route.submit();
@@ -79,7 +79,13 @@ async function poll(
 }
 
 /** Starts a relay, and submits to it directly: behind NAT, a machine may not reach its own public address. */
-async function ownRelay({ token, key, request, listen, report }: Application): Promise<Route | undefined> {
+async function ownRelay({
+  token,
+  key,
+  request,
+  listen,
+  report,
+}: JoinApplication): Promise<Route | undefined> {
   const relay = new JoinRelay(token.trust);
   const stop = await hostRelay(relay, listen).catch((error) => {
     const reason = /E[A-Z]{4,}/.exec(coded(error).message)?.[0] ?? 'failed';

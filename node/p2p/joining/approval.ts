@@ -23,7 +23,7 @@ export interface Pending extends JoinRequest {
 }
 
 /** A request with the certificate that it would get. */
-export interface Candidate extends CertificateDraft {
+export interface JoinCandidate extends CertificateDraft {
   readonly request: Pending;
 }
 
@@ -99,7 +99,7 @@ export class Approval {
   }
 
   /** Drafts the certificate for a request without writing anything. `force` lets it take the name of another PoP. */
-  async draft(request: Pending, overrides: Omit<PopFields, 'name'>, force: boolean): Promise<Candidate> {
+  async draft(request: Pending, overrides: Omit<PopFields, 'name'>, force: boolean): Promise<JoinCandidate> {
     const fields = { ...request.fields, ...splitAddresses(request.fields.addresses), ...overrides };
     return { ...(await draftInCharter(this.#operator, request.pop, fields, force)), request };
   }
@@ -108,7 +108,7 @@ export class Approval {
    * Saves the certificates and sends the grants. In a new cluster, the candidates become the founders. After a failure,
    * the same requests can be approved again.
    */
-  async grant(candidates: readonly Candidate[]): Promise<{ founded: boolean }> {
+  async grant(candidates: readonly JoinCandidate[]): Promise<{ founded: boolean }> {
     const operator = this.#operator;
     const names = new Set(candidates.map(({ certificate }) => certificate.name));
     const tokens = new Set(candidates.map(({ request }) => request.invitation.id));
@@ -147,7 +147,7 @@ export class Approval {
     );
   }
 
-  async #send({ request, signed: certificate }: Candidate): Promise<void> {
+  async #send({ request, signed: certificate }: JoinCandidate): Promise<void> {
     const keys = { operator: this.#operator.key, ephemeral: generateKeyPairSync('x25519').privateKey };
     const grant = signGrant(await grantOf(this.#operator, certificate), request, keys);
     const outcomes = await Promise.all(

@@ -17,11 +17,11 @@ const CONNECTIONS = 128;
 /** The same for a node that only calls. The operator calls all PoPs at once. */
 const OUTBOUND_CONNECTIONS = 4096;
 
-export type Outcome = JoinReply | ['unreachable', reason: string];
+export type RelayOutcome = JoinReply | ['unreachable', reason: string];
 
 export interface RelayClient {
   /** Calls the relay at a multiaddr. Never throws. */
-  call(address: string, call: JoinCall): Promise<Outcome>;
+  call(address: string, call: JoinCall): Promise<RelayOutcome>;
   close(): Promise<void>;
 }
 
@@ -37,7 +37,7 @@ export async function openRelayClient(key?: KeyObject): Promise<RelayClient> {
   const node = await createCallingNode(key);
   return {
     call: (address, call) =>
-      callRelay(node, address, call).catch((error): Outcome => ['unreachable', coded(error).message]),
+      callRelay(node, address, call).catch((error): RelayOutcome => ['unreachable', coded(error).message]),
     close: async () => node.stop(),
   };
 }

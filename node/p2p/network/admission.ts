@@ -33,7 +33,7 @@ interface Handshake {
   cancelDeadline: () => void;
 }
 
-export interface AdmissionDeps {
+export interface PeerAdmissionDeps {
   readonly log: Log;
   readonly metrics: Metrics;
   readonly clock: Clock;
@@ -59,11 +59,11 @@ export class AdmissionGate {
   readonly #waiting = new PendingConnections<Connection>(ADMIT_WAITING, this.memberHosts);
   readonly #limit: Limit;
   readonly #own: OwnIdentity;
-  readonly #deps: AdmissionDeps;
+  readonly #deps: PeerAdmissionDeps;
   readonly #handshakes = new Map<string, Handshake>();
   readonly #rejected = new WeakSet<Connection>();
 
-  constructor(own: OwnIdentity, deps: AdmissionDeps) {
+  constructor(own: OwnIdentity, deps: PeerAdmissionDeps) {
     this.#own = own;
     this.#deps = deps;
     this.#limit = declareLimit(deps.metrics, 'peer.handshakes', {

@@ -6,7 +6,7 @@ import type {
   ByteGossip,
   GossipReceiver,
   GossipTopic,
-  Verdict,
+  GossipVerdict,
 } from '../../../protocol/core/ports/gossip.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
@@ -135,7 +135,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
     return bucket;
   };
 
-  const validate = async (topic: GossipTopic, author: PopId, message: Uint8Array): Promise<Verdict> => {
+  const validate = async (topic: GossipTopic, author: PopId, message: Uint8Array): Promise<GossipVerdict> => {
     // Do not penalize the forwarder: it may know a certificate that this PoP has not received yet.
     if (!deps.isCertified(author)) return { verdict: 'ignore', code: 'PEER_UNKNOWN' };
     // The first release uses some of today's ids for other messages.
@@ -157,7 +157,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
       return { verdict: 'ignore', code: error.code };
     }
   };
-  const count = (topic: GossipTopic, verdict: Verdict, bytes: number): void => {
+  const count = (topic: GossipTopic, verdict: GossipVerdict, bytes: number): void => {
     const result = verdict.verdict === 'accept' ? 'accept' : verdict.code;
     metrics.count('gossip_received_total', { topic: topic.name, verdict: verdict.verdict, result });
     metrics.count('gossip_received_bytes_total', { topic: topic.name }, bytes);
@@ -166,7 +166,7 @@ export function createGossip(pubsub: GossipSub, genesis: Genesis, deps: GossipDe
 
   for (const topic of TOPIC_VERSIONS) {
     pubsub.topicValidators.set(topicName(topic, genesis), async (_forwarder, message) => {
-      const verdict: Verdict =
+      const verdict: GossipVerdict =
         message.type === 'signed'
           ? await validate(topic, message.from.toString() as PopId, message.data)
           : { verdict: 'reject', code: 'WIRE_SIGNATURE' };

@@ -1,6 +1,6 @@
 import type { KeyObject } from 'node:crypto';
 import { isIP } from 'node:net';
-import type { OperatorDesk } from '../../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../../protocol/admin/operator/handler.ts';
 import { JoinRelay } from '../../../protocol/cluster/joining/relay.ts';
 import type { Certificate } from '../../../protocol/cluster/membership/certificate.ts';
 import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
@@ -47,7 +47,7 @@ export interface NetworkOptions {
   /** The machines with one key that an earlier run has found. */
   readonly clones?: ReadonlyMap<PopId, readonly Machine[]>;
   /** Answers the calls of the operator. */
-  readonly desk?: OperatorDesk;
+  readonly operatorHandler?: OperatorHandler;
 }
 
 /** The network as actors see it: three ports and the cluster's certificates. */
@@ -114,7 +114,8 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     clock,
     refused: (code) => metrics.count('errors_total', { code }),
   });
-  if (options.desk) await serveOperator(node, options.desk, { ...options, self }, mesh, deps);
+  if (options.operatorHandler)
+    await serveOperator(node, options.operatorHandler, { ...options, self }, mesh, deps);
   const gossip = createGossip(node.services.pubsub, genesis, {
     log,
     metrics,

@@ -1,5 +1,5 @@
 import type { Libp2p } from '@libp2p/interface';
-import type { OperatorDesk } from '../../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../../protocol/admin/operator/handler.ts';
 import {
   FORWARD_PROTOCOL,
   failureOf,
@@ -20,10 +20,10 @@ export const OPERATOR_CALL_MS = 30_000;
 /** Shorter, so that the operator learns why the call has failed. */
 const FORWARD_MS = 20_000;
 
-/** Answers the operator's calls with `desk`, and passes those for other PoPs on. */
+/** Answers the operator's calls with `operatorHandler`, and passes those for other PoPs on. */
 export async function serveOperator(
   node: Pick<Libp2p, 'handle'>,
-  desk: OperatorDesk,
+  operatorHandler: OperatorHandler,
   trust: Omit<OrderTrust, 'isRevoked'>,
   { gate, streams, directory }: Pick<Mesh, 'gate' | 'streams' | 'directory'>,
   { clock, metrics }: Pick<World, 'clock' | 'metrics'>,
@@ -36,7 +36,7 @@ export async function serveOperator(
   streams.handle(FORWARD_PROTOCOL, async (_from, [credential, signed]) => {
     try {
       const [{ name, request }, caller] = verifier.openForwarded(credential, signed, clock.now());
-      return OUTCOME.encode(await desk.answer(name, request, caller));
+      return OUTCOME.encode(await operatorHandler.answer(name, request, caller));
     } catch (error) {
       return failed(error);
     }
@@ -53,7 +53,7 @@ export async function serveOperator(
       });
       const caller = verifier.admit(credential, from, clock.now());
       const { target = trust.self, name, request } = verifier.open(signed, caller);
-      if (target === trust.self) return OUTCOME.encode(await desk.answer(name, request, caller));
+      if (target === trust.self) return OUTCOME.encode(await operatorHandler.answer(name, request, caller));
       return await streams.call(target, FORWARD_PROTOCOL, [credential, signed], { deadlineMs: FORWARD_MS });
     } catch (error) {
       return failed(error);

@@ -7,7 +7,7 @@ import { FAREWELL_PROTOCOL, STANDING_PROTOCOL } from '../../../protocol/cluster/
 import { CENSUS_PROTOCOL } from '../../../protocol/cluster/membership/census.ts';
 import type { Profile } from '../../../protocol/cluster/membership/profile.ts';
 import { GENERATION_PROTOCOL, GENERATION_TOPIC } from '../../../protocol/consensus/agreement/channel.ts';
-import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
+import { CONSENSUS_PROTOCOL, CONSENSUS_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
 import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { commonVersion } from '../../../protocol/core/ports/versions.ts';
@@ -18,7 +18,7 @@ import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
 import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
-import { TRAIL_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
+import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../../protocol/purge/invalidation/purge-log.ts';
 import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
@@ -29,16 +29,16 @@ import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import {
-  RELEASE_FILE_PROTOCOL,
-  RELEASE_PAGE_PROTOCOL,
-  RELEASES_PROTOCOL,
+  PRELOAD_FILE_PROTOCOL,
+  PRELOAD_PAGE_PROTOCOL,
+  PRELOADS_PROTOCOL,
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
-  AGREEMENT_PROTOCOL,
+  CONSENSUS_PROTOCOL,
   CATALOGUE_PROTOCOL,
   CENSUS_PROTOCOL,
   CERTIFICATES_PROTOCOL,
@@ -58,9 +58,9 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PARENT_PROTOCOL,
   PUBLICATION_PROTOCOL,
   PURGE_LOG_PROTOCOL,
-  RELEASES_PROTOCOL,
-  RELEASE_FILE_PROTOCOL,
-  RELEASE_PAGE_PROTOCOL,
+  PRELOADS_PROTOCOL,
+  PRELOAD_FILE_PROTOCOL,
+  PRELOAD_PAGE_PROTOCOL,
   REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
   SHIELD_PROTOCOL,
@@ -68,7 +68,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
   TOKENS_PROTOCOL,
-  TRAIL_PROTOCOL,
+  SEQUENCE_PROTOCOL,
   WATCH_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */
@@ -80,7 +80,7 @@ export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
   SHIELD_PROTOCOL,
 ];
 export const TOPICS: readonly GossipTopic[] = [
-  AGREEMENT_TOPIC,
+  CONSENSUS_TOPIC,
   ANNOUNCEMENT_TOPIC,
   CATALOGUE_TOPIC,
   GENERATION_TOPIC,
@@ -92,7 +92,7 @@ export const TOPICS: readonly GossipTopic[] = [
 ];
 /** Topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. */
 export const DIRECT_TOPICS: readonly GossipTopic[] = [
-  AGREEMENT_TOPIC,
+  CONSENSUS_TOPIC,
   CATALOGUE_TOPIC,
   GENERATION_TOPIC,
   REPORT_TOPIC,
@@ -103,7 +103,7 @@ export const DIRECT_TOPICS: readonly GossipTopic[] = [
  * `Streams.speaks` first, or handle `PEER_INCOMPATIBLE`.
  */
 const NEEDED_PROTOCOLS: readonly StreamProtocol[] = [
-  AGREEMENT_PROTOCOL,
+  CONSENSUS_PROTOCOL,
   CATALOGUE_PROTOCOL,
   DOCUMENT_PROTOCOL,
   NAME_PROTOCOL,
@@ -111,7 +111,7 @@ const NEEDED_PROTOCOLS: readonly StreamProtocol[] = [
   REPLICA_PROTOCOL,
 ];
 const NEEDED_TOPICS: readonly GossipTopic[] = [
-  AGREEMENT_TOPIC,
+  CONSENSUS_TOPIC,
   CATALOGUE_TOPIC,
   NOTICES_TOPIC,
   SUMMARY_TOPIC,

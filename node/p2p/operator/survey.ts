@@ -15,12 +15,12 @@ import type { PopId } from '../../../protocol/core/ids.ts';
 /** Time for which a PoP is dialed before another one is asked to pass calls on, ms. */
 const DETOUR_MS = 500;
 /** Time without news after which the PoPs that have not replied count as unreachable, ms. */
-const PATIENCE_MS = 4_000;
+const MAX_WAIT_MS = 4_000;
 /** Number of PoPs that are asked to pass calls on to each other one. */
 const DETOURS = 3;
 
 /** The way to a PoP: the address to dial, and the PoP that listens there. */
-export interface Route {
+export interface OperatorRoute {
   readonly address: string;
   readonly entry: PopId;
 }
@@ -31,7 +31,7 @@ export interface FoundPop extends SurveyedPop {
   readonly name: string;
   readonly certificate: Certificate;
   /** Empty if it has not replied. */
-  readonly routes: readonly Route[];
+  readonly routes: readonly OperatorRoute[];
   /** Why it has not replied. */
   readonly failure: PresageError | undefined;
 }
@@ -60,7 +60,7 @@ export class Search {
   readonly #trust: Trust;
   readonly #survey: Surveyor;
   readonly #listed = new Map<PopId, SurveyedPop & { readonly certificate: Certificate }>();
-  readonly #routes = new Map<PopId, Route[]>();
+  readonly #routes = new Map<PopId, OperatorRoute[]>();
   /** The last error of each address, and of each detour by its target. */
   readonly #errors = new Map<string, PresageError>();
   readonly #tried = new Set<string>();
@@ -142,7 +142,7 @@ export class Search {
     this.#learn(pop, reply);
     this.#routes.set(pop, [...(this.#routes.get(pop) ?? []), { address, entry: from }]);
     clearTimeout(this.#patience);
-    this.#patience = setTimeout(() => this.#done.resolve(), PATIENCE_MS);
+    this.#patience = setTimeout(() => this.#done.resolve(), MAX_WAIT_MS);
     const entries = [...this.#routes].flatMap(
       ([one, routes]) => routes.find(({ entry }) => entry === one) ?? [],
     );

@@ -15,7 +15,7 @@ export interface OfferedContent {
   readonly chunks: readonly BlobHash[];
 }
 
-export interface TransferDeps {
+export interface ContentTransferDeps {
   readonly blobs: Blobs;
   readonly transfers: Transfers;
   readonly peers: Peers;
@@ -24,7 +24,7 @@ export interface TransferDeps {
   readonly fetchTimes: FetchTimes;
 }
 
-export interface TransferOptions {
+export interface ContentTransferOptions {
   /** PoPs that store the blob. */
   readonly holders: readonly PopId[];
   /** PoPs that are still receiving the blob, and serve the chunks that they have. */
@@ -61,16 +61,16 @@ const REASONS: Partial<Record<ErrorCode, ChunkFailure>> = {
 export class ContentTransfer {
   /** Resolves when the first chunk has arrived. */
   readonly begun: Promise<void>;
-  readonly #deps: TransferDeps;
+  readonly #deps: ContentTransferDeps;
   readonly #content: OfferedContent;
-  readonly #options: TransferOptions;
+  readonly #options: ContentTransferOptions;
   readonly #begun = Promise.withResolvers<void>();
   readonly #senders = new Set<PopId>();
   #resumedBytes = 0;
   #receivedBytes = 0;
   #diskFailure: PresageError | undefined;
 
-  constructor(deps: TransferDeps, content: OfferedContent, options: TransferOptions) {
+  constructor(deps: ContentTransferDeps, content: OfferedContent, options: ContentTransferOptions) {
     this.#deps = deps;
     this.#content = content;
     this.#options = options;

@@ -12,7 +12,7 @@ import { type OfferedReplica, sharingRulesOf } from '../../../protocol/replicati
 import { isSameResponse, statedDigest } from '../../../protocol/replication/provenance/comparison.ts';
 import type { SignatureVerifier } from '../../../protocol/replication/provenance/signature.ts';
 import type { Audience } from '../../../protocol/sites/audience.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 
 export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
@@ -112,8 +112,8 @@ export class OfferValidator {
     const requestedAt = Math.max(0, Math.min(offered.requestedAt, receivedAt));
     const provenance = { sources, witnesses: [], acceptedAt: Math.floor(clock.now()), signature };
     // An offer does not state its recipe. The signature is valid only if the signer had the same as this PoP.
-    const recipe = rulingOfKey(site, offered.key).recipe || undefined;
-    const replica = { ...offered, key16, requestedAt, receivedAt, provenance, recipe };
+    const configHash = effectiveRulesOfKey(site, offered.key).configHash || undefined;
+    const replica = { ...offered, key16, requestedAt, receivedAt, provenance, configHash };
     if (!signatures.isValid(replica, signature))
       throw new PresageError('CONTENT_PROVENANCE', 'the signature is invalid, or was made under other rules');
     return replica;

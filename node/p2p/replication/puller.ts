@@ -51,8 +51,8 @@ export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'me
   readonly maxObjectBytes: number;
   /** Receives how long fetches from peers take. */
   readonly fetchTimes: FetchTimes;
-  /** See `WatchdogDeps.patienceMs`. */
-  readonly patienceMs: number;
+  /** See `WatchdogDeps.maxWaitMs`. */
+  readonly maxWaitMs: number;
 }
 
 /** A request to fetch a replica from other PoPs. */
@@ -115,7 +115,7 @@ export class Puller {
     this.#requests = new ReplicaRequests(
       deps.streams,
       deps.clock,
-      callDeadlineMs(deps.patienceMs),
+      callDeadlineMs(deps.maxWaitMs),
       (holder, ms) => deps.fetchTimes.firstByte(holder, ms),
       deps.tracer,
     );

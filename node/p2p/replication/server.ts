@@ -72,7 +72,7 @@ export interface ReplicaServerDeps {
   /** Whether the last response for a resource could not be stored. */
   isUncacheable(key16: Key16): boolean;
   /** Whether a peer would wrongly take a replica for fresh or shareable, such as a page from an older release. */
-  isDoubted(replica: Replica): boolean;
+  isLocalOnly(replica: Replica): boolean;
   /** Returns a replica whose blob is still arriving on this PoP. */
   arriving(key16: Key16): OfferedContent | undefined;
   /** See `Puller.forwardable`. If absent, requests for a relay do not wait. */
@@ -159,7 +159,7 @@ async function offerReplica(
     await (deps.forwardable?.(request.key16) ?? (request.arriving || deps.fetched(request.key16, caller)));
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
-  if (arriving && deps.index.validity(arriving.replica) === 'valid' && !deps.isDoubted(arriving.replica))
+  if (arriving && deps.index.validity(arriving.replica) === 'valid' && !deps.isLocalOnly(arriving.replica))
     return offerContent(deps, from, arriving);
   const replica =
     held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, caller, request);
@@ -168,7 +168,7 @@ async function offerReplica(
     throw new PresageError('CONTENT_UNCACHEABLE');
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
-  if (!isShareable(replica.headers) || deps.isDoubted(replica)) return undefined;
+  if (!isShareable(replica.headers) || deps.isLocalOnly(replica)) return undefined;
   // An empty body has no chunk. The peer would take an offer with one for a faulty message.
   const inline = replica.size > 0 ? [replica.content] : [];
   const chunks = replica.body ? inline : await deps.blobs.chunkHashes(replica.content);

@@ -22,13 +22,13 @@ const PEERS_MAX = 4_096;
 const CALL_MS = 3_000;
 
 /** Returns the deadline of such a call, ms. It must not end the call before the patience does. */
-export const callDeadlineMs = (patienceMs: number): number => Math.max(CALL_MS, patienceMs + USUAL_MAX_MS);
+export const callDeadlineMs = (maxWaitMs: number): number => Math.max(CALL_MS, maxWaitMs + USUAL_MAX_MS);
 
 export interface WatchdogDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
   readonly peers: Pick<Peers, 'roundTripMs'>;
   readonly fetchTimes: FetchTimes;
   /** How much longer than usual a peer may take, ms. */
-  readonly patienceMs: number;
+  readonly maxWaitMs: number;
 }
 
 /** The party that waits for a peer. */
@@ -162,12 +162,12 @@ export class PeerWatchdog {
 
   /** Returns the deadline for a reply from a peer's store, ms. It may have to wait for large bodies before it. */
   #replyMs(peer: PopId): number {
-    const { fetchTimes, peers, patienceMs } = this.#deps;
+    const { fetchTimes, peers, maxWaitMs } = this.#deps;
     // The first call also opens a stream.
     const usualMs = fetchTimes.of(peer).firstByteMs ?? 2 * (peers.roundTripMs(peer) ?? 0);
     // At worst, the connection is as cold as one to an origin.
     const bodiesMs = transferMs({ ...fetchTimes.peer(peer), kind: 'origin' }, this.#inline.pending(peer));
-    return patienceMs + Math.min(2 * usualMs, USUAL_MAX_MS) + Math.min(2 * bodiesMs, WORK_MS);
+    return maxWaitMs + Math.min(2 * usualMs, USUAL_MAX_MS) + Math.min(2 * bodiesMs, WORK_MS);
   }
 
   async #within<T>(work: Promise<T>, ms: number, awaited: Waiter['awaited']): Promise<T> {

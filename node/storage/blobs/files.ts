@@ -3,7 +3,14 @@ import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 
 import { dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
-import { type BlobName, chunkCount, decodeFrame, type Frame, HEADER_BYTES, tablePosition } from './format.ts';
+import {
+  type BlobFrame,
+  type BlobName,
+  chunkCount,
+  decodeFrame,
+  HEADER_BYTES,
+  tablePosition,
+} from './format.ts';
 
 /** Maximum number of damaged files kept for inspection. */
 const QUARANTINE_MAX = 16;
@@ -109,7 +116,7 @@ export class BlobFiles {
   }
 
   /** Reads and verifies the header and chunk table. Throws `CONTENT_MISMATCH`. */
-  async frame(file: FileHandle, { hash, size, encrypted }: BlobName): Promise<Frame> {
+  async frame(file: FileHandle, { hash, size, encrypted }: BlobName): Promise<BlobFrame> {
     const header = await readExactly(file, 0, HEADER_BYTES);
     const table = await readExactly(file, tablePosition({ size, encrypted }), 32 * chunkCount(size));
     return frameOf(header, table, { hash, size, encrypted });
@@ -159,7 +166,7 @@ export class BlobFiles {
 }
 
 /** Throws `CONTENT_MISMATCH`. */
-export function frameOf(header: Buffer, table: Buffer, { hash, size, encrypted }: BlobName): Frame {
+export function frameOf(header: Buffer, table: Buffer, { hash, size, encrypted }: BlobName): BlobFrame {
   const frame = decodeFrame(header, table, hash);
   if (frame.size === size && (frame.salt !== undefined) === encrypted) return frame;
   throw new PresageError('CONTENT_MISMATCH', `blob ${hash}: size or encoding differs from the file name`, {

@@ -62,7 +62,7 @@ export const tablePosition = ({ size, encrypted }: Shape): number =>
 export const fileBytes = (shape: Shape): number => tablePosition(shape) + HASH_BYTES * chunkCount(shape.size);
 
 /** The decoded header and chunk table of a file. */
-export interface Frame extends Manifest {
+export interface BlobFrame extends Manifest {
   /** Salt of the file's key, if it is encrypted. */
   readonly salt: Buffer | undefined;
 }
@@ -88,7 +88,7 @@ export function encodeFrame(
 }
 
 /** Verifies and decodes a header and chunk table. Throws `CONTENT_MISMATCH`. */
-export function decodeFrame(header: Buffer, table: Buffer, expected: BlobHash): Frame {
+export function decodeFrame(header: Buffer, table: Buffer, expected: BlobHash): BlobFrame {
   const damaged = (why: string): never => {
     throw new PresageError('CONTENT_MISMATCH', `blob ${expected}: ${why}`, { hash: expected });
   };

@@ -18,13 +18,13 @@ export class MemoryTier {
   readonly #blobs = new EvictableMap<BlobHash, { readonly hash: BlobHash; readonly bytes: Buffer }>();
   readonly #budgetBytes: number;
   readonly #random: Random;
-  readonly #worthOf: (hash: BlobHash) => number;
+  readonly #utilityOf: (hash: BlobHash) => number;
   #usedBytes = 0;
 
-  constructor(budgetBytes: number, random: Random, worthOf: (hash: BlobHash) => number = () => 0) {
+  constructor(budgetBytes: number, random: Random, utilityOf: (hash: BlobHash) => number = () => 0) {
     this.#budgetBytes = budgetBytes;
     this.#random = random;
-    this.#worthOf = worthOf;
+    this.#utilityOf = utilityOf;
   }
 
   get usedBytes(): number {
@@ -44,25 +44,30 @@ export class MemoryTier {
    * and its buffer would then stay until a full garbage collection.
    */
   offer(hash: BlobHash, bytes: Buffer): void {
-    this.add(hash, bytes, this.#worthOf(hash));
+    this.add(hash, bytes, this.#utilityOf(hash));
   }
 
   /** Makes room for a blob that could also be sent from the page cache, if it is worth it. Returns whether it has. */
   makesRoomFor({ hash, size }: { readonly hash: BlobHash; readonly size: number }): boolean {
-    return !this.get(hash) && this.#makeRoom(size, this.#worthOf(hash) / ADVANTAGE);
+    return !this.get(hash) && this.#makeRoom(size, this.#utilityOf(hash) / ADVANTAGE);
   }
 
-  /** Caches a blob, unless it is too large, or only blobs above `worth` could make room for it. */
-  add(hash: BlobHash, bytes: Buffer, worth = Number.POSITIVE_INFINITY): void {
-    if (this.get(hash) || !this.#makeRoom(bytes.length, worth)) return;
+  /** Caches a blob, unless it is too large, or only blobs above `utility` could make room for it. */
+  add(hash: BlobHash, bytes: Buffer, utility = Number.POSITIVE_INFINITY): void {
+    if (this.get(hash) || !this.#makeRoom(bytes.length, utility)) return;
     this.#blobs.set(hash, { hash, bytes });
     this.#usedBytes += bytes.length + ENTRY_BYTES;
   }
 
-  #makeRoom(size: number, worth: number): boolean {
+  #makeRoom(size: number, utility: number): boolean {
     if (!this.accepts(size)) return false;
     while (this.#usedBytes + size + ENTRY_BYTES > this.#budgetBytes) {
-      const victim = this.#blobs.displacedBy(worth, this.#random, (blob) => this.#worthOf(blob.hash), SAMPLE);
+      const victim = this.#blobs.displacedBy(
+        utility,
+        this.#random,
+        (blob) => this.#utilityOf(blob.hash),
+        SAMPLE,
+      );
       if (!victim) return false;
       this.delete(victim.hash);
     }

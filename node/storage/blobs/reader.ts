@@ -8,10 +8,10 @@ import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
 import { type BlobFiles, diskError, frameOf } from './files.ts';
 import {
+  type BlobFrame,
   type BlobName,
   chunkCount,
   chunkPosition,
-  type Frame,
   fileBytes,
   HEADER_BYTES,
   storedLength,
@@ -43,7 +43,7 @@ export interface ReaderHost {
 export class BlobReader {
   readonly #host: ReaderHost;
   readonly #files: VerifiedFiles;
-  readonly #frames = new LRUCache<BlobHash, Frame>({
+  readonly #frames = new LRUCache<BlobHash, BlobFrame>({
     maxSize: MANIFEST_CHUNKS_MAX,
     sizeCalculation: (frame) => frame.chunks.length + 1,
   });
@@ -60,7 +60,7 @@ export class BlobReader {
   }
 
   /** Takes over a file that has just got its name, and trusts it unless it was changed after `mtimeMs`. Never rejects. */
-  async written(name: BlobName, frame: Frame, mtimeMs: number): Promise<void> {
+  async written(name: BlobName, frame: BlobFrame, mtimeMs: number): Promise<void> {
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
     if (!file) return;
@@ -168,7 +168,7 @@ export class BlobReader {
     }
   }
 
-  async #stored(file: OpenFile, name: BlobName, index: number): Promise<[Frame, Buffer]> {
+  async #stored(file: OpenFile, name: BlobName, index: number): Promise<[BlobFrame, Buffer]> {
     if (name.size > PIECE_BYTES) {
       const frame = await this.#frame(file, name);
       return [
@@ -182,7 +182,7 @@ export class BlobReader {
     return [frame, all.subarray(HEADER_BYTES, tablePosition(name))];
   }
 
-  async #frame(file: OpenFile, name: BlobName): Promise<Frame> {
+  async #frame(file: OpenFile, name: BlobName): Promise<BlobFrame> {
     const known = this.#frames.get(name.hash);
     // A reader may still have the plain file open that was encrypted a moment ago.
     if (known && (known.salt !== undefined) === name.encrypted) return known;

@@ -16,7 +16,7 @@ import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts'
 import { OpenFile } from '../../platform/open-file.ts';
 import type { ChunkCipher, Sealing } from './cipher.ts';
 import { diskError, withFolder } from './files.ts';
-import { encodeFrame, type Frame, fileBytes, HEADER_BYTES } from './format.ts';
+import { type BlobFrame, encodeFrame, fileBytes, HEADER_BYTES } from './format.ts';
 import type { BlobSpace } from './space.ts';
 
 /** Bytes that may wait for the disk before the caller has to. A slice never does. */
@@ -30,7 +30,7 @@ export interface WriterHost {
   readonly maxObjectBytes: number;
   readonly path: string;
   /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
-  commit(frame: Frame, path: string, reserved: number, sealed: FileStamp): Promise<void>;
+  commit(frame: BlobFrame, path: string, reserved: number, sealed: FileStamp): Promise<void>;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
 }

@@ -20,7 +20,7 @@ import { preparePageCache } from '../../platform/page-cache.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
-import { type BlobName, type Frame, fileBytes } from './format.ts';
+import { type BlobFrame, type BlobName, fileBytes } from './format.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobReader, piecesOf } from './reader.ts';
@@ -52,7 +52,7 @@ export interface BlobDependencies {
   /** Bytes of the budget that are used for other things than blobs. */
   readonly usedElsewhere?: () => number;
   /** Returns the worth by which blobs are evicted from memory. By default, all are equal. */
-  readonly worthOf?: (hash: BlobHash) => number;
+  readonly utilityOf?: (hash: BlobHash) => number;
   /** Called after a damaged or missing blob was removed from the index. */
   readonly lost?: (hash: BlobHash) => void;
 }
@@ -105,7 +105,7 @@ class FileBlobs implements Blobs {
     this.#files = files;
     this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
     this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#freeSpace(bytes), deps.usedElsewhere);
-    this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.worthOf);
+    this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.utilityOf);
     this.#reader = new BlobReader({
       files,
       memory: this.#memory,
@@ -259,7 +259,7 @@ class FileBlobs implements Blobs {
     return {
       space: this.#space,
       maxObjectBytes: this.#options.maxObjectBytes,
-      commit: (frame: Frame, from: string, reserved: number, sealed: FileStamp) =>
+      commit: (frame: BlobFrame, from: string, reserved: number, sealed: FileStamp) =>
         this.#serialized(frame.hash, () => {
           this.#committing.add(frame.hash);
           return this.#commit(frame, from, reserved, sealed).finally(() =>
@@ -269,7 +269,7 @@ class FileBlobs implements Blobs {
     };
   }
 
-  async #commit(frame: Frame, from: string, reserved: number, sealed: FileStamp): Promise<void> {
+  async #commit(frame: BlobFrame, from: string, reserved: number, sealed: FileStamp): Promise<void> {
     const { hash, size } = frame;
     const name = { hash, size, encrypted: frame.salt !== undefined };
     const before = this.#index.get(hash);

@@ -75,15 +75,15 @@ export class VerifiedFiles {
   beforeRead(name: BlobName, file: OpenFile, position: number, length: number): void {
     const isTrusted = this.#verified.get(name)?.chunks.includes(true);
     if (!isTrusted || isCached(file.fd, position, length)) return;
-    file.doubt();
-    this.#open.get(name)?.doubt();
+    file.markUnverified();
+    this.#open.get(name)?.markUnverified();
     this.forget(name);
   }
 
   /** Records that a chunk was just found right. Returns whether it can now be sent as an extent. */
   verified(name: BlobName, file: OpenFile, index: number): boolean {
     const known = this.#verified.get(name);
-    if (!known || name.encrypted || this.#open.get(name) !== file || file.isDoubted) return false;
+    if (!known || name.encrypted || this.#open.get(name) !== file || file.isUnverified) return false;
     if (!isCached(file.fd, HEADER_BYTES + index * CHUNK_BYTES, 1)) return false;
     const verified = performance.now() > known.until ? this.#begin(name, known.stamp) : known;
     verified.chunks[index] = true;
@@ -106,7 +106,7 @@ export class VerifiedFiles {
   /** Returns the open file of a blob, unless its bytes have to be verified again. */
   #current(name: BlobName): OpenFile | undefined {
     const file = this.#open.get(name);
-    if (!file || (!file.isDoubted && file.state() === 'same')) return file;
+    if (!file || (!file.isUnverified && file.state() === 'same')) return file;
     this.forget(name);
     return undefined;
   }
@@ -131,7 +131,7 @@ export class VerifiedFiles {
         // Closing a deleted file frees its blocks, which may wait for the disk.
         if (this.#open.get(name) !== file) return close(fd, () => undefined);
         this.#open.delete(name);
-        if (file.isDoubted) this.#verified.delete(name);
+        if (file.isUnverified) this.#verified.delete(name);
         closeSync(fd);
       },
     });

@@ -14,10 +14,10 @@ const PROBE_BYTES = 8 << 20;
 /** Folder into which LevelDB's repair moves the files that it has replaced. */
 const LOST = 'lost';
 
-export type Store = Level<string, Uint8Array>;
+export type LevelStore = Level<string, Uint8Array>;
 /** In Node, `Level` is classic-level, whose `repair` and `compactRange` the types of `level` omit. */
 type Repairing = typeof Level & { repair(location: string): Promise<void> };
-type Compacting = Store & { compactRange(start: string, end: string): Promise<void> };
+type Compacting = LevelStore & { compactRange(start: string, end: string): Promise<void> };
 
 export interface LevelOptions {
   readonly log: Log;
@@ -25,7 +25,7 @@ export interface LevelOptions {
 }
 
 export interface Opened {
-  readonly store: Store;
+  readonly store: LevelStore;
   /** Whether damage was found, so that records may be lost. */
   readonly isRepaired: boolean;
   /** Set if the disk is full. `store` is then a copy, which must not be written. */
@@ -111,13 +111,13 @@ async function faultsOf(directory: string, tables: readonly string[]) {
   return faults;
 }
 
-async function openAt(directory: string): Promise<Store> {
-  const store: Store = new Level(directory, { keyEncoding: 'utf8', valueEncoding: 'view' });
+async function openAt(directory: string): Promise<LevelStore> {
+  const store: LevelStore = new Level(directory, { keyEncoding: 'utf8', valueEncoding: 'view' });
   await store.open();
   return store;
 }
 
-async function repair(directory: string, unreadable: readonly string[]): Promise<Store> {
+async function repair(directory: string, unreadable: readonly string[]): Promise<LevelStore> {
   await rm(join(directory, LOST), { recursive: true, force: true });
   await setAside(directory, unreadable);
   await (Level as Repairing).repair(directory);

@@ -64,8 +64,8 @@ export class Cleaner {
   /** Evicts the least valuable entries of a sample from a full table. Their bytes are freed with their segments. */
   evictFromTable(): void {
     const { policy } = this.#options;
-    const sample = this.#sample().map((entry) => ({ ...entry, worth: policy.worthOf(entry.summary) }));
-    sample.sort((a, b) => (a.worth < b.worth ? -1 : 1));
+    const sample = this.#sample().map((entry) => ({ ...entry, utility: policy.utilityOf(entry.summary) }));
+    sample.sort((a, b) => (a.utility < b.utility ? -1 : 1));
     for (const { hash, summary } of sample.slice(0, EVICTED_AT_ONCE))
       if (this.#table.find(hash) !== 0) this.#evict(hash, summary);
   }
@@ -75,13 +75,13 @@ export class Cleaner {
     this.#options.policy.removed(summary, 'evicted');
   }
 
-  /** Frees a segment if enough of the stored bytes are dead, or worth less than `worth`. */
-  async evictBelow(worth: number): Promise<boolean> {
+  /** Frees a segment if enough of the stored bytes are dead, or worth less than `utility`. */
+  async evictBelow(utility: number): Promise<boolean> {
     while (this.#cleaning) await this.#cleaning;
     const { oldest } = this.#log;
-    const { low, median } = this.#estimateWorth();
-    const floor = this.#isSparse ? KEEP_ALL : low === SPARE ? SPARE : Math.min(median, worth);
-    if (!oldest || (low >= worth && floor !== KEEP_ALL)) return false;
+    const { low, median } = this.#estimateUtility();
+    const floor = this.#isSparse ? KEEP_ALL : low === SPARE ? SPARE : Math.min(median, utility);
+    if (!oldest || (low >= utility && floor !== KEEP_ALL)) return false;
     this.#run(async () => {
       await this.#cleanSegment(oldest, floor);
     });
@@ -127,7 +127,7 @@ export class Cleaner {
         await this.#cleanSegment(oldest, KEEP_ALL, this.#isFull ? KEPT_SHARE : 1);
         continue;
       }
-      const { low, median } = this.#estimateWorth();
+      const { low, median } = this.#estimateUtility();
       if (oldest && low === SPARE) {
         await this.#cleanSegment(oldest, SPARE, this.#isFull ? KEPT_SHARE : 1);
         continue;
@@ -181,24 +181,24 @@ export class Cleaner {
   }
 
   #isWorthKeeping(summary: EntrySummary, floor: number, room: number): boolean {
-    return summary.bytes <= room && this.#options.policy.worthOf(summary) > floor;
+    return summary.bytes <= room && this.#options.policy.utilityOf(summary) > floor;
   }
 
   /** Estimates two quantiles of the worth of the stored bytes from a random sample. */
-  #estimateWorth(): { readonly low: number; readonly median: number } {
+  #estimateUtility(): { readonly low: number; readonly median: number } {
     const { policy } = this.#options;
     const sample = this.#sample().map(({ summary }) => ({
-      worth: policy.worthOf(summary),
+      utility: policy.utilityOf(summary),
       bytes: summary.bytes,
     }));
     // Worth may be infinite, so a difference would not always be a number.
-    sample.sort((a, b) => (a.worth < b.worth ? -1 : 1));
+    sample.sort((a, b) => (a.utility < b.utility ? -1 : 1));
     const total = sample.reduce((sum, { bytes }) => sum + bytes, 0);
     const quantile = (share: number): number => {
       let left = share * total;
-      for (const { worth, bytes } of sample) {
+      for (const { utility, bytes } of sample) {
         left -= bytes;
-        if (left <= 0) return worth;
+        if (left <= 0) return utility;
       }
       return 0;
     };

@@ -121,8 +121,8 @@ export class SegmentStore implements Entries {
     return this.#table.sample(1, this.#options.random, true)[0]?.summary;
   }
 
-  evictBelow(worth: number): Promise<boolean> {
-    return this.#isLoading ? Promise.resolve(false) : this.#cleaner.evictBelow(worth);
+  evictBelow(utility: number): Promise<boolean> {
+    return this.#isLoading ? Promise.resolve(false) : this.#cleaner.evictBelow(utility);
   }
 
   async get(key16: Key16): Promise<readonly Entry[]> {

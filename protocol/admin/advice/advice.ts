@@ -1,7 +1,7 @@
 import type { Cost, Group, SiteRecord } from './ledger.ts';
 import { patternsFor, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
-import { type Kind, type Software, TRAIT_NAMES, type Trait } from './software.ts';
+import { type Software, type SoftwareKind, TRAIT_NAMES, type Trait } from './software.ts';
 
 /** Number of requests below which a site is not called a problem. */
 const REQUESTS_MIN = 20;
@@ -37,7 +37,7 @@ const LIFETIMES = [
 ] as const;
 
 /** A change of a site, with the waits that it concerns. */
-export type Proposal = { readonly cost: Cost } & (
+export type RuleProposal = { readonly cost: Cost } & (
   | {
       readonly kind: 'preset';
       readonly preset: Software;
@@ -49,7 +49,7 @@ export type Proposal = { readonly cost: Cost } & (
   | { readonly kind: 'cookies'; readonly path: readonly string[] }
   | {
       readonly kind: 'lifetime';
-      readonly content: Kind;
+      readonly content: SoftwareKind;
       readonly path: readonly string[];
       readonly lifetime: string;
       readonly group: Group;
@@ -88,7 +88,7 @@ export const shareWithoutLifetime = ({ requests, bytes, bytesWithoutLifetime }: 
 export function propose(
   record: SiteRecord,
   site: { readonly hasPreset: boolean; readonly listsHeaders?: boolean },
-): Proposal[] {
+): RuleProposal[] {
   const groups = avoidableOf(record);
   const { preset, covered } = site.hasPreset
     ? { preset: undefined, covered: [] as Group[] }
@@ -114,7 +114,7 @@ export function propose(
 }
 
 /** Proposes `stripCookies` for files that were the same without cookies, unless a similar one was different or personal. */
-function withoutCookies(group: Group, all: readonly Group[]): Proposal[] {
+function withoutCookies(group: Group, all: readonly Group[]): RuleProposal[] {
   const { pattern, markers } = group;
   if (!pattern || markers.matched.size === 0) return [];
   const similar = all.filter(
@@ -151,18 +151,20 @@ function recognise(groups: readonly Group[], traits: ReadonlySet<Trait>): Softwa
   const { share, unless } = PRESETS[software];
   if (count < share * costOf(groups).requests || unless.some((trait) => traits.has(trait))) return undefined;
   // These remove the cookies of files, so the origin must be known to serve them without any.
-  const hasGuests = groups.some((group) => group.signs.has(software) && group.withCookies < group.requests);
-  if (software !== 'static') return software !== 'hls' || hasGuests ? software : undefined;
+  const hasAnonymous = groups.some(
+    (group) => group.signs.has(software) && group.withCookies < group.requests,
+  );
+  if (software !== 'static') return software !== 'hls' || hasAnonymous ? software : undefined;
   // Validators alone do not prove that content lasts, or that it is for browsers.
   const isWebsite = groups.some(
     (group) => pathsOf(group, 'asset').length + pathsOf(group, 'page').length > 0,
   );
   const lasts = groups.every(({ evidence }) => evidence.changed === 0);
-  return hasGuests && isWebsite && lasts ? software : undefined;
+  return hasAnonymous && isWebsite && lasts ? software : undefined;
 }
 
 /** Returns the paths with one kind of content that has proved to last. A package lasts by its name. */
-function pathsOf({ evidence: { findings } }: Group, kind: Kind): string[] {
+function pathsOf({ evidence: { findings } }: Group, kind: SoftwareKind): string[] {
   const changed = findings.flatMap(({ subject, hasChanged }) => (hasChanged ? (subject?.path ?? []) : []));
   const lasting = findings.flatMap(({ subject, isRepeated }) =>
     subject?.kind === kind && (isRepeated || kind === 'package') ? subject.path : [],
@@ -170,13 +172,13 @@ function pathsOf({ evidence: { findings } }: Group, kind: Kind): string[] {
   return [...new Set(lasting)].filter((path) => !changed.includes(path));
 }
 
-function rulesFor(group: Group, traits: ReadonlySet<Trait>): Proposal[] {
+function rulesFor(group: Group, traits: ReadonlySet<Trait>): RuleProposal[] {
   const { reason, pattern, evidence } = group;
   const cost = costOf([group]);
   // A page may show the effect of a write to another URL, or be the index of a repository.
   const hasPages = reason === 'no-lifetime' && !traits.has('writes') && !traits.has('repository');
-  const kinds: Kind[] = hasPages ? ['asset', 'package', 'page'] : ['asset', 'package'];
-  return kinds.flatMap((content): Proposal[] => {
+  const kinds: SoftwareKind[] = hasPages ? ['asset', 'package', 'page'] : ['asset', 'package'];
+  return kinds.flatMap((content): RuleProposal[] => {
     const paths = pathsOf(group, content);
     if (!pattern || paths.length === 0) return [];
     // Files that lie together are alike, unless one has differed. One page says nothing about the next.

@@ -1,6 +1,6 @@
 import { areSame, type Fingerprint } from '../../core/fingerprint.ts';
 import { hash32 } from '../../core/math/rendezvous.ts';
-import type { Kind } from './software.ts';
+import type { SoftwareKind } from './software.ts';
 
 /** Maximum number of URLs whose content is compared. */
 const PROBES_MAX = 16;
@@ -11,7 +11,7 @@ const EAGER_FETCHES = 4;
 const PAUSE_MS = 5_000;
 
 /** A response with the hash of its whole body, or `UNCHANGED` if the origin has confirmed the stored one. */
-export type Content = Fingerprint | typeof UNCHANGED;
+export type ObservedContent = Fingerprint | typeof UNCHANGED;
 export const UNCHANGED = Symbol('unchanged');
 
 /** The cookies of a request without any. */
@@ -22,26 +22,26 @@ export interface Sampled {
   /** Tells URLs and codings apart. */
   readonly id: string;
   /** Absent if no rule may be proposed for the URL. */
-  readonly subject: { readonly path: string; readonly kind: Kind } | undefined;
+  readonly subject: { readonly path: string; readonly kind: SoftwareKind } | undefined;
   /** Hash of the request's cookies, or `NO_COOKIES`. */
   readonly cookies: number;
 }
 
 /** The result of the comparisons for one URL. */
-export interface Finding {
+export interface AdviceFinding {
   subject: Sampled['subject'];
   /** Whether the content was equal twice without cookies, or under different ones. */
   isRepeated: boolean;
   hasChanged: boolean;
 }
 
-interface Probe extends Finding {
+interface Probe extends AdviceFinding {
   readonly firstAt: number;
   /** Those of the first fetch. */
   readonly cookies: number;
   lastAt: number;
   fetches: number;
-  content: Content | undefined;
+  content: ObservedContent | undefined;
 }
 
 /** Compares repeated fetches of a few URLs. Times are monotonic ms. */
@@ -53,12 +53,12 @@ export class Evidence {
   /** Longest time for which the content of a URL was seen, ms. It means little once `changed` is above 0. */
   stableMs = 0;
 
-  get findings(): readonly Readonly<Finding>[] {
+  get findings(): readonly Readonly<AdviceFinding>[] {
     return [...this.#probes.values()];
   }
 
   /** Returns the receiver of this fetch's fingerprint, or undefined if the fetch need not be compared. */
-  sample(sampled: Sampled, now: number): ((content: Content) => void) | undefined {
+  sample(sampled: Sampled, now: number): ((content: ObservedContent) => void) | undefined {
     const probe = this.#probeOf(sampled, now);
     if (!probe) return undefined;
     if (sampled.subject?.kind !== probe.subject?.kind) probe.subject = undefined;

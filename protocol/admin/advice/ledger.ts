@@ -1,6 +1,6 @@
 import type { SiteId } from '../../core/ids.ts';
 import { UNKEYED_FIELD } from '../../core/replica.ts';
-import { type Content, Evidence, NO_COOKIES } from './evidence.ts';
+import { Evidence, NO_COOKIES, type ObservedContent } from './evidence.ts';
 import { isPlain, type PathPattern, patternOf, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
 import {
@@ -84,9 +84,9 @@ export interface SiteRecord {
 }
 
 /** The entry of one wait. */
-export interface Entry {
+export interface WaitEntry {
   /** Receives the fingerprint of the whole body. Undefined if it is not needed. */
-  readonly compare: ((content: Content) => void) | undefined;
+  readonly compare: ((content: ObservedContent) => void) | undefined;
   /** `requests` is the number of similar waits for which this one stands; 1 by default. */
   finish(waitMs: number, bytes: number, requests?: number): void;
 }
@@ -105,7 +105,7 @@ export class WaitLedger {
     return record;
   }
 
-  open(wait: Wait, now: number): Entry {
+  open(wait: Wait, now: number): WaitEntry {
     const { key, reason, method, status, hasAuthorization, cookies, userAgent, field } = wait;
     const mark = key.indexOf('?');
     const path = key.slice(key.indexOf('/'), mark < 0 ? key.length : mark);
@@ -223,7 +223,7 @@ function unkeyedCosts({ headers }: SiteRecord, { field }: Seen): Cost[] {
   });
 }
 
-function sample({ pattern, evidence }: Group, wait: Wait, seen: Seen, now: number): Entry['compare'] {
+function sample({ pattern, evidence }: Group, wait: Wait, seen: Seen, now: number): WaitEntry['compare'] {
   const { key, reason, status, cookies, isCollapsed, field } = wait;
   if ((reason !== 'no-lifetime' && reason !== 'reload') || status !== 200 || isCollapsed || !pattern)
     return undefined;

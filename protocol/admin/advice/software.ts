@@ -77,9 +77,9 @@ const isPackage = (path: string): boolean =>
   path.length <= SEARCHED_MAX && PACKAGES.some((pattern) => pattern.test(path));
 
 /** A kind of content for which a rule can be safe. Data that programs read is none: it may have to match other data. */
-export type Kind = 'asset' | 'package' | 'page';
+export type SoftwareKind = 'asset' | 'package' | 'page';
 
-export function kindOf({ path, field }: Seen): Kind | undefined {
+export function kindOf({ path, field }: Seen): SoftwareKind | undefined {
   if (variesByCookie(field)) return undefined;
   if (ASSET.test(path)) return isPage(field) || SERVICE_WORKER.test(path) ? undefined : 'asset';
   if (isPage(field)) return 'page';

@@ -36,7 +36,7 @@ export function hasNewRoutes(old: Site | undefined, site: Site): boolean {
  *
  * @param id unique to this trial; letters and digits
  */
-export function trialSites(before: readonly Site[], after: readonly Site[], id: string): Site[] {
+export function canarySites(before: readonly Site[], after: readonly Site[], id: string): Site[] {
   const [standing, next] = [new Sites({ sites: before }), new Sites({ sites: after })];
   const tried = after.map((site): Site => {
     const old = standing.ofId(site.id);

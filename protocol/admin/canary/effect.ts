@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../cluster/charter/charter.ts';
 import { PresageError } from '../../core/errors.ts';
 import { actionOf, locationOf, queryOf } from '../../sites/actions.ts';
-import { deciderOf, rulingOf } from '../../sites/effective-rules.ts';
+import { deciderOf, effectiveRulesOf } from '../../sites/effective-rules.ts';
 import { canonicalHost, hostName, requestedTarget } from '../../sites/key.ts';
 import { keyingOf } from '../../sites/keying.ts';
 import { originsOf } from '../../sites/origins.ts';
@@ -29,10 +29,10 @@ interface Treatment {
   readonly stored?: readonly unknown[];
 }
 
-type Asked = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
+type UpstreamRequest = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
 
 /** Throws `HTTP_*` for a malformed request. */
-function treatmentOf(sites: Sites, request: Asked): Treatment {
+function treatmentOf(sites: Sites, request: UpstreamRequest): Treatment {
   const host = canonicalHost(request.host, request.secure ? 443 : 80);
   const name = hostName(host);
   const site = sites.ofHost(name);
@@ -40,25 +40,25 @@ function treatmentOf(sites: Sites, request: Asked): Treatment {
   if (site.httpsRedirect && !request.secure)
     return { site, status: 301, location: `https://${name}${request.target}` };
   const { key, path, verbatim } = requestedTarget(host, request.target, keyingOf(site));
-  const ruling = rulingOf(site, name, path);
+  const effectiveRules = effectiveRulesOf(site, name, path);
   const query = queryOf(verbatim);
-  const action = actionOf(ruling, { ...request, query });
+  const action = actionOf(effectiveRules, { ...request, query });
   if (action?.kind === 'respond') {
     const { status, rule } = action;
     return { site, status, rule: rule.name, location: locationOf(rule, path, query) };
   }
-  const origins = originsOf(site, ruling.settings);
+  const origins = originsOf(site, effectiveRules.settings);
   if (action) return { site, origins, isBypassed: true, rule: action.rule.name };
   return {
     site,
     origins,
-    rule: deciderOf(ruling, 'origin')?.name,
-    stored: [site.secret, key, ruling.recipe],
+    rule: deciderOf(effectiveRules, 'origin')?.name,
+    stored: [site.secret, key, effectiveRules.configHash],
   };
 }
 
 /** Whether the redirects of a charter, starting with `first`, never end. */
-function loops(sites: Sites, request: Asked, first: Treatment): boolean {
+function loops(sites: Sites, request: UpstreamRequest, first: Treatment): boolean {
   let [asked, { location }] = [request, first];
   for (let hops = 0; hops < HOPS_MAX; hops += 1) {
     const base = `${asked.secure ? 'https' : 'http'}://${asked.host}${asked.target}`;

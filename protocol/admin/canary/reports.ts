@@ -7,8 +7,8 @@ import { rows, text, uint } from '../../core/wire/schemas.ts';
 export const SHIFTS_MAX = 256;
 export const ORIGINS_MAX = 64;
 /** Bounds of the time for which a trial counts responses, real ms. It must end within a minute. */
-export const TRIAL_MIN_MS = 1_000;
-export const TRIAL_MAX_MS = 45_000;
+export const CANARY_MIN_MS = 1_000;
+export const CANARY_MAX_MS = 45_000;
 
 const count = (description: string) => v.pipe(uint(), v.description(description));
 const words = (description: string) => v.pipe(text(4096), v.description(description));
@@ -68,9 +68,9 @@ const figures = v.object({
   clientErrors: count('Those with 4xx'),
   serverErrors: count('Those with 5xx'),
 });
-export type Figures = v.InferOutput<typeof figures>;
+export type CanaryFigures = v.InferOutput<typeof figures>;
 
-export const TRIAL_REPORT = v.object({
+export const CANARY_REPORT = v.object({
   state: v.pipe(
     v.picklist(['running', 'passed', 'failed']),
     v.description('A trial that has passed continues until it is confirmed, or its hold ends'),
@@ -80,4 +80,4 @@ export const TRIAL_REPORT = v.object({
   during: v.pipe(figures, v.description('The same sites in the trial')),
   reasons: list(words('What got worse'), SITES_MAX, 'Why it has failed'),
 });
-export type TrialReport = v.InferOutput<typeof TRIAL_REPORT>;
+export type CanaryReport = v.InferOutput<typeof CANARY_REPORT>;

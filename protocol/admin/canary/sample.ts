@@ -1,5 +1,5 @@
 import { SITES_MAX } from '../../cluster/charter/features.ts';
-import type { Conditions } from '../../cluster/charter/rule.ts';
+import type { RuleConditions } from '../../cluster/charter/rule.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { Sampler } from '../../demand/sampler.ts';
 import { pairOf } from '../../sites/conditions.ts';
@@ -122,7 +122,7 @@ function keptValue(name: string, value: string): string {
 }
 
 /** Whether a rule tests a value that a sample lacks. */
-export const testsHiddenValue = ({ query = [], cookie = [], header = [] }: Conditions): boolean =>
+export const testsHiddenValue = ({ query = [], cookie = [], header = [] }: RuleConditions): boolean =>
   [...query, ...cookie, ...header.filter((entry) => !isKept(pairOf(entry.replace(/^!/, ''))[0]))].some(
     (entry) => entry.includes('=') && !entry.endsWith('=*'),
   );

@@ -1,10 +1,10 @@
 import { NO_SITE } from '../monitoring/response-counts.ts';
 import { shareOf } from './effect.ts';
-import type { Effect, Figures, TrialReport } from './reports.ts';
+import type { CanaryFigures, CanaryReport, Effect } from './reports.ts';
 
-export type SiteFigures = ReadonlyMap<string, Figures>;
+export type SiteFigures = ReadonlyMap<string, CanaryFigures>;
 
-export const figuresOf = (value: (name: keyof Figures) => number): Figures => ({
+export const figuresOf = (value: (name: keyof CanaryFigures) => number): CanaryFigures => ({
   requests: value('requests'),
   hits: value('hits'),
   uncacheable: value('uncacheable'),
@@ -13,7 +13,7 @@ export const figuresOf = (value: (name: keyof Figures) => number): Figures => ({
   serverErrors: value('serverErrors'),
 });
 
-export const sumOfFigures = (all: readonly (Figures | undefined)[]): Figures =>
+export const sumOfFigures = (all: readonly (CanaryFigures | undefined)[]): CanaryFigures =>
   figuresOf((name) => all.reduce((sum, one) => sum + (one?.[name] ?? 0), 0));
 
 /** Standard deviations by which a count must exceed its expectation. High, because a trial is judged many times. */
@@ -52,7 +52,7 @@ const ratio = ({ count, of }: Share): number => (of > 0 ? count / of : 0);
 const percent = (share: Share): string => `${Math.round(100 * ratio(share))} %`;
 
 /** Returns a warning if the share of hits has halved. That fails no trial, because a new key or a purge does it for a while. */
-export function hitWarnings({ before, during }: Pick<TrialReport, 'before' | 'during'>): string[] {
+export function hitWarnings({ before, during }: Pick<CanaryReport, 'before' | 'during'>): string[] {
   const past = { count: before.hits, of: before.requests };
   const now = { count: during.hits, of: during.requests };
   if ((now.of * ratio(past)) / 2 - now.count < EARLY_SURPLUS) return [];
@@ -89,7 +89,7 @@ export function judge({ sites, periods, during, stuck, expected, isFinal }: Obse
     const waiting = stuck.get(site) ?? 0;
     const now = sum([during], [site]);
     const pasts = spans.map((span) => sum(span, [site]));
-    const check = (what: string, name: keyof Figures, margin: (past: number) => number, more = 0) =>
+    const check = (what: string, name: keyof CanaryFigures, margin: (past: number) => number, more = 0) =>
       compare(
         `${site}: ${what}`,
         { count: now[name] + more, of: now.requests + more },

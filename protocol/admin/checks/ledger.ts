@@ -1,11 +1,11 @@
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { addFew, Coverage, exampleOf, patternOfTarget } from './coverage.ts';
 import {
-  type Cause,
-  type Counts,
+  type CheckCounts,
+  type CheckFinding,
   countsOf,
+  type DifferenceCause,
   FINDINGS_MAX,
-  type Finding,
   NAMED_MAX,
   type RuleReport,
 } from './messages.ts';
@@ -38,7 +38,7 @@ interface Seen {
 
 /** The differences with one cause under one pattern of paths. */
 interface Entry extends Seen {
-  readonly cause: Cause;
+  readonly cause: DifferenceCause;
   readonly pattern: string;
   readonly traits: BoundedMap<string, Seen>;
   readonly parts: Set<string>;
@@ -48,14 +48,14 @@ interface Entry extends Seen {
 
 /** What the comparisons have shown about one rule. Times are monotonic ms. */
 export class RuleRecord {
-  readonly counts: Counts = countsOf(() => 0);
+  readonly counts: CheckCounts = countsOf(() => 0);
   readonly coverage = new Coverage();
   readonly #entries = new Map<string, Entry>();
   /** Comparisons in which the request made no difference, by pattern and trait. */
   readonly #harmless = new BoundedMap<string, number>(512);
 
   /** Records a comparison. Without a cause, the responses were equal. */
-  add(compared: Compared, cause: Cause | undefined): void {
+  add(compared: Compared, cause: DifferenceCause | undefined): void {
     this.counts.compared += 1;
     if (cause) {
       this.counts.different += 1;
@@ -64,7 +64,7 @@ export class RuleRecord {
     this.#noteHarmless(compared, cause);
   }
 
-  #noteHarmless(compared: Compared, cause: Cause | undefined): void {
+  #noteHarmless(compared: Compared, cause: DifferenceCause | undefined): void {
     if (cause === 'request' || cause === 'unknown') return;
     const pattern = patternOfTarget(compared.target);
     for (const trait of compared.traits)
@@ -72,7 +72,7 @@ export class RuleRecord {
   }
 
   /** Gives its cause to a difference that was `unknown`. */
-  explain(compared: Compared, cause: Cause): void {
+  explain(compared: Compared, cause: DifferenceCause): void {
     const entry = this.#entryOf(compared, 'unknown');
     entry.responses -= 1;
     if (entry.responses <= 0) this.#entries.delete(`unknown ${entry.pattern}`);
@@ -84,7 +84,7 @@ export class RuleRecord {
    * Tells how well a difference that was just added is attested: the traits to blame, and the networks that have seen it
    * with the first of them.
    */
-  evidenceFor(compared: Compared, cause: Cause, now: number) {
+  evidenceFor(compared: Compared, cause: DifferenceCause, now: number) {
     const entry = this.#entryOf(compared, cause);
     const traits = this.#culpritsOf(entry, compared.traits);
     const [trait = ''] = traits;
@@ -92,18 +92,18 @@ export class RuleRecord {
     return { traits, networks, isProblem: now < entry.problemUntil };
   }
 
-  confirm(compared: Compared, cause: Cause, now: number): void {
+  confirm(compared: Compared, cause: DifferenceCause, now: number): void {
     this.#entryOf(compared, cause).problemUntil = now + PROBLEM_MS;
   }
 
   /** Takes the differences that seemed to have this cause for chance. */
-  refute(compared: Compared, cause: Cause): void {
+  refute(compared: Compared, cause: DifferenceCause): void {
     const { pattern, responses } = this.#entryOf(compared, cause);
     this.#entries.delete(`${cause} ${pattern}`);
     this.#enter(compared, 'random').responses += Math.max(0, responses - 1);
   }
 
-  findings(now: number): Finding[] {
+  findings(now: number): CheckFinding[] {
     const all = [...this.#entries.values()].map((entry) => ({
       cause: entry.cause,
       pattern: entry.pattern,
@@ -116,7 +116,7 @@ export class RuleRecord {
     return all.sort(byGravity).slice(0, FINDINGS_MAX);
   }
 
-  #enter(compared: Compared, cause: Cause): Entry {
+  #enter(compared: Compared, cause: DifferenceCause): Entry {
     const entry = this.#entryOf(compared, cause);
     const count = (seen: Seen): Seen => {
       seen.responses += 1;
@@ -133,7 +133,7 @@ export class RuleRecord {
     return entry;
   }
 
-  #entryOf({ target }: Compared, cause: Cause): Entry {
+  #entryOf({ target }: Compared, cause: DifferenceCause): Entry {
     const own = patternOfTarget(target);
     const pattern = this.#entries.size < ENTRIES_MAX || this.#entries.has(`${cause} ${own}`) ? own : '/*';
     const entry: Entry = this.#entries.get(`${cause} ${pattern}`) ?? {

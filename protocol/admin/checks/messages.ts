@@ -14,7 +14,7 @@ import { TRAIT_LENGTH_MAX } from './traits.ts';
  * - `time`: the content has changed since it was stored
  */
 export const CAUSES = ['request', 'token', 'rule', 'random', 'unknown', 'time'] as const;
-export type Cause = (typeof CAUSES)[number];
+export type DifferenceCause = (typeof CAUSES)[number];
 
 /** Maximum numbers in a report: of rules, of the findings of each, and of the traits, parts and examples of a finding. */
 export const RULES_MAX = 256;
@@ -35,7 +35,7 @@ const finding = v.object({
   parts: rows(text(PART_LENGTH_MAX), NAMED_MAX),
   examples: rows(text(EXAMPLE_LENGTH_MAX), NAMED_MAX),
 });
-export type Finding = v.InferOutput<typeof finding>;
+export type CheckFinding = v.InferOutput<typeof finding>;
 
 /** See the result of the RPC method `checks`. */
 const counts1 = v.object({
@@ -57,12 +57,12 @@ const counts = v.object({
   skipped: amount,
   originRequests: amount,
 });
-export type Counts = v.InferOutput<typeof counts>;
+export type CheckCounts = v.InferOutput<typeof counts>;
 
-export const countsOf = (countOf: (name: keyof Counts) => number): Counts =>
+export const countsOf = (countOf: (name: keyof CheckCounts) => number): CheckCounts =>
   Object.fromEntries(
-    Object.keys(counts.entries).map((name) => [name, countOf(name as keyof Counts)]),
-  ) as Counts;
+    Object.keys(counts.entries).map((name) => [name, countOf(name as keyof CheckCounts)]),
+  ) as CheckCounts;
 
 const covered = v.object({
   urls: amount,

@@ -2,7 +2,7 @@ import { differences, type Fingerprint } from '../../core/fingerprint.ts';
 import { PART_LENGTH_MAX } from './messages.ts';
 
 /** A response with its decoded body, one character for each byte. */
-export interface Sample {
+export interface CheckSample {
   readonly fingerprint: Fingerprint;
   /** Whether the rules would let other clients have it. */
   readonly isShareable: boolean;
@@ -10,7 +10,7 @@ export interface Sample {
 }
 
 /** Returns the parts in which two responses differ for a client: `status`, `body`, `privacy`, or names of headers. */
-export function partsBetween(a: Omit<Sample, 'text'>, b: Omit<Sample, 'text'>): string[] {
+export function partsBetween(a: Omit<CheckSample, 'text'>, b: Omit<CheckSample, 'text'>): string[] {
   const parts = differences(a.fingerprint, b.fingerprint, 'content').map((part) =>
     part.slice(0, PART_LENGTH_MAX),
   );
@@ -22,17 +22,17 @@ const TOKEN = /[cx]srf|token|sess(?:ion)?_?id/i;
 /** Number of words before a value among which its name may stand, as in `name="csrf" value="…"`. */
 const NAME_DISTANCE = 3;
 
-const wordsOf = ({ text }: Sample): string[] => text.split(/[\s<>"']+/);
+const wordsOf = ({ text }: CheckSample): string[] => text.split(/[\s<>"']+/);
 
 /** What differs between two responses to the same request, such as a nonce, and so says nothing about a third. */
 export class Noise {
   readonly parts: readonly string[];
-  readonly #base: Sample;
+  readonly #base: CheckSample;
   #baseWords: readonly string[] | undefined;
   /** Positions of the words that differ. Undefined if the bodies have different numbers of words. */
   readonly #positions: ReadonlySet<number> | undefined = new Set();
 
-  constructor(base: Sample, other: Sample = base) {
+  constructor(base: CheckSample, other: CheckSample = base) {
     this.#base = base;
     this.parts = partsBetween(base, other);
     if (!this.parts.includes('body')) return;
@@ -57,13 +57,13 @@ export class Noise {
   }
 
   /** Returns the further parts in which a response differs from the base. Words that repeat one of `echoes` do not count. */
-  beyond(sample: Sample, echoes: readonly string[] = []): string[] {
+  beyond(sample: CheckSample, echoes: readonly string[] = []): string[] {
     return partsBetween(this.#base, sample).filter((part) =>
       part === 'body' ? !this.#explains(sample, echoes) : !this.parts.includes(part),
     );
   }
 
-  #explains(sample: Sample, echoes: readonly string[]): boolean {
+  #explains(sample: CheckSample, echoes: readonly string[]): boolean {
     const positions = this.#positions;
     if (!positions) return true;
     // A body that was too large has no text.

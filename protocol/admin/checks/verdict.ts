@@ -2,10 +2,10 @@ import type { Rule } from '../../cluster/charter/rule.ts';
 import { SETTING_NAMES, type SettingName } from '../../cluster/charter/rule-settings.ts';
 import {
   CAUSES,
-  type Cause,
+  type CheckFinding,
   countsOf,
+  type DifferenceCause,
   FINDINGS_MAX,
-  type Finding,
   NAMED_MAX,
   type RuleReport,
 } from './messages.ts';
@@ -15,7 +15,7 @@ import { remedyFor } from './traits.ts';
 export const PROOFS = 100;
 
 export const VERDICTS = ['wrong', 'not-proven', 'early', 'outdated', 'safe'] as const;
-export type Verdict = (typeof VERDICTS)[number];
+export type ShadowVerdict = (typeof VERDICTS)[number];
 
 export type Results = Pick<RuleReport, 'counts' | 'findings'>;
 
@@ -38,7 +38,7 @@ const TESTED: readonly SettingName[] = [
 export const untestedIn = (rules: readonly Rule[]): SettingName[] =>
   SETTING_NAMES.filter((name) => !TESTED.includes(name) && rules.some((rule) => name in rule));
 
-export const byGravity = (a: Finding, b: Finding): number =>
+export const byGravity = (a: CheckFinding, b: CheckFinding): number =>
   Number(b.isProblem) - Number(a.isProblem) ||
   CAUSES.indexOf(a.cause) - CAUSES.indexOf(b.cause) ||
   b.responses - a.responses;
@@ -63,9 +63,9 @@ export function merged(all: readonly Results[]): Results {
 }
 
 /** Where equal requests get different bodies anyway, as in an A/B test, a trait may have been blamed by chance. */
-const withoutChance = (findings: readonly Finding[]): Finding[] =>
+const withoutChance = (findings: readonly CheckFinding[]): CheckFinding[] =>
   findings
-    .map((one): Finding => {
+    .map((one): CheckFinding => {
       const isNoisy = findings.some(({ cause, pattern }) => cause === 'random' && pattern === one.pattern);
       return (one.cause === 'request' || one.cause === 'unknown') &&
         !one.isProblem &&
@@ -77,8 +77,8 @@ const withoutChance = (findings: readonly Finding[]): Finding[] =>
     .sort(byGravity);
 
 /** `hasGaps`: a URL that the rule would have served was never compared, or a PoP takes no part. */
-export function verdictOf({ counts, findings }: Results, hasGaps: boolean): Verdict {
-  const has = (...causes: Cause[]) => findings.some(({ cause }) => causes.includes(cause));
+export function verdictOf({ counts, findings }: Results, hasGaps: boolean): ShadowVerdict {
+  const has = (...causes: DifferenceCause[]) => findings.some(({ cause }) => causes.includes(cause));
   if (has('request', 'token', 'rule')) return 'wrong';
   if (has('random', 'unknown') || hasGaps) return 'not-proven';
   if (counts.different > 0) return 'outdated';
@@ -86,14 +86,14 @@ export function verdictOf({ counts, findings }: Results, hasGaps: boolean): Verd
 }
 
 /** Returns a rule that ends a difference, as an inline table of TOML. Without `path`, it covers the whole site. */
-export function ruleAgainst({ cause, traits }: Finding, path: readonly string[]): string | undefined {
+export function ruleAgainst({ cause, traits }: CheckFinding, path: readonly string[]): string | undefined {
   const where = path.length > 0 ? `path = ${JSON.stringify(path).replaceAll('","', '", "')}, ` : '';
   if (cause === 'request' && traits.length > 0) return `{ ${where}${remedyFor(traits)} }`;
   return where && ['request', 'token', 'random'].includes(cause) ? `{ ${where}bypass = true }` : undefined;
 }
 
 /** Completes "the responses …". */
-export function describeCause({ cause, traits }: Pick<Finding, 'cause' | 'traits'>): string {
+export function describeCause({ cause, traits }: Pick<CheckFinding, 'cause' | 'traits'>): string {
   const named = traits.map((trait) => `the ${trait}`).join(' or ');
   return {
     request: `depend on ${named || "the client's address, or another part of the request"}`,

@@ -6,7 +6,7 @@ import { streamProtocol } from '../../core/ports/streams.ts';
 import { problemCodeOf } from '../../core/problems.ts';
 import { type Codec, decode, encode } from '../../core/wire/codec.ts';
 import { popId, rows, text, uint } from '../../core/wire/schemas.ts';
-import { COPY_KINDS, type CopyKind } from '../../placement/copies.ts';
+import { COPY_KINDS, type ReplicationKind } from '../../placement/copies.ts';
 
 /** Maximum number of rows in each list of a message, and of characters in a sentence. */
 export const ROWS_MAX = 10;
@@ -99,7 +99,7 @@ export const asReport1 = ({ at, ...report }: PopReport): v.InferInput<typeof pop
 
 /** The kinds of copies in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
 const FIRST_KINDS = v.picklist(['companions', 'demand', 'announcement', 'burst', 'parts', 'segments']);
-const kindIn = (known: readonly CopyKind[], name: string): CopyKind =>
+const kindIn = (known: readonly ReplicationKind[], name: string): ReplicationKind =>
   known.find((kind) => kind === name) ?? 'demand';
 const anyKind = v.pipe(
   text(32),
@@ -124,7 +124,7 @@ const copyReport = v.object({
     v.object({ requestsPerHour: amount, savedMs: amount, value: amount, lastEvicted: v.nullable(amount) }),
   ),
 });
-export type CopyReport = v.InferOutput<typeof copyReport>;
+export type ReplicationReport = v.InferOutput<typeof copyReport>;
 
 /**
  * Unlike other messages, these are maps. Operators need them most during an upgrade, and an older PoP ignores fields
@@ -157,12 +157,12 @@ export const REPORT_TOPIC = gossipTopic({
 
 const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });
 
-const withFirstKind = ({ copied, ...report }: CopyReport): CopyReport => ({
+const withFirstKind = ({ copied, ...report }: ReplicationReport): ReplicationReport => ({
   ...report,
   copied: copied && { ...copied, kind: kindIn(FIRST_KINDS.options, copied.kind) },
 });
 
-const COPIES_PROTOCOL_1 = streamProtocol<Key16[], CopyReport[]>({
+const COPIES_PROTOCOL_1 = streamProtocol<Key16[], ReplicationReport[]>({
   name: 'copies',
   id: '/presage/copies/1',
   concurrency: 2,

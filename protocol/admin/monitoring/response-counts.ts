@@ -20,9 +20,9 @@ export const TALLIED = [
   'bytes',
   'waitMs',
 ] as const;
-export type Tally = Record<(typeof TALLIED)[number], number>;
+export type ResponseTally = Record<(typeof TALLIED)[number], number>;
 
-export const tallyOf = (value: (name: keyof Tally, index: number) => number): Tally => ({
+export const tallyOf = (value: (name: keyof ResponseTally, index: number) => number): ResponseTally => ({
   // A literal keeps the fields in the object, where a hit reaches them fastest.
   requests: value('requests', 0),
   hits: value('hits', 1),
@@ -33,17 +33,17 @@ export const tallyOf = (value: (name: keyof Tally, index: number) => number): Ta
   waitMs: value('waitMs', 6),
 });
 
-export const emptyTally = (): Tally => tallyOf(() => 0);
+export const emptyTally = (): ResponseTally => tallyOf(() => 0);
 
-export const sumOf = (tallies: readonly Tally[]): Tally =>
+export const sumOf = (tallies: readonly ResponseTally[]): ResponseTally =>
   tallyOf((name) => tallies.reduce((sum, tally) => sum + tally[name], 0));
 
 /** Returns what each site has gained between two results of `ResponseCounts.read`. Omits sites without a request. */
 export function talliesBetween(
-  before: ReadonlyMap<string, Tally>,
-  after: ReadonlyMap<string, Tally>,
-): Map<string, Tally> {
-  const gained = new Map<string, Tally>();
+  before: ReadonlyMap<string, ResponseTally>,
+  after: ReadonlyMap<string, ResponseTally>,
+): Map<string, ResponseTally> {
+  const gained = new Map<string, ResponseTally>();
   for (const [site, now] of after) {
     const then = before.get(site) ?? emptyTally();
     if (now.requests > then.requests)
@@ -57,7 +57,7 @@ export function talliesBetween(
 
 /** Counts every response of a PoP since its start, by site. A site that has left the charter keeps its counts. */
 export class ResponseCounts {
-  readonly #sites = new BoundedMap<string, Tally>(8 * SITES_MAX);
+  readonly #sites = new BoundedMap<string, ResponseTally>(8 * SITES_MAX);
 
   /** `bytes` and `waitMs` are those of one of `times` equal responses. */
   add(site: string, status: number, isHit: boolean, bytes: number, waitMs: number, times = 1): void {
@@ -73,16 +73,16 @@ export class ResponseCounts {
   }
 
   /** Returns a copy of the counts of all sites that had a request, and of `NO_SITE`. */
-  read(): Map<string, Tally> {
+  read(): Map<string, ResponseTally> {
     return new Map([...this.#sites].map(([site, tally]) => [site, { ...tally }]));
   }
 
   /** Returns the sums over all sites. */
-  total(): Tally {
+  total(): ResponseTally {
     return sumOf([...this.#sites.values()]);
   }
 
-  #begin(site: string): Tally {
+  #begin(site: string): ResponseTally {
     const tally = emptyTally();
     this.#sites.set(site, tally);
     return tally;

@@ -66,13 +66,13 @@ interface Outage extends Run {
   readonly spared: Set<string>;
 }
 
-export interface Failure extends Cause {
+export interface ObservedFailure extends Cause {
   /** Monotonic ms. */
   readonly since: number;
 }
 
 const addFew = (set: Set<string>, value: string): void => void (set.size < SEVERAL && set.add(value));
-const failureOf = ({ last: { status, rule, code } }: Run, since: number): Failure => ({
+const failureOf = ({ last: { status, rule, code } }: Run, since: number): ObservedFailure => ({
   status,
   rule,
   code,
@@ -132,7 +132,7 @@ export class SiteEvidence {
   }
 
   /** Returns how the site fails, if it does. Errors from before its last change say nothing about it. */
-  failure(changedAt: number | undefined, now: number): Failure | undefined {
+  failure(changedAt: number | undefined, now: number): ObservedFailure | undefined {
     const from = Math.max(now - LASTS_MS, changedAt ?? Number.NEGATIVE_INFINITY);
     return this.#originFailure(from, now) ?? this.#regression(from, changedAt);
   }
@@ -170,7 +170,7 @@ export class SiteEvidence {
   }
 
   /** The origin answers nothing but server errors. */
-  #originFailure(from: number, now: number): Failure | undefined {
+  #originFailure(from: number, now: number): ObservedFailure | undefined {
     const outage = this.#outage;
     if (!outage || outage.at < from || outage.responses < SEVERAL) return undefined;
     const { since, last, paths, pages, networks, spared, before } = outage;
@@ -190,7 +190,7 @@ export class SiteEvidence {
   }
 
   /** Most URLs that have worked, and are still requested, now fail. */
-  #regression(from: number, changedAt = Number.NEGATIVE_INFINITY): Failure | undefined {
+  #regression(from: number, changedAt = Number.NEGATIVE_INFINITY): ObservedFailure | undefined {
     const pages = [...this.#pages.values()];
     const runs = pages.flatMap(({ run }) => (run && run.at >= from ? [run] : []));
     if (runs.length < this.#enoughPages) return undefined;

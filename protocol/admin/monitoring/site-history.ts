@@ -1,6 +1,6 @@
 import { SITES_MAX } from '../../cluster/charter/features.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
-import { sumOf, TALLIED, type Tally, tallyOf } from './response-counts.ts';
+import { type ResponseTally, sumOf, TALLIED, tallyOf } from './response-counts.ts';
 
 /** Resolutions, finest first: 15 minutes, 2 hours and 24 hours. `offset` is the place of its first step in a record. */
 const FINEST = { stepMs: 10_000, length: 90, offset: 0 };
@@ -35,7 +35,7 @@ export class SiteHistory {
   readonly #recordedMs = new Float64Array(SLOTS);
 
   /** Records what the sites have gained in a period. */
-  add(from: number, to: number, gained: ReadonlyMap<string, Tally>): void {
+  add(from: number, to: number, gained: ReadonlyMap<string, ResponseTally>): void {
     const rows = [...gained, [ALL, sumOf([...gained.values()])] as const].map(
       ([site, tally]) => [this.#recordOf(site), TALLIED.map((name) => tally[name])] as const,
     );
@@ -55,7 +55,7 @@ export class SiteHistory {
   }
 
   /** Returns the rates per second of a site, or of all, in each step up to `now`; null where nothing was recorded. */
-  read(site: string | undefined, spanMs: number, now: number): (Tally | null)[] {
+  read(site: string | undefined, spanMs: number, now: number): (ResponseTally | null)[] {
     const ring = ringFor(spanMs);
     return this.#slots(ring, stepsFor(spanMs).length, now).map((slot) =>
       slot === undefined ? null : this.#mean(site ?? ALL, [slot]),
@@ -63,12 +63,12 @@ export class SiteHistory {
   }
 
   /** Returns a function that gives the rates per second of a site in the last half minute. */
-  rates(now: number): (site: string) => Tally {
+  rates(now: number): (site: string) => ResponseTally {
     const slots = this.#slots(FINEST, RECENT_STEPS, now).flatMap((slot) => slot ?? []);
     return (site) => this.#mean(site, slots);
   }
 
-  #mean(site: string, slots: readonly number[]): Tally {
+  #mean(site: string, slots: readonly number[]): ResponseTally {
     const record = this.#sites.get(site);
     const seconds = slots.reduce((sum, slot) => sum + (this.#recordedMs[slot] ?? 0), 0) / 1000;
     const sumAt = (index: number) =>

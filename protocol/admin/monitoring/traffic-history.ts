@@ -19,7 +19,7 @@ const CLUSTER = '';
 const WIDTH = 1 + FIGURES.length;
 
 /** One step of one ring. */
-export interface Bucket {
+export interface TrafficBucket {
   /** Time of its first sample, Unix ms. */
   readonly first: number;
   readonly names: string[];
@@ -29,16 +29,16 @@ export interface Bucket {
 
 /** The rates of each PoP and of the cluster, in a fixed number of buckets. Older times have longer steps. */
 export class TrafficHistory {
-  readonly #buckets: Map<string, Bucket>;
+  readonly #buckets: Map<string, TrafficBucket>;
 
-  constructor(saved: Iterable<readonly [string, Bucket]> = []) {
+  constructor(saved: Iterable<readonly [string, TrafficBucket]> = []) {
     this.#buckets = new Map(saved);
   }
 
   /** Records rates, by name of the PoP, for a period. Returns the buckets to save, whose keys repeat over time. */
-  add(from: number, to: number, pops: ReadonlyMap<string, Figures>): [string, Bucket][] {
+  add(from: number, to: number, pops: ReadonlyMap<string, Figures>): [string, TrafficBucket][] {
     const total = figuresOf((name) => [...pops.values()].reduce((sum, rates) => sum + rates[name], 0));
-    const changed: [string, Bucket][] = [];
+    const changed: [string, TrafficBucket][] = [];
     for (const ring of RINGS) {
       for (let at = from; at < to; ) {
         const step = Math.floor(at / ring.stepMs);
@@ -84,7 +84,7 @@ export class TrafficHistory {
     return { start: firstStep * ring.stepMs, stepMs: ring.stepMs, buckets };
   }
 
-  #find(ring: Ring, step: number): Bucket | undefined {
+  #find(ring: Ring, step: number): TrafficBucket | undefined {
     const bucket = this.#buckets.get(keyOf(ring, step));
     return bucket && Math.floor(bucket.first / ring.stepMs) === step ? bucket : undefined;
   }
@@ -92,14 +92,14 @@ export class TrafficHistory {
 
 const keyOf = ({ stepMs, length }: Ring, step: number): string => `${stepMs}/${step % length}`;
 
-function addTo({ names, sums }: Bucket, name: string, rates: Figures, ms: number): void {
+function addTo({ names, sums }: TrafficBucket, name: string, rates: Figures, ms: number): void {
   if (!names.includes(name)) names.push(name);
   const offset = WIDTH * names.indexOf(name);
   for (const [index, rate] of [1, ...FIGURES.map((figure) => rates[figure])].entries())
     sums[offset + index] = (sums[offset + index] ?? 0) + rate * ms;
 }
 
-function meansOf(bucket: Bucket | undefined, name: string): ((figure: number) => number) | undefined {
+function meansOf(bucket: TrafficBucket | undefined, name: string): ((figure: number) => number) | undefined {
   const offset = WIDTH * (bucket?.names.indexOf(name) ?? -1);
   const ms = bucket?.sums[offset];
   return ms ? (figure) => (bucket.sums[offset + 1 + figure] ?? 0) / ms : undefined;

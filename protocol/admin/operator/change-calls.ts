@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { CHARTER_BYTES } from '../../cluster/charter/document.ts';
 import { type Codec, decode, encode, opaque } from '../../core/wire/codec.ts';
 import { bytes, popId, rows, text, uint } from '../../core/wire/schemas.ts';
-import { PREVIEW, TRIAL_MAX_MS, TRIAL_REPORT } from '../canary/reports.ts';
+import { CANARY_MAX_MS, CANARY_REPORT, PREVIEW } from '../canary/reports.ts';
 import { NOTHING, operatorCall, PAYLOAD_BYTES, SURVEYED_POPS } from './calls.ts';
 
 /** The calls of `presage apply`. A draft is a charter without a signature, which no PoP can pass on. */
@@ -57,11 +57,11 @@ export const HOLD_CALL = operatorCall({
   name: 'hold',
   role: 'charter',
   request: named('hold', RUN_ID),
-  reply: named('trial', v.nullable(TRIAL_REPORT)),
+  reply: named('trial', v.nullable(CANARY_REPORT)),
 });
 
 /** Ends a hold, and its trial. */
-export const RELEASE_CALL = operatorCall({
+export const PRELOAD_CALL = operatorCall({
   name: 'release',
   role: 'charter',
   request: named('release', RUN_ID),
@@ -74,7 +74,7 @@ export const TRY_CALL = operatorCall({
   role: 'charter',
   request: named(
     'draft',
-    v.object({ run: RUN_ID, base: text(64), draft: charter, durationMs: uint(TRIAL_MAX_MS) }),
+    v.object({ run: RUN_ID, base: text(64), draft: charter, durationMs: uint(CANARY_MAX_MS) }),
   ),
   reply: NOTHING,
 });

@@ -10,7 +10,7 @@ export interface Caller {
 type Handler<Request, Reply> = (request: Request, caller: Caller) => Promise<Reply> | Reply;
 
 /** The calls that a PoP answers for its operator. */
-export class OperatorDesk {
+export class OperatorHandler {
   readonly #handlers = new Map<string, Handler<Uint8Array, Uint8Array>>();
 
   handle<Request, Reply>(call: OperatorCall<Request, Reply>, handler: Handler<Request, Reply>): void {

@@ -104,13 +104,13 @@ export interface Site {
   readonly rules?: readonly Rule[];
   /** Rules that apply after the site's own. */
   readonly preset?: Preset;
-  readonly trial?: TriedRules;
+  readonly trial?: ShadowRules;
   /** Whether a few hits are compared with the origin. Default: true. */
   readonly spotChecks?: boolean;
 }
 
 /** The rules of a site that have `trial = true`. They serve no client. */
-export interface TriedRules {
+export interface ShadowRules {
   readonly rules: readonly Rule[];
   /** The place of each among all rules of the site, ascending. */
   readonly positions: readonly number[];

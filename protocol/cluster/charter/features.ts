@@ -8,7 +8,7 @@ import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { secretName } from './origin-settings.ts';
 import { packPresets, unpackPresets } from './preset-encoding.ts';
-import { presetSchema, RULES_LENGTH_MAX, rulesSchema, triedSchema } from './rule.ts';
+import { presetSchema, RULES_LENGTH_MAX, rulesSchema, shadowRulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
 import { DELEGATED } from './terms.ts';
@@ -160,7 +160,7 @@ const FEATURES: readonly CharterFeature[] = [
   siteFlag('warm', true),
   settingFeature('clientAddress', 'passed'),
   externalAccountFeature,
-  rulesFeature('trial', triedSchema),
+  rulesFeature('trial', shadowRulesSchema),
   siteFlag('spotChecks', true),
   siteFeature(
     'ownAddress',

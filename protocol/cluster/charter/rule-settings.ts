@@ -15,7 +15,7 @@ export interface Setting<T = unknown> {
   /** Another setting. If a rule other than the site itself decides that one, only this rule can set this one. */
   readonly belongsTo?: string;
   /** Returns the part of the value that shapes the origin's response, as plain data, or undefined if none does. */
-  recipe?(value: T): unknown;
+  configHash?(value: T): unknown;
 }
 
 /** Maximum number of entries in a list or table of a rule, and length of a text. */
@@ -163,17 +163,17 @@ const sorted = (list: readonly string[] = []) => (list.length > 0 ? list.toSorte
 export const SETTINGS = {
   lifetime: setting<Readonly<Record<number, number>>>(lifetime, { isTable: true }),
   ignore: setting(listOf(v.picklist(['lifetime', 'no-store', 'set-cookie', 'reload'])), {
-    recipe: (ignored) => sorted(ignored.filter((what) => what === 'no-store' || what === 'set-cookie')),
+    configHash: (ignored) => sorted(ignored.filter((what) => what === 'no-store' || what === 'set-cookie')),
   }),
   bypass: setting(v.boolean(), { isPerRequest: true }),
   key: setting(key, {
     isTable: true,
-    recipe: ({ cookies, headers }) =>
+    configHash: ({ cookies, headers }) =>
       cookies || sorted(headers) ? [cookies?.toSorted(), sorted(headers)] : undefined,
   }),
   requestHeaders: setting(headerChanges(RESERVED_IN_REQUESTS), {
     isTable: true,
-    recipe: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
+    configHash: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
   }),
   responseHeaders: setting(responseHeaders, { isTable: true }),
   respond: setting(respond, { isPerRequest: true }),
@@ -181,17 +181,17 @@ export const SETTINGS = {
   rewrite: setting(rewrite),
   compress: setting(v.boolean()),
   clientAddress: setting(clientAddress),
-  origin: setting<readonly string[]>(origins, { recipe: sorted }),
-  originHost: setting(originHost, { belongsTo: 'origin', recipe: (host) => host }),
+  origin: setting<readonly string[]>(origins, { configHash: sorted }),
+  originHost: setting(originHost, { belongsTo: 'origin', configHash: (host) => host }),
   originTls: setting(originTls, { belongsTo: 'origin', isTable: true }),
   originTimeout: setting(
     v.pipe(duration, v.minValue(1, 'expected more than 0'), v.maxValue(DAY_MS, 'expected at most "1d"')),
     { belongsTo: 'origin' },
   ),
-  originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, recipe: ({ kind }) => kind }),
-  follow: setting(listOf(followedHost), { recipe: sorted }),
-  authorize: setting(v.literal('origin', 'expected "origin"'), { recipe: (by) => by }),
-  harmlessHeaders: setting(harmlessHeaders, { recipe: sorted }),
+  originAuth: setting(originAuth, { belongsTo: 'origin', isTable: true, configHash: ({ kind }) => kind }),
+  follow: setting(listOf(followedHost), { configHash: sorted }),
+  authorize: setting(v.literal('origin', 'expected "origin"'), { configHash: (by) => by }),
+  harmlessHeaders: setting(harmlessHeaders, { configHash: sorted }),
   staleIfError: setting(duration),
   rate: setting(rate, { isPerRequest: true }),
   maxLifetime: setting(duration),

@@ -22,12 +22,12 @@ export const CONDITIONS = [...URL_CONDITIONS, ...REQUEST_CONDITIONS];
 export type RequestCondition = (typeof REQUEST_CONDITIONS)[number];
 
 /** Lists of patterns. A leading `!` makes an exception. */
-export type Conditions = {
+export type RuleConditions = {
   readonly [K in (typeof URL_CONDITIONS)[number] | RequestCondition]?: readonly string[];
 };
 
 /** A rule as the operator wrote it. Its name is `rule-3` if it had none, and `wordpress/admin` in a preset. */
-export type Rule = { readonly name: string } & Conditions & { readonly [K in SettingName]?: unknown };
+export type Rule = { readonly name: string } & RuleConditions & { readonly [K in SettingName]?: unknown };
 
 /** A preset as it was at signing. The settings outside its rules form the last rule, which has the preset's name. */
 export interface Preset {
@@ -78,7 +78,7 @@ const lastCapture = (text = ''): number =>
 
 /** Returns the key and the reason if the parts of a rule do not fit together. */
 export function conflictOf(
-  rule: Conditions & Settings,
+  rule: RuleConditions & Settings,
 ): [key: SettingName | undefined, why: string] | undefined {
   const used = SETTING_NAMES.filter((name) => name in rule);
   if (used.length === 0) return [undefined, 'the rule has no setting, such as `lifetime` or `bypass`'];
@@ -111,7 +111,7 @@ export const ruleNamed = <S extends v.GenericSchema<unknown, string | undefined>
   v.pipe(
     v.strictObject({ name, ...CONDITION_ENTRIES, ...SETTING_ENTRIES, ...further }),
     v.rawCheck(({ dataset, addIssue }) => {
-      const conflict = !dataset.issues && conflictOf(dataset.value as Conditions & Settings);
+      const conflict = !dataset.issues && conflictOf(dataset.value as RuleConditions & Settings);
       if (!conflict) return;
       const [key, message] = conflict;
       const input = dataset.value as Record<string, unknown>;
@@ -129,7 +129,7 @@ export const rulesSchema = listOf(rule, RULES_MAX + 1);
 export const presetSchema = v.strictObject({ name: fullName, rules: rulesSchema });
 
 /** Schema of `Site.trial`. */
-export const triedSchema = v.pipe(
+export const shadowRulesSchema = v.pipe(
   v.strictObject({
     rules: rulesSchema,
     positions: listOf(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(RULES_MAX)), RULES_MAX),

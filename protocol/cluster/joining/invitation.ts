@@ -28,7 +28,7 @@ export interface Invitation {
 }
 
 /** The values that verify documents of the operator. */
-export interface Trust {
+export interface TrustAnchor {
   /** 32 raw bytes. */
   readonly operatorKey: Uint8Array;
   readonly genesis: Genesis;
@@ -37,7 +37,7 @@ export interface Trust {
 /** The content of the text that the operator passes to a new machine. */
 export interface Token {
   readonly cluster: Cluster;
-  readonly trust: Trust;
+  readonly trust: TrustAnchor;
   readonly invitation: Invitation;
   /** The signed invitation. */
   readonly signed: Uint8Array;
@@ -98,7 +98,7 @@ export function openToken(token: string): Token {
 }
 
 /** Verifies an invitation without checking its expiry. Throws `JOIN_TOKEN`. */
-export function openInvitation(signed: Uint8Array, trust: Trust): Invitation {
+export function openInvitation(signed: Uint8Array, trust: TrustAnchor): Invitation {
   const [genesis, key, expiry, bootstrap, founding] = openDocument(KIND, signed, trust.operatorKey);
   if (genesis !== trust.genesis) throw new PresageError('JOIN_TOKEN', 'the token belongs to another cluster');
   return { id: hex(key), expiry, bootstrap, founding };

@@ -5,7 +5,7 @@ import { decode, messageSpec } from '../../core/wire/codec.ts';
 import { bytes, rows, text } from '../../core/wire/schemas.ts';
 import { popIdOf } from '../membership/pop-key.ts';
 import { GRANT_BYTES } from './grant.ts';
-import type { Trust } from './invitation.ts';
+import type { TrustAnchor } from './invitation.ts';
 import { type JoinRequest, REQUEST_BYTES, verifyRequest } from './request.ts';
 
 /** One call and its reply per connection. Callers need no certificate. */
@@ -56,11 +56,11 @@ interface Entry {
  * their requests.
  */
 export class JoinRelay {
-  readonly #trust: Trust;
+  readonly #trust: TrustAnchor;
   readonly #operator: PopId;
   #entries: Entry[] = [];
 
-  constructor(trust: Trust) {
+  constructor(trust: TrustAnchor) {
     this.#trust = trust;
     this.#operator = popIdOf(trust.operatorKey);
   }

@@ -13,7 +13,7 @@ import {
   type Invitation,
   openInvitation,
   type Token,
-  type Trust,
+  type TrustAnchor,
 } from './invitation.ts';
 
 /** The fields that a machine requests for its certificate. The operator may override them. */
@@ -68,7 +68,7 @@ export function signRequest(fields: RequestedFields, key: KeyObject, token: Toke
 }
 
 /** Verifies a request at `now`, Unix ms. Throws `JOIN_TOKEN`, `JOIN_REQUEST` or `ADMIT_IDENTITY`. */
-export function verifyRequest(signed: Uint8Array, trust: Trust, now: number): JoinRequest {
+export function verifyRequest(signed: Uint8Array, trust: TrustAnchor, now: number): JoinRequest {
   const outer = openEnvelope(BY_TOKEN, signed);
   const inner = openEnvelope(BY_POP, outer.body);
   const [invited, pop, recipientKey, name, region, addresses, ports] = readBody(BY_POP, inner.body);

@@ -42,7 +42,7 @@ export interface AdmissionStep {
 }
 
 /** One side of an exchange. Throws a `PresageError` if admission fails. */
-export interface Admission {
+export interface PeerAdmission {
   start(): AdmissionStep;
   receive(frame: Uint8Array): AdmissionStep;
 }
@@ -57,7 +57,7 @@ export function admission(
   certificate: Uint8Array,
   check: (certificate: Uint8Array) => Certificate,
   profile?: Profile,
-): Admission {
+): PeerAdmission {
   let state: 'certificate' | 'ok' | 'done' = 'certificate';
   const hello = encode([CERT, certificate]);
   const ok = encode(profile ? [OK, packProfile(profile)] : [OK]);

@@ -1,17 +1,17 @@
 import { PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
-import type { Verdict } from '../../core/ports/gossip.ts';
+import type { GossipVerdict } from '../../core/ports/gossip.ts';
 import { RateLimiter } from './limits.ts';
 import {
-  type AgreementGossip,
-  type AgreementMessage,
+  type ConsensusGossip,
+  type ConsensusMessage,
   type DecisionMessage,
-  decodeAgreement,
-  encodeAgreement,
+  decodeConsensus,
+  encodeConsensus,
   isGossip,
 } from './messages.ts';
 import { HeightSequence } from './sequence.ts';
-import type { AgreementEffect, AgreementInput, AgreementOptions } from './steps.ts';
+import type { ConsensusEffect, ConsensusInput, ConsensusOptions } from './steps.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 /** Members to which a PoP outside the roster sends its join request at a time. */
@@ -23,19 +23,19 @@ const JOIN_REQUESTS = 4;
  * cumulative, so a PoP that lost messages or restarted only needs the newest copy. `Journal` sends nothing before the
  * state that it depends on is on disk.
  */
-export class Agreement {
-  readonly #options: AgreementOptions;
-  readonly #decode: (bytes: Uint8Array) => AgreementMessage;
+export class Consensus {
+  readonly #options: ConsensusOptions;
+  readonly #decode: (bytes: Uint8Array) => ConsensusMessage;
   readonly #heights: HeightSequence;
   readonly #limiter = new RateLimiter();
-  #effects: AgreementEffect[] = [];
+  #effects: ConsensusEffect[] = [];
   #timer = NEVER;
   /** This PoP hurries to leave, and is still a member. */
   #isHandingOver = false;
 
-  constructor(options: AgreementOptions) {
+  constructor(options: ConsensusOptions) {
     this.#options = options;
-    this.#decode = options.decode ?? decodeAgreement;
+    this.#decode = options.decode ?? decodeConsensus;
     this.#heights = new HeightSequence(options, (effect) => this.#effects.push(effect));
   }
 
@@ -67,7 +67,7 @@ export class Agreement {
   }
 
   /** `now` is real, monotonic time in ms. */
-  step(input: AgreementInput, now: number): AgreementEffect[] {
+  step(input: ConsensusInput, now: number): ConsensusEffect[] {
     const heights = this.#heights;
     switch (input.type) {
       case 'start':
@@ -114,12 +114,16 @@ export class Agreement {
   }
 
   /** Handles a gossip message and returns the verdict on it. */
-  receive(from: PopId, bytes: Uint8Array, now: number): { verdict: Verdict; effects: AgreementEffect[] } {
+  receive(
+    from: PopId,
+    bytes: Uint8Array,
+    now: number,
+  ): { verdict: GossipVerdict; effects: ConsensusEffect[] } {
     const verdict = this.#receiveGossip(from, bytes, now);
     return { verdict, effects: this.#finish(now) };
   }
 
-  #finish(now: number): AgreementEffect[] {
+  #finish(now: number): ConsensusEffect[] {
     this.#heights.journal.tick(now);
     const peer = this.#heights.catchUp.nextPeer(now);
     if (peer) this.#requestDecisions(peer);
@@ -158,7 +162,7 @@ export class Agreement {
     if (this.roster.length < 2) return;
     this.#heights.joinRequests.operation = undefined;
     this.#heights.operations.add(operation, 'leave');
-    const bytes = encodeAgreement({ kind: 'join', operation });
+    const bytes = encodeConsensus({ kind: 'join', operation });
     for (const to of this.#peers()) this.#effects.push({ type: 'send', to, bytes });
     this.#isHandingOver = isUrgent;
     if (isUrgent) this.#heights.hurry(now);
@@ -171,9 +175,9 @@ export class Agreement {
     for (const peer of this.#peers()) this.#sendDecision(peer, this.height);
   }
 
-  #receiveGossip(from: PopId, bytes: Uint8Array, now: number): Verdict {
+  #receiveGossip(from: PopId, bytes: Uint8Array, now: number): GossipVerdict {
     if (from === this.#options.self) return { verdict: 'ignore', code: 'WIRE_ORIGIN' };
-    let message: AgreementGossip;
+    let message: ConsensusGossip;
     try {
       const decoded = this.#decode(bytes);
       if (!isGossip(decoded)) throw new PresageError('WIRE_SCHEMA', 'agreement: direct message over gossip');

@@ -2,7 +2,7 @@ import type { Random } from '../../core/ports/random.ts';
 import { digestOf, heightKey } from './header.ts';
 import { BODY_RETRY_MS } from './limits.ts';
 import { type Digest, MAX_BODY_BYTES } from './messages.ts';
-import type { AgreementRecords, AgreementWrite } from './steps.ts';
+import type { ConsensusRecords, ConsensusWrite } from './steps.ts';
 
 /** Number of heights whose bodies are kept, including the active one. */
 const KEPT_HEIGHTS = 3;
@@ -52,7 +52,7 @@ export class Bodies {
   }
 
   /** The write that stores a body, if it is not stored yet. */
-  store(id: Digest): AgreementWrite[] {
+  store(id: Digest): ConsensusWrite[] {
     const held = this.#held.get(id);
     if (!held || held.stored) return [];
     held.stored = true;
@@ -96,9 +96,9 @@ export class Bodies {
   }
 
   /** Starts a new height: cancels all requests and deletes old bodies. Returns the writes that this takes. */
-  begin(height: number): AgreementWrite[] {
+  begin(height: number): ConsensusWrite[] {
     this.#wanted.clear();
-    const writes: AgreementWrite[] = [];
+    const writes: ConsensusWrite[] = [];
     for (const [id, held] of this.#held) {
       if (held.height > height - KEPT_HEIGHTS) continue;
       this.#held.delete(id);
@@ -109,7 +109,7 @@ export class Bodies {
   }
 
   /** Restores the stored bodies. Returns the number of damaged records. */
-  restore(records: AgreementRecords): number {
+  restore(records: ConsensusRecords): number {
     let damaged = 0;
     for (const [key, bytes] of records.body) {
       const [height, id] = key.split('/');

@@ -28,7 +28,7 @@ import {
   MAX_SNAPSHOT_BYTES,
 } from './messages.ts';
 import { quorumOf } from './quorum.ts';
-import type { AgreementRecords, AgreementWrite, Decided, HeightContext, Included } from './steps.ts';
+import type { ConsensusRecords, ConsensusWrite, Decided, HeightContext, Included } from './steps.ts';
 
 /** Number of recent headers that are kept with their certificates. Headers that change the roster are kept forever. */
 const KEPT_HEADERS = 1_024;
@@ -156,8 +156,8 @@ export class DecidedChain {
     cert: Cert,
     roster: readonly PopId[],
     changes: Verified['changes'],
-  ): AgreementWrite[] {
-    const writes: AgreementWrite[] = [];
+  ): ConsensusWrite[] {
+    const writes: ConsensusWrite[] = [];
     this.#progress = undefined;
     for (const { header, bytes: raw, cert: signatures } of changes) {
       writes.push(this.#keep(header.height, { bytes: raw, cert: signatures, changes: true }));
@@ -267,13 +267,13 @@ export class DecidedChain {
     return valid;
   }
 
-  #keep(height: number, kept: StoredHeader): AgreementWrite {
+  #keep(height: number, kept: StoredHeader): ConsensusWrite {
     this.#headers.set(height, kept);
     return { table: 'header', key: heightKey(height), value: encode([kept.bytes, kept.cert]) };
   }
 
   /** Restores the headers and makes the newest intact snapshot the tip. Returns the number of damaged records. */
-  restore(records: AgreementRecords): number {
+  restore(records: ConsensusRecords): number {
     let damaged = 0;
     const headers = new Map<number, Header>();
     for (const [, value] of sorted(records.header)) {

@@ -2,25 +2,25 @@ import { type Genesis, genesis8 } from '../../cluster/membership/genesis.ts';
 import { type GossipTopic, gossipTopic } from '../../core/ports/gossip.ts';
 import { type StreamProtocol, streamProtocol } from '../../core/ports/streams.ts';
 import { opaque } from '../../core/wire/codec.ts';
-import { AGREEMENT_PROTOCOL, AGREEMENT_TOPIC } from './messages.ts';
+import { CONSENSUS_PROTOCOL, CONSENSUS_TOPIC } from './messages.ts';
 
 /** Length of the generation's id at the start of each message. */
 const TAG_BYTES = 8;
 
-/** `AGREEMENT_TOPIC` for all generations after the first. */
+/** `CONSENSUS_TOPIC` for all generations after the first. */
 export const GENERATION_TOPIC = gossipTopic({
   name: 'generation',
   id: 'generation/1',
   flood: false,
-  message: opaque(TAG_BYTES + AGREEMENT_TOPIC.message.maxBytes),
+  message: opaque(TAG_BYTES + CONSENSUS_TOPIC.message.maxBytes),
 });
 
-/** `AGREEMENT_PROTOCOL` for all generations after the first. */
+/** `CONSENSUS_PROTOCOL` for all generations after the first. */
 export const GENERATION_PROTOCOL = streamProtocol({
   name: 'generationSync',
   id: '/presage/generation-sync/1',
-  concurrency: AGREEMENT_PROTOCOL.concurrency,
-  request: opaque(TAG_BYTES + AGREEMENT_PROTOCOL.request.maxBytes),
+  concurrency: CONSENSUS_PROTOCOL.concurrency,
+  request: opaque(TAG_BYTES + CONSENSUS_PROTOCOL.request.maxBytes),
   reply: opaque(0),
 });
 
@@ -36,7 +36,7 @@ export interface Channel {
 /** Returns the channel of the generation with this id, or that of the founders, which earlier releases use too. */
 export function channelOf(generation: Genesis | undefined): Channel {
   if (generation === undefined)
-    return { topic: AGREEMENT_TOPIC, protocol: AGREEMENT_PROTOCOL, wrap: (m) => m, unwrap: (m) => m };
+    return { topic: CONSENSUS_TOPIC, protocol: CONSENSUS_PROTOCOL, wrap: (m) => m, unwrap: (m) => m };
   const tag = Buffer.from(genesis8(generation), 'hex');
   return {
     topic: GENERATION_TOPIC,

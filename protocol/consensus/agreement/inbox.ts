@@ -5,8 +5,8 @@ import { type Bodies, bodyLimit } from './bodies.ts';
 import type { ResolvedEcho } from './compact-echo.ts';
 import { commitStatement, digestOf, proposeStatement } from './header.ts';
 import type { ActiveHeight } from './height.ts';
-import type { AgreementGossip, ProposeMessage, VoteMessage } from './messages.ts';
-import type { AgreementOptions, Equivocation, SignedProposal } from './steps.ts';
+import type { ConsensusGossip, ProposeMessage, VoteMessage } from './messages.ts';
+import type { ConsensusOptions, Equivocation, SignedProposal } from './steps.ts';
 
 export interface Received {
   /** Whether the message contained something new, so that the voting rules must run. */
@@ -19,18 +19,18 @@ const NEW: Received = { isNew: true };
 
 /** Checks members' messages of the active height, with their signatures, and counts them. */
 export class Inbox {
-  readonly #options: Pick<AgreementOptions, 'genesis' | 'verify'>;
+  readonly #options: Pick<ConsensusOptions, 'genesis' | 'verify'>;
   readonly #bodies: Bodies;
   /** Members that signed two proposals, and at which height. */
   readonly #equivocators = new Map<PopId, number>();
 
-  constructor(options: Pick<AgreementOptions, 'genesis' | 'verify'>, bodies: Bodies) {
+  constructor(options: Pick<ConsensusOptions, 'genesis' | 'verify'>, bodies: Bodies) {
     this.#options = options;
     this.#bodies = bodies;
   }
 
   /** Throws `WIRE_*`. */
-  receive(active: ActiveHeight, slot: number, from: PopId, message: AgreementGossip, now: number): Received {
+  receive(active: ActiveHeight, slot: number, from: PopId, message: ConsensusGossip, now: number): Received {
     switch (message.kind) {
       case 'propose':
         return this.#propose(active, slot, from, message, now);

@@ -1,9 +1,9 @@
 import { WRITE_RETRY_MS } from './limits.ts';
-import type { AgreementEffect, AgreementWrite } from './steps.ts';
+import type { ConsensusEffect, ConsensusWrite } from './steps.ts';
 
 interface Batch {
-  readonly writes: AgreementWrite[];
-  readonly after: AgreementEffect[];
+  readonly writes: ConsensusWrite[];
+  readonly after: ConsensusEffect[];
 }
 
 /**
@@ -11,19 +11,19 @@ interface Batch {
  * later ones wait and share the next fsync.
  */
 export class Journal {
-  readonly #emit: (effect: AgreementEffect) => void;
+  readonly #emit: (effect: ConsensusEffect) => void;
   #inProgress: { readonly token: number; readonly batch: Batch } | undefined;
   #waiting: Batch = { writes: [], after: [] };
   #token = 0;
   /** When `tick` repeats a failed write. */
   retryAt = Number.POSITIVE_INFINITY;
 
-  constructor(emit: (effect: AgreementEffect) => void) {
+  constructor(emit: (effect: ConsensusEffect) => void) {
     this.#emit = emit;
   }
 
   /** Writes, then emits `after`. Without writes, `after` still waits for the earlier writes. */
-  write(writes: readonly AgreementWrite[], after: readonly AgreementEffect[]): void {
+  write(writes: readonly ConsensusWrite[], after: readonly ConsensusEffect[]): void {
     this.#waiting.writes.push(...writes);
     this.#waiting.after.push(...after);
     this.#next();

@@ -71,7 +71,7 @@ export interface VoteMessage {
   readonly commit: { readonly hash: Digest; readonly signature: Uint8Array } | undefined;
 }
 /** Messages sent over gossip. */
-export type AgreementGossip = ProposeMessage | EchoMessage | CompactEchoMessage | VoteMessage;
+export type ConsensusGossip = ProposeMessage | EchoMessage | CompactEchoMessage | VoteMessage;
 
 export interface DecisionMessage {
   readonly kind: 'decision';
@@ -87,17 +87,17 @@ export interface DecisionMessage {
   readonly held: readonly [height: number, seq: number];
 }
 /** Messages sent directly from one PoP to another. */
-export type AgreementDirect =
+export type ConsensusDirect =
   | { readonly kind: 'sync'; readonly height: number }
   | { readonly kind: 'body-request'; readonly id: Digest }
   | { readonly kind: 'body'; readonly id: Digest; readonly bytes: Uint8Array }
   | DecisionMessage
   | { readonly kind: 'join'; readonly operation: Uint8Array };
 
-export type AgreementMessage = AgreementGossip | AgreementDirect;
+export type ConsensusMessage = ConsensusGossip | ConsensusDirect;
 
-const GOSSIP: ReadonlySet<AgreementMessage['kind']> = new Set(['propose', 'echo', 'compact-echo', 'vote']);
-export const isGossip = (message: AgreementMessage): message is AgreementGossip => GOSSIP.has(message.kind);
+const GOSSIP: ReadonlySet<ConsensusMessage['kind']> = new Set(['propose', 'echo', 'compact-echo', 'vote']);
+export const isGossip = (message: ConsensusMessage): message is ConsensusGossip => GOSSIP.has(message.kind);
 
 const height = v.pipe(uint(), v.minValue(1));
 const slot = uint(MAX_ROSTER - 1);
@@ -159,7 +159,7 @@ const DECISION = messageSpec('DECISION', within(DIRECT_BYTES, decisionSchema));
 const JOIN = messageSpec('JOIN', joinSchema);
 
 /** Proposals and votes. They are opaque here because the planner's thread decodes them. */
-export const AGREEMENT_TOPIC = gossipTopic({
+export const CONSENSUS_TOPIC = gossipTopic({
   name: 'agree',
   id: 'agree/2',
   flood: false,
@@ -167,7 +167,7 @@ export const AGREEMENT_TOPIC = gossipTopic({
 });
 
 /** Bodies, decisions and requests for them, also decoded in the planner's thread. The reply is empty. */
-export const AGREEMENT_PROTOCOL = streamProtocol({
+export const CONSENSUS_PROTOCOL = streamProtocol({
   name: 'agreeSync',
   id: '/presage/agree-sync/1',
   concurrency: 16,
@@ -178,7 +178,7 @@ export const AGREEMENT_PROTOCOL = streamProtocol({
 const raw = (id: Digest): Uint8Array => Buffer.from(id, 'hex');
 const rawPairs = (pairs: readonly SlotDigest[]) => pairs.map(([at, id]) => [at, raw(id)]);
 
-export function encodeAgreement(message: AgreementMessage): Uint8Array {
+export function encodeConsensus(message: ConsensusMessage): Uint8Array {
   switch (message.kind) {
     case 'propose': {
       const { height: h, id, length, signature: sig, body } = message;
@@ -207,7 +207,7 @@ export function encodeAgreement(message: AgreementMessage): Uint8Array {
 }
 
 /** Throws `WIRE_*`. */
-export function decodeAgreement(data: Uint8Array): AgreementMessage {
+export function decodeConsensus(data: Uint8Array): ConsensusMessage {
   // MessagePack encodes an array of fewer than 16 elements as 0x90 + length. The first element is the kind.
   if ((data[0] ?? 0) >> 4 !== 9) throw new PresageError('WIRE_SCHEMA', 'agreement: not a message');
   switch (data[1]) {

@@ -4,8 +4,8 @@ import { blocksOf, COMPACT_ABOVE } from './compact-echo.ts';
 import type { ActiveHeight } from './height.ts';
 import type { Journal } from './journal.ts';
 import { batchMs, RESEND_JITTER, RESEND_MAX_MS, RESEND_MS } from './limits.ts';
-import { type AgreementGossip, encodeAgreement, type SlotDigest } from './messages.ts';
-import type { AgreementEffect, AgreementWrite } from './steps.ts';
+import { type ConsensusGossip, encodeConsensus, type SlotDigest } from './messages.ts';
+import type { ConsensusEffect, ConsensusWrite } from './steps.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -88,14 +88,14 @@ export class Outbox {
     if (votes.unsent) votes.seq += 1;
     votes.unsaved = false;
     const bodies = votes.echo.flatMap((id) => (id === undefined ? [] : this.#bodies.store(id)));
-    const own: AgreementWrite = { table: 'own', key: 'own', value: votes.encode() };
+    const own: ConsensusWrite = { table: 'own', key: 'own', value: votes.encode() };
     this.#journal.write([...bodies, own], []);
   }
 
   #sendNew(active: ActiveHeight): void {
     this.persist(active);
     const { votes } = active;
-    const messages: AgreementGossip[] = this.#propose ? this.#proposal(active) : [];
+    const messages: ConsensusGossip[] = this.#propose ? this.#proposal(active) : [];
     if (this.#echoes.length > 0) messages.push(this.#echo(votes.height, votes.size));
     if (votes.unsent) messages.push(votes.vote());
     votes.unsent = false;
@@ -106,14 +106,14 @@ export class Outbox {
   }
 
   /** New ECHOs, compact in a large roster. Resends are never compact, so that every peer can read them. */
-  #echo(height: number, size: number): AgreementGossip {
+  #echo(height: number, size: number): ConsensusGossip {
     const echoes = this.#echoes;
     if (size <= COMPACT_ABOVE) return { kind: 'echo', height, echoes };
     return { kind: 'compact-echo', height, blocks: blocksOf(height, echoes) };
   }
 
   /** This PoP's PROPOSE. A small body is included until a quorum has it. */
-  #proposal(active: ActiveHeight): AgreementGossip[] {
+  #proposal(active: ActiveHeight): ConsensusGossip[] {
     const { votes, tally, me, quorum } = active;
     const { proposal, height } = votes;
     if (!proposal) return [];
@@ -129,5 +129,5 @@ export class Outbox {
   }
 }
 
-const publishes = (messages: readonly AgreementGossip[]): AgreementEffect[] =>
-  messages.map((message) => ({ type: 'publish', bytes: encodeAgreement(message) }));
+const publishes = (messages: readonly ConsensusGossip[]): ConsensusEffect[] =>
+  messages.map((message) => ({ type: 'publish', bytes: encodeConsensus(message) }));

@@ -1,6 +1,6 @@
 import { type ErrorCode, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
-import type { Verdict } from '../../core/ports/gossip.ts';
+import type { GossipVerdict } from '../../core/ports/gossip.ts';
 import { Bodies, bodyLimit } from './bodies.ts';
 import { CatchUp, JoinRequests } from './catch-up.ts';
 import { DecidedChain, type Verified } from './chain.ts';
@@ -18,11 +18,11 @@ import {
   PROPOSE_MIN_EPOCHS,
   pauseMs,
 } from './limits.ts';
-import { type AgreementDirect, type AgreementGossip, type Certified, encodeAgreement } from './messages.ts';
+import { type Certified, type ConsensusDirect, type ConsensusGossip, encodeConsensus } from './messages.ts';
 import { PendingOperations } from './operations.ts';
 import { Outbox } from './outbox.ts';
 import { quorumOf } from './quorum.ts';
-import type { AgreementEffect, AgreementOptions, AgreementWrite, HeightContext } from './steps.ts';
+import type { ConsensusEffect, ConsensusOptions, ConsensusWrite, HeightContext } from './steps.ts';
 import { OwnVotes } from './votes.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -38,8 +38,8 @@ export class HeightSequence {
   readonly catchUp: CatchUp;
   readonly joinRequests: JoinRequests;
   readonly operations: PendingOperations;
-  readonly #options: AgreementOptions;
-  readonly #emit: (effect: AgreementEffect) => void;
+  readonly #options: ConsensusOptions;
+  readonly #emit: (effect: ConsensusEffect) => void;
   readonly #epochMs: number;
   readonly #inbox: Inbox;
   readonly #outbox: Outbox;
@@ -61,7 +61,7 @@ export class HeightSequence {
   /** The last height of `hurry`. */
   #hurryThrough = 0;
   /** Messages of the next height. */
-  #early: { readonly from: PopId; readonly message: AgreementGossip }[] = [];
+  #early: { readonly from: PopId; readonly message: ConsensusGossip }[] = [];
   /** By peer, the highest `seq` of this PoP's votes that it holds for the active height. */
   readonly #heldSeqs = new Map<PopId, number>();
   /** Something has changed since the voting rules last ran. */
@@ -70,7 +70,7 @@ export class HeightSequence {
   #resumeAt = NEVER;
   #ranAt = Number.NEGATIVE_INFINITY;
 
-  constructor(options: AgreementOptions, emit: (effect: AgreementEffect) => void) {
+  constructor(options: ConsensusOptions, emit: (effect: ConsensusEffect) => void) {
     this.#options = options;
     this.#emit = emit;
     this.#epochMs = Math.min(EPOCH_MAX_MS, Math.max(EPOCH_MIN_MS, options.epochMs));
@@ -150,7 +150,7 @@ export class HeightSequence {
   }
 
   /** Accepts a gossip message of the active height, and keeps one of the next height until that begins. */
-  receive(from: PopId, message: AgreementGossip, now: number): Verdict {
+  receive(from: PopId, message: ConsensusGossip, now: number): GossipVerdict {
     if (!this.#slots.has(from)) return { verdict: 'ignore', code: 'WIRE_ORIGIN' };
     if (message.height === this.height) return this.#count(from, message, now);
     this.catchUp.noteAhead(from, now);
@@ -244,8 +244,8 @@ export class HeightSequence {
     if (this.#active) this.#outbox.flush(this.#active, now);
   }
 
-  send(to: PopId, message: AgreementDirect): void {
-    this.journal.write([], [{ type: 'send', to, bytes: encodeAgreement(message) }]);
+  send(to: PopId, message: ConsensusDirect): void {
+    this.journal.write([], [{ type: 'send', to, bytes: encodeConsensus(message) }]);
   }
 
   fault(code: ErrorCode, from: PopId | undefined): void {
@@ -253,7 +253,7 @@ export class HeightSequence {
   }
 
   /** The verdict on a message that failed with `error`. Throws errors that are not the sender's fault. */
-  reject(error: unknown, from: PopId): Verdict {
+  reject(error: unknown, from: PopId): GossipVerdict {
     if (!(error instanceof PresageError)) throw error;
     this.fault(error.code, from);
     return { verdict: 'reject', code: error.code };
@@ -288,7 +288,7 @@ export class HeightSequence {
     this.#needsRun = true;
   }
 
-  #count(from: PopId, message: AgreementGossip, now: number): Verdict {
+  #count(from: PopId, message: ConsensusGossip, now: number): GossipVerdict {
     const slot = this.#slots.get(from);
     if (!this.#active || slot === undefined) return { verdict: 'accept' };
     try {
@@ -406,7 +406,7 @@ export class HeightSequence {
   #diverge(active: ActiveHeight): false {
     active.votes.diverged = true;
     this.#diverged = true;
-    const own: AgreementWrite = { table: 'own', key: 'own', value: active.votes.encode() };
+    const own: ConsensusWrite = { table: 'own', key: 'own', value: active.votes.encode() };
     this.journal.write([own], [{ type: 'diverged', height: active.height }]);
     this.#active = undefined;
     return false;
@@ -421,7 +421,7 @@ export class HeightSequence {
     const writes = this.chain.append(built, cert, roster, changes);
     const decided = this.chain.decisionOf(built, this.bodies, { jumped, again: false });
     writes.push(...this.bodies.begin(built.header.height + 1));
-    const effects: AgreementEffect[] = [{ type: 'decided', decided }];
+    const effects: ConsensusEffect[] = [{ type: 'decided', decided }];
     if (this.#degraded) {
       this.#degraded = false;
       effects.push({ type: 'degraded', degraded: false, height: built.header.height });

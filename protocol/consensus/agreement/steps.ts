@@ -3,7 +3,7 @@ import type { ErrorCode } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { Header, SignMessage, VerifyMessage } from './header.ts';
-import type { AgreementMessage, Digest } from './messages.ts';
+import type { ConsensusMessage, Digest } from './messages.ts';
 
 /** The input of a height, the same at all correct PoPs. */
 export interface HeightContext {
@@ -63,15 +63,15 @@ export interface Equivocation {
 export type SignedProposal = readonly [id: Digest, signature: Uint8Array];
 
 /** Tables of the agreement on disk. */
-export type AgreementTable = 'own' | 'body' | 'header' | 'snapshot';
+export type ConsensusTable = 'own' | 'body' | 'header' | 'snapshot';
 /** Writes a record or, if `value` is undefined, deletes it. */
-export interface AgreementWrite {
-  readonly table: AgreementTable;
+export interface ConsensusWrite {
+  readonly table: ConsensusTable;
   readonly key: string;
   readonly value: Uint8Array | undefined;
 }
 /** All records of a table, by key. */
-export type AgreementRecords = Readonly<Record<AgreementTable, ReadonlyMap<string, Uint8Array>>>;
+export type ConsensusRecords = Readonly<Record<ConsensusTable, ReadonlyMap<string, Uint8Array>>>;
 
 export interface Decided {
   readonly header: Header;
@@ -87,7 +87,7 @@ export interface Decided {
   readonly again: boolean;
 }
 
-export type AgreementInput =
+export type ConsensusInput =
   /** Must be the first input. */
   | { readonly type: 'start' }
   /** Over gossip; `from` is the authenticated author. */
@@ -121,11 +121,11 @@ export type AgreementInput =
   /** The last `timer` has expired. */
   | { readonly type: 'tick' };
 
-export type AgreementEffect =
+export type ConsensusEffect =
   | { readonly type: 'publish'; readonly bytes: Uint8Array }
   | { readonly type: 'send'; readonly to: PopId; readonly bytes: Uint8Array }
   /** Write in order, with fsync, then pass in `persisted`. There is one at a time. */
-  | { readonly type: 'persist'; readonly token: number; readonly writes: readonly AgreementWrite[] }
+  | { readonly type: 'persist'; readonly token: number; readonly writes: readonly ConsensusWrite[] }
   /** Pass in `tick` at this time. Replaces the previous timer. */
   | { readonly type: 'timer'; readonly at: number }
   | { readonly type: 'decided'; readonly decided: Decided }
@@ -135,7 +135,7 @@ export type AgreementEffect =
   | { readonly type: 'equivocation'; readonly equivocation: Equivocation }
   | { readonly type: 'fault'; readonly code: ErrorCode; readonly from: PopId | undefined };
 
-export interface AgreementOptions {
+export interface ConsensusOptions {
   readonly self: PopId;
   readonly genesis: Genesis;
   /** The roster at height 1. */
@@ -149,7 +149,7 @@ export interface AgreementOptions {
   /** Interval between this PoP's proposals, ms. */
   readonly epochMs: number;
   /** All records on disk. */
-  readonly records: AgreementRecords;
-  /** Replaces `decodeAgreement`. The simulator decodes a broadcast once for all receivers. */
-  readonly decode?: (bytes: Uint8Array) => AgreementMessage;
+  readonly records: ConsensusRecords;
+  /** Replaces `decodeConsensus`. The simulator decodes a broadcast once for all receivers. */
+  readonly decode?: (bytes: Uint8Array) => ConsensusMessage;
 }

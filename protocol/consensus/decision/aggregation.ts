@@ -1,13 +1,13 @@
 import type { Key16, RegionId, SiteId } from '../../core/ids.ts';
 import { byBytes } from '../../core/math/integers.ts';
-import type { Proposal, ProposedRegion, ProposedResource } from './proposal.ts';
+import type { ForecastProposal, ProposedRegion, ProposedResource } from './proposal.ts';
 
 /** A proposal that counts, with the weight of its PoP's forecasts. */
 export interface WeightedProposal {
   readonly slot: number;
   /** 1 … 1000. */
   readonly weight: number;
-  readonly proposal: Proposal;
+  readonly proposal: ForecastProposal;
 }
 
 /** Which PoPs forecast a key, and how many of them may be Byzantine. */
@@ -80,7 +80,7 @@ export class TrimmedMedian {
 export function agreedReading(
   proposals: readonly WeightedProposal[],
   maxFaulty: number,
-  reading: (proposal: Proposal) => number,
+  reading: (proposal: ForecastProposal) => number,
 ): number | undefined {
   if (proposals.length < 2 * maxFaulty + 1) return undefined;
   const median = new TrimmedMedian();

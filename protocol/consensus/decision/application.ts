@@ -1,7 +1,7 @@
 import { PresageError } from '../../core/errors.ts';
 import type { Application, HeightContext, Included, Proposed, Transition } from '../agreement/steps.ts';
 import type { Committees } from './committees.ts';
-import { decodeProposal, type Proposal, proposalBytesMax } from './proposal.ts';
+import { decodeProposal, type ForecastProposal, proposalBytesMax } from './proposal.ts';
 import { buildProposal, type ProposalView } from './proposer.ts';
 import type { ClusterTrust } from './roster.ts';
 import { committeesOf, type DecidedState, knowsRules, RULES_KNOWN, rosterOf } from './state.ts';
@@ -28,7 +28,7 @@ export class ForecastApplication implements Application {
   readonly #options: ForecastApplicationOptions;
   // Caches of decoded bytes.
   readonly #states = new WeakMap<Uint8Array, DecidedState>();
-  readonly #proposals = new WeakMap<Uint8Array, Proposal | PresageError>();
+  readonly #proposals = new WeakMap<Uint8Array, ForecastProposal | PresageError>();
 
   constructor(options: ForecastApplicationOptions) {
     this.#options = options;
@@ -44,7 +44,7 @@ export class ForecastApplication implements Application {
   }
 
   /** Decodes an included proposal, for display. Undefined if it is empty. */
-  proposalOf(body: Uint8Array): Proposal | undefined {
+  proposalOf(body: Uint8Array): ForecastProposal | undefined {
     return this.#proposalOf(body, 1);
   }
 
@@ -95,7 +95,7 @@ export class ForecastApplication implements Application {
   }
 
   /** Undefined if the body is empty or invalid. */
-  #proposalOf(body: Uint8Array, size: number): Proposal | undefined {
+  #proposalOf(body: Uint8Array, size: number): ForecastProposal | undefined {
     if (body.length === 0) return undefined;
     let known = this.#proposals.get(body);
     if (known === undefined) {

@@ -5,27 +5,27 @@ import { FIRST_GENERATION } from '../../cluster/membership/members.ts';
 import { verifyByPop } from '../../cluster/membership/pop-key.ts';
 import { sign } from '../../core/ed25519.ts';
 import type { Key16, PopId, RegionId } from '../../core/ids.ts';
-import type { Verdict } from '../../core/ports/gossip.ts';
+import type { GossipVerdict } from '../../core/ports/gossip.ts';
 import { seededRandom } from '../../core/ports/random.ts';
-import { Agreement } from '../agreement/agreement.ts';
+import { Consensus } from '../agreement/agreement.ts';
 import type {
-  AgreementEffect,
-  AgreementInput,
-  AgreementOptions,
-  AgreementRecords,
+  ConsensusEffect,
+  ConsensusInput,
+  ConsensusOptions,
+  ConsensusRecords,
   Decided,
   Included,
 } from '../agreement/steps.ts';
 import { ForecastApplication, type LocalForecast } from './application.ts';
 import type { Committees } from './committees.ts';
 import { type Decision, decisionOf } from './decision.ts';
-import type { Proposal, ProposedRegion } from './proposal.ts';
+import type { ForecastProposal, ProposedRegion } from './proposal.ts';
 import { chainIdOf, type LaterGeneration } from './roster.ts';
 import { committeesOf, type DecidedState, genesisState, knowsRules, nextCommitteesOf } from './state.ts';
 import { encodeState } from './state-codec.ts';
 
 /** Settings and stored state with which a PoP takes part in the agreement. */
-export interface AgreementSetup {
+export interface ConsensusSetup {
   readonly genesis: Genesis;
   /** Undefined for the generation of the founders. */
   readonly generation?: LaterGeneration | undefined;
@@ -37,17 +37,17 @@ export interface AgreementSetup {
   readonly privateKey: Uint8Array;
   readonly epochMs: number;
   /** All records on disk. */
-  readonly records: AgreementRecords;
+  readonly records: ConsensusRecords;
   /** Seed of the random jitter. */
   readonly seed: number;
 }
 
 /** An effect for the actor to perform. Decisions are reduced to their summary. */
 export type MachineEffect =
-  Exclude<AgreementEffect, { type: 'decided' }> | { readonly type: 'decided'; readonly decision: Decision };
+  Exclude<ConsensusEffect, { type: 'decided' }> | { readonly type: 'decided'; readonly decision: Decision };
 
 export interface MachineVerdict {
-  readonly verdict: Verdict;
+  readonly verdict: GossipVerdict;
   readonly effects: readonly MachineEffect[];
 }
 
@@ -62,7 +62,7 @@ export interface DecidedMember {
   readonly missed: number;
 }
 
-export interface AgreementStatus {
+export interface ConsensusStatus {
   /** The last decision; undefined before the first. */
   readonly decision: Decision | undefined;
   readonly members: readonly DecidedMember[];
@@ -93,14 +93,14 @@ export interface DecidedResource {
 }
 
 /** Replacements for the simulator, which checks a signature and decodes a broadcast only once for all PoPs. */
-export type AgreementSeams = Partial<Pick<AgreementOptions, 'verify' | 'decode'>>;
+export type ConsensusSeams = Partial<Pick<ConsensusOptions, 'verify' | 'decode'>>;
 
 /** Takes part in the agreement on forecasts for one PoP, and keeps the newest decision. */
 export class Participant {
   readonly #self: PopId;
   readonly #generation: number;
   readonly #application: ForecastApplication;
-  readonly #machine: Agreement;
+  readonly #machine: Consensus;
   #decided: Decided | undefined;
   #state: DecidedState;
   #committees: Committees;
@@ -109,9 +109,9 @@ export class Participant {
   /** `view` returns the current forecast of this PoP; undefined if there is none yet, as after a start. */
   constructor(
     self: PopId,
-    setup: AgreementSetup,
+    setup: ConsensusSetup,
     view: (state: DecidedState) => LocalForecast | undefined,
-    seams: AgreementSeams = {},
+    seams: ConsensusSeams = {},
   ) {
     const { genesis, generation, operatorKey, founders, epochMs, records, seed } = setup;
     this.#self = self;
@@ -127,7 +127,7 @@ export class Participant {
     this.#state = genesisState(chainIdOf(setup), founders);
     this.#committees = committeesOf(this.#state);
     this.#next = nextCommitteesOf(this.#state);
-    this.#machine = new Agreement({
+    this.#machine = new Consensus({
       self,
       genesis: chainIdOf(setup),
       founders: founders.map(({ certificate }) => certificate.pop),
@@ -169,7 +169,7 @@ export class Participant {
   }
 
   /** `now` is real, monotonic time in ms. */
-  step(input: AgreementInput, now: number): MachineEffect[] {
+  step(input: ConsensusInput, now: number): MachineEffect[] {
     return this.#machine.step(input, now).map((effect) => this.#record(effect));
   }
 
@@ -178,7 +178,7 @@ export class Participant {
     return { verdict, effects: effects.map((effect) => this.#record(effect)) };
   }
 
-  status(): AgreementStatus {
+  status(): ConsensusStatus {
     const { members, rules, vector } = this.#state;
     return {
       decision: this.decision,
@@ -217,7 +217,7 @@ export class Participant {
   }
 
   /** The proposals that counted for the newest decision; none if the decision came from a peer. */
-  proposals(): { readonly pop: PopId; readonly proposal: Proposal | undefined }[] {
+  proposals(): { readonly pop: PopId; readonly proposal: ForecastProposal | undefined }[] {
     const included: readonly Included[] = this.#decided?.included ?? [];
     return included.map(({ proposer, body }) => ({
       pop: proposer,
@@ -226,7 +226,7 @@ export class Participant {
   }
 
   /** Keeps the state of a new decision. */
-  #record(effect: AgreementEffect): MachineEffect {
+  #record(effect: ConsensusEffect): MachineEffect {
     if (effect.type !== 'decided') return effect;
     this.#decided = effect.decided;
     this.#state = this.#application.stateOf(effect.decided.state);

@@ -46,7 +46,7 @@ export interface ProposedResource {
 }
 
 /** The proposal of one PoP for one height. */
-export interface Proposal {
+export interface ForecastProposal {
   /** First and last version of the transition rules that the proposer knows. */
   readonly rulesMin: number;
   readonly rulesMax: number;
@@ -90,7 +90,7 @@ const schema = v.strictTuple([
  * at the end, and referred to by index. A resource is `[key16, site, sizeClass, row]`; the row has the fields of all
  * regions.
  */
-export function encodeProposal(proposal: Proposal): Uint8Array {
+export function encodeProposal(proposal: ForecastProposal): Uint8Array {
   const { cap } = proposal;
   const sites = new NameList(proposal.resources.map(({ site }) => site));
   const regions = new NameList(proposal.resources.flatMap((one) => one.regions.map(({ region }) => region)));
@@ -139,7 +139,7 @@ function checkSorted<T>(list: readonly T[], nameOf: (item: T) => string, what: s
 }
 
 /** Decodes a proposal. Checks everything that does not depend on the state. Throws `WIRE_*`. */
-export function decodeProposal(body: Uint8Array, maxBytes = PROPOSAL_BYTES): Proposal {
+export function decodeProposal(body: Uint8Array, maxBytes = PROPOSAL_BYTES): ForecastProposal {
   const spec = { name: 'proposal', maxBytes, depth: 4, elements: 300_000, schema };
   const fields = decode(body, spec);
   const [, rulesMin, rulesMax, at, window, windowMs, cap, list, operations, sites, regions] = fields;

@@ -5,10 +5,10 @@ import type { Committees } from './committees.ts';
 import { expectedRequests, VECTOR_RESOURCES, type VectorResource } from './demand-vector.ts';
 import {
   encodeProposal,
+  type ForecastProposal,
   OPERATION_BYTES,
   OPERATIONS_MAX,
   PROPOSAL_RESOURCES,
-  type Proposal,
   type ProposedResource,
   proposalBytesMax,
   resourceBytes,
@@ -22,7 +22,7 @@ const CHANGE_MIN = 4;
 const LIST_BYTES = 24;
 
 /** Input of a proposal. */
-export interface ProposalView extends Omit<Proposal, 'resources'> {
+export interface ProposalView extends Omit<ForecastProposal, 'resources'> {
   /** The forecasts of this PoP, each with `observed` 0. */
   readonly forecasts: Iterable<ProposedResource>;
   /** Requests that all PoPs received in `lengthMs` from demand time `from` on, thousandths. */

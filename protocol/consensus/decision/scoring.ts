@@ -2,7 +2,7 @@ import type { Key16, PopId, RegionId, SiteId } from '../../core/ids.ts';
 import { byBytes, product, quotient } from '../../core/math/integers.ts';
 import { hash32, rendezvousWeight } from '../../core/math/rendezvous.ts';
 import { type Electorate, TrimmedMedian, type WeightedProposal } from './aggregation.ts';
-import type { Proposal, ProposedResource } from './proposal.ts';
+import type { ForecastProposal, ProposedResource } from './proposal.ts';
 
 /** Number of keys whose forecasts are scored at one height. */
 export const SAMPLE_KEYS = 64;
@@ -48,7 +48,7 @@ export const NO_SAMPLE: Sample = { window: 0, windowMs: 1, pops: [], keys: [] };
 export const NO_SAMPLES: Samples = [NO_SAMPLE, NO_SAMPLE];
 
 /** Whether a proposal forecasts the agreed window, and not one before or after it. */
-export const isTimely = ({ window, windowMs }: Proposal, agreed: WindowSpan): boolean => {
+export const isTimely = ({ window, windowMs }: ForecastProposal, agreed: WindowSpan): boolean => {
   const slack = quotient(agreed.windowMs, TOLERANCE);
   return Math.abs(window - agreed.window) <= slack && Math.abs(windowMs - agreed.windowMs) <= slack;
 };

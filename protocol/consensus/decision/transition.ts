@@ -5,7 +5,7 @@ import { quorumOf } from '../agreement/quorum.ts';
 import { aggregate, agreedReading, type WeightedProposal } from './aggregation.ts';
 import { ERA_HEIGHTS } from './committees.ts';
 import { moveVector } from './demand-vector.ts';
-import type { Proposal } from './proposal.ts';
+import type { ForecastProposal } from './proposal.ts';
 import { applyOperations, type ClusterTrust } from './roster.ts';
 import { keyAfter } from './rotation.ts';
 import {
@@ -26,7 +26,7 @@ const RULES_HEIGHTS = 10;
 /** A proposal that counts; undefined for an empty body, which only shows that its PoP is online. */
 export interface IncludedProposal {
   readonly slot: number;
-  readonly proposal: Proposal | undefined;
+  readonly proposal: ForecastProposal | undefined;
 }
 
 interface MemberProposal extends WeightedProposal {

@@ -45,15 +45,15 @@ export const SPARE = -1;
 /** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
   /** An entry is evicted before all that are worth more. */
-  worthOf(entry: EntrySummary): number;
+  utilityOf(entry: EntrySummary): number;
   /** Whether an entry stays however short space is. Its worth must be infinite. */
   isKept?(key: EntryKey): boolean;
   /** Called after the store has removed an entry by itself: to free space, or because it is damaged. */
   removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
   /** Bytes of the budget that are used for other things than entries. */
   usedElsewhere(): number;
-  /** Frees some of the bytes used elsewhere if they are worth less than `worth`. Returns false otherwise. */
-  evictElsewhere(worth: number): Promise<boolean>;
+  /** Frees some of the bytes used elsewhere if they are worth less than `utility`. Returns false otherwise. */
+  evictElsewhere(utility: number): Promise<boolean>;
 }
 
 export interface EntryOptions {
@@ -105,8 +105,8 @@ export interface Entries {
   delete(key: EntryKey): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
-  /** Frees space if enough of the stored bytes are worth less than `worth`. Returns false if they are not. */
-  evictBelow(worth: number): Promise<boolean>;
+  /** Frees space if enough of the stored bytes are worth less than `utility`. Returns false if they are not. */
+  evictBelow(utility: number): Promise<boolean>;
   /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;
   close(): Promise<void>;

@@ -16,7 +16,7 @@ export interface LentFile {
   readonly fd: number;
   readonly stamp: FileStamp | undefined;
   /** One byte of shared memory, which is set once the page cache must no longer be trusted. */
-  readonly doubt: Uint8Array;
+  readonly markUnverified: Uint8Array;
 }
 
 /** An open file. It stays readable for as long as it is held, even after it is deleted. */
@@ -33,7 +33,7 @@ export interface ExtentFile {
 }
 
 /** The SHA-256 of the `length` bytes before the end of an extent. They may begin before it. */
-export interface Digest {
+export interface ExtentDigest {
   readonly length: number;
   readonly hash: BlobHash;
 }
@@ -46,9 +46,9 @@ export class Extent {
   readonly file: ExtentFile;
   readonly position: number;
   readonly length: number;
-  readonly digest: Digest | undefined;
+  readonly digest: ExtentDigest | undefined;
 
-  constructor(file: ExtentFile, position: number, length: number, digest?: Digest) {
+  constructor(file: ExtentFile, position: number, length: number, digest?: ExtentDigest) {
     this.file = file;
     this.position = position;
     this.length = length;

@@ -17,11 +17,14 @@ export interface GossipTopic<Message = unknown> extends Versioned<GossipTopic<Me
 export const gossipTopic = <Message>(topic: GossipTopic<Message>): GossipTopic<Message> => topic;
 
 /** Result of the validation of a gossip message. `code` is the reason, for metrics. */
-export type Verdict =
+export type GossipVerdict =
   { readonly verdict: 'accept' } | { readonly verdict: 'ignore' | 'reject'; readonly code: ErrorCode };
 
 /** Receives the messages of a topic. A message is forwarded to other PoPs only after its verdict. */
-export type GossipReceiver<Message> = (author: PopId, message: Message) => Verdict | Promise<Verdict>;
+export type GossipReceiver<Message> = (
+  author: PopId,
+  message: Message,
+) => GossipVerdict | Promise<GossipVerdict>;
 
 /**
  * Broadcast to all PoPs with authenticated authors. Messages can be lost, duplicated or reordered, so nothing may

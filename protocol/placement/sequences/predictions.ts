@@ -10,7 +10,7 @@ const PRIOR = 4;
 const OUTCOMES_MAX = 1_024;
 
 /** How often predictions of one sort have come true. */
-export class Tally {
+export class PredictionTally {
   #confirmed = 0;
   #failed = 0;
   #open = 0;
@@ -36,14 +36,14 @@ export class Tally {
 
 interface Prediction {
   readonly at: number;
-  readonly tallies: Tally[];
+  readonly tallies: PredictionTally[];
 }
 
 /** The files for which trails have predicted a request, whether or not they were copied. Times are in seconds. */
 export class Predictions<File> {
   readonly #open = new BoundedMap<File, Prediction>(OPEN_MAX);
 
-  add(file: File, tally: Tally, now: number): void {
+  add(file: File, tally: PredictionTally, now: number): void {
     const known = this.#open.get(file);
     if (known?.tallies.includes(tally)) return;
     tally.open();

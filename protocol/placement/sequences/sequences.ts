@@ -3,8 +3,8 @@ import type { SiteId } from '../../core/ids.ts';
 import { hash32 } from '../../core/math/rendezvous.ts';
 import { TokenBucket } from '../../core/token-bucket.ts';
 import { VISIT_S } from '../../demand/visits.ts';
-import { Predictions, Tally } from './predictions.ts';
-import { AHEAD, BEFORE, type Match, RECENT, type Trail, TrailBook } from './store.ts';
+import { Predictions, PredictionTally } from './predictions.ts';
+import { AHEAD, BEFORE, type Match, RECENT, type RequestSequence, SequenceStore } from './store.ts';
 
 /** Maximum number of files that a PoP sends of a trail. The next stretch is asked for when half of them are left. */
 export const STRETCH_MAX = BEFORE + 1 + 2 * AHEAD;
@@ -24,7 +24,7 @@ const QUESTIONS = { perSecond: 0.2, burst: 16 } as const;
 const EARNED = 1 / 16;
 
 /** A request whose response all PoPs of its site may have. */
-export interface Step<File> {
+export interface SequenceStep<File> {
   readonly site: SiteId;
   /** 32-bit number of the client's network. */
   readonly client: number;
@@ -33,12 +33,12 @@ export interface Step<File> {
   readonly isCold: boolean;
 }
 
-/** The requests of one client network to one site, until a pause. Only `Trails` reads and changes it. */
+/** The requests of one client network to one site, until a pause. Only `RequestSequences` reads and changes it. */
 export interface Visit<File, Peer> {
   readonly site: SiteId;
   /** The last `LENGTH_MIN` distinct files. */
   readonly files: File[];
-  trail: Trail<File, Peer> | undefined;
+  sequence: RequestSequence<File, Peer> | undefined;
   at: number;
   /** Cold requests since the last question, and rounds in a row in which no holder had a trail. */
   misses: number;
@@ -49,12 +49,12 @@ export interface Visit<File, Peer> {
 }
 
 /** A part of a trail, from shortly before a client's place. */
-export interface Stretch<File> {
+export interface SequenceStretch<File> {
   readonly files: readonly File[];
   readonly hasMore: boolean;
 }
 
-export const NO_STRETCH: Stretch<never> = { files: [], hasMore: false };
+export const NO_STRETCH: SequenceStretch<never> = { files: [], hasMore: false };
 
 /** A file that a client will probably request soon. `source` is that of its trail. */
 export interface Likely<File, Peer> {
@@ -65,18 +65,18 @@ export interface Likely<File, Peer> {
 }
 
 /** Asks a peer how visits with these files went on. Its outcome must be passed to `answered`. */
-export interface Question<File, Peer> {
+export interface SequenceQuery<File, Peer> {
   readonly visit: Visit<File, Peer>;
   readonly peer: Peer;
   readonly recent: readonly File[];
 }
 
-export interface TrailEffects<File, Peer> {
+export interface SequenceEffects<File, Peer> {
   readonly likely: Likely<File, Peer>[];
-  readonly questions: Question<File, Peer>[];
+  readonly questions: SequenceQuery<File, Peer>[];
 }
 
-export interface TrailSurroundings<File, Peer> {
+export interface SequenceDeps<File, Peer> {
   /** Whether this PoP stores a file, or has ordered it. */
   has(file: File): boolean;
   /** The PoPs that store a file and may be asked about its site, nearest first. */
@@ -86,24 +86,24 @@ export interface TrailSurroundings<File, Peer> {
 /** What trails have achieved for a site. */
 interface SiteRecord {
   /** By the quality of the match, and the distance ahead in powers of two. */
-  readonly tallies: Map<number, Tally>;
+  readonly tallies: Map<number, PredictionTally>;
   readonly questions: TokenBucket;
 }
 
 /** Recognizes clients that repeat an earlier visit to any PoP, and names the files that came next. Times are in seconds. */
-export class Trails<File, Peer> {
-  readonly #surroundings: TrailSurroundings<File, Peer>;
-  readonly #book = new TrailBook<File, Peer>();
+export class RequestSequences<File, Peer> {
+  readonly #surroundings: SequenceDeps<File, Peer>;
+  readonly #book = new SequenceStore<File, Peer>();
   readonly #predictions = new Predictions<File>();
   readonly #visits = new BoundedMap<number, Visit<File, Peer>>(VISITS_MAX);
   readonly #records = new BoundedMap<SiteId, SiteRecord>(SITES_MAX);
 
-  constructor(surroundings: TrailSurroundings<File, Peer>) {
+  constructor(surroundings: SequenceDeps<File, Peer>) {
     this.#surroundings = surroundings;
   }
 
   /** Records a batch of requests. Each visit looks ahead only once, from its last file. */
-  requested(steps: readonly Step<File>[], now: number): TrailEffects<File, Peer> {
+  requested(steps: readonly SequenceStep<File>[], now: number): SequenceEffects<File, Peer> {
     const cold = new Set<Visit<File, Peer>>();
     for (const step of steps) {
       if (this.#predictions.requested(step.file, now))
@@ -115,7 +115,7 @@ export class Trails<File, Peer> {
       visit.misses += 1;
       cold.add(visit);
     }
-    const effects: TrailEffects<File, Peer> = { likely: [], questions: [] };
+    const effects: SequenceEffects<File, Peer> = { likely: [], questions: [] };
     for (const visit of cold) {
       const match = this.#matchOf(visit);
       if (match) effects.likely.push(...this.#predict(match, now));
@@ -126,16 +126,23 @@ export class Trails<File, Peer> {
   }
 
   /** Answers the question of a peer. What other PoPs have sent is not passed on, so each answers for its own trails. */
-  stretchAfter(site: SiteId, recent: readonly File[]): Stretch<File> {
-    const match = this.#book.match(recent, (trail) => trail.site === site && trail.source === undefined);
+  stretchAfter(site: SiteId, recent: readonly File[]): SequenceStretch<File> {
+    const match = this.#book.match(
+      recent,
+      (sequence) => sequence.site === site && sequence.source === undefined,
+    );
     if (!match) return NO_STRETCH;
-    const { files } = match.trail;
+    const { files } = match.sequence;
     const start = Math.max(0, match.index - BEFORE);
     return { files: files.slice(start, start + STRETCH_MAX), hasMore: files.length > start + STRETCH_MAX };
   }
 
   /** Takes the answer to a question, or `NO_STRETCH` if it has failed. */
-  answered({ visit, peer }: Question<File, Peer>, stretch: Stretch<File>, now: number): Likely<File, Peer>[] {
+  answered(
+    { visit, peer }: SequenceQuery<File, Peer>,
+    stretch: SequenceStretch<File>,
+    now: number,
+  ): Likely<File, Peer>[] {
     if (stretch.files.length > 0) this.#book.open(visit.site, stretch.files, peer, stretch.hasMore);
     const match = this.#matchOf(visit);
     visit.isAsking = false;
@@ -145,31 +152,32 @@ export class Trails<File, Peer> {
     return this.#predict(match, now);
   }
 
-  #visitOf({ site, client }: Step<File>, now: number): Visit<File, Peer> {
+  #visitOf({ site, client }: SequenceStep<File>, now: number): Visit<File, Peer> {
     const id = hash32(site) ^ client;
     const known = this.#visits.get(id);
     const visit =
       known?.site === site && now - known.at <= VISIT_S
         ? known
-        : { site, files: [], trail: undefined, at: now, misses: 0, inVain: 0, asked: [], isAsking: false };
+        : { site, files: [], sequence: undefined, at: now, misses: 0, inVain: 0, asked: [], isAsking: false };
     visit.at = now;
     this.#visits.set(id, visit);
     return visit;
   }
 
   #add(visit: Visit<File, Peer>, file: File): void {
-    const { site, files, trail } = visit;
+    const { site, files, sequence } = visit;
     if (files.push(file) > LENGTH_MIN) files.shift();
-    if (trail && trail.files.length > 0 && trail.files.length < LENGTH_MAX) this.#book.extend(trail, file);
-    else if (files.length === LENGTH_MIN) visit.trail = this.#book.open(site, files);
+    if (sequence && sequence.files.length > 0 && sequence.files.length < LENGTH_MAX)
+      this.#book.extend(sequence, file);
+    else if (files.length === LENGTH_MIN) visit.sequence = this.#book.open(site, files);
   }
 
-  #matchOf({ site, files, trail: own }: Visit<File, Peer>): Match<File, Peer> | undefined {
-    return this.#book.match(files.slice(-RECENT), (trail) => trail !== own && trail.site === site);
+  #matchOf({ site, files, sequence: own }: Visit<File, Peer>): Match<File, Peer> | undefined {
+    return this.#book.match(files.slice(-RECENT), (sequence) => sequence !== own && sequence.site === site);
   }
 
-  #predict({ trail, index, shared, left }: Match<File, Peer>, now: number): Likely<File, Peer>[] {
-    const { site, source, files } = trail;
+  #predict({ sequence, index, shared, left }: Match<File, Peer>, now: number): Likely<File, Peer>[] {
+    const { site, source, files } = sequence;
     const { tallies } = this.#recordOf(site, now);
     const likely: Likely<File, Peer>[] = [];
     this.#predictions.expire(now);
@@ -177,7 +185,7 @@ export class Trails<File, Peer> {
       const file = files[index + distance]!;
       if (this.#surroundings.has(file)) continue;
       const sort = 32 * shared + Math.clz32(distance);
-      const tally = tallies.get(sort) ?? new Tally();
+      const tally = tallies.get(sort) ?? new PredictionTally();
       tallies.set(sort, tally);
       this.#predictions.add(file, tally, now);
       if (tally.chance >= CHANCE_MIN) likely.push({ site, file, chance: tally.chance, source });
@@ -189,18 +197,18 @@ export class Trails<File, Peer> {
     visit: Visit<File, Peer>,
     match: Match<File, Peer> | undefined,
     now: number,
-  ): Question<File, Peer> | undefined {
+  ): SequenceQuery<File, Peer> | undefined {
     const { site, files, misses, inVain, asked, isAsking } = visit;
     const isDue = match
-      ? match.trail.hasMore && match.left < AHEAD
+      ? match.sequence.hasMore && match.left < AHEAD
       : asked.length > 0 || misses >= Math.min(MISSES_MAX, MISSES_MIN * (inVain + 1));
     if (isAsking || !isDue) return undefined;
     const { questions } = this.#recordOf(site, now);
     if (questions.available(1000 * now) < 1) return undefined;
-    const peer = match ? match.trail.source : this.#nextHolder(visit);
+    const peer = match ? match.sequence.source : this.#nextHolder(visit);
     if (peer === undefined) return undefined;
     questions.spend(1000 * now, 1);
-    if (match) match.trail.hasMore = false;
+    if (match) match.sequence.hasMore = false;
     visit.misses = 0;
     visit.isAsking = true;
     return { visit, peer, recent: files.slice(-RECENT) };

@@ -14,7 +14,7 @@ const PLACES_MAX = 6;
 export const STEPS_MAX = 32_768;
 
 /** The distinct files of one visit to a site, in order. It names no client and no time. */
-export interface Trail<File, Peer> {
+export interface RequestSequence<File, Peer> {
   readonly site: SiteId;
   /** Empty once the trail is forgotten. */
   readonly files: File[];
@@ -25,7 +25,7 @@ export interface Trail<File, Peer> {
 }
 
 interface Place<File, Peer> {
-  readonly trail: Trail<File, Peer>;
+  readonly sequence: RequestSequence<File, Peer>;
   readonly index: number;
 }
 
@@ -39,56 +39,56 @@ export interface Match<File, Peer> extends Place<File, Peer> {
 
 /** The trails of a site, oldest first, and the number of their files. */
 interface Chapter<File, Peer> {
-  readonly trails: Trail<File, Peer>[];
+  readonly sequences: RequestSequence<File, Peer>[];
   steps: number;
 }
 
 /** The trails that a PoP knows. The site with the most files forgets its oldest, so a busy one displaces no other. */
-export class TrailBook<File, Peer> {
+export class SequenceStore<File, Peer> {
   /** Newest first. */
   readonly #places = new Map<File, readonly Place<File, Peer>[]>();
   readonly #chapters = new Map<SiteId, Chapter<File, Peer>>();
   #steps = 0;
 
   /** Adds a trail with at least one file. */
-  open(site: SiteId, files: Iterable<File>, source?: Peer, hasMore = false): Trail<File, Peer> {
-    const trail: Trail<File, Peer> = { site, files: [], source, hasMore };
-    const chapter = this.#chapters.get(site) ?? { trails: [], steps: 0 };
+  open(site: SiteId, files: Iterable<File>, source?: Peer, hasMore = false): RequestSequence<File, Peer> {
+    const sequence: RequestSequence<File, Peer> = { site, files: [], source, hasMore };
+    const chapter = this.#chapters.get(site) ?? { sequences: [], steps: 0 };
     this.#chapters.set(site, chapter);
-    chapter.trails.push(trail);
-    for (const file of files) this.#append(chapter, trail, file);
+    chapter.sequences.push(sequence);
+    for (const file of files) this.#append(chapter, sequence, file);
     this.#trim();
-    return trail;
+    return sequence;
   }
 
   /** Adds a file to a trail that is not forgotten, unless it has the file already. */
-  extend(trail: Trail<File, Peer>, file: File): void {
-    this.#append(this.#chapters.get(trail.site)!, trail, file);
+  extend(sequence: RequestSequence<File, Peer>, file: File): void {
+    this.#append(this.#chapters.get(sequence.site)!, sequence, file);
     this.#trim();
   }
 
   /** Returns the trail that goes on after the last of `recent`, and shares most of them; of equal ones, the longest. */
   match(
     recent: readonly File[],
-    counts: (trail: Trail<File, Peer>) => boolean,
+    counts: (sequence: RequestSequence<File, Peer>) => boolean,
   ): Match<File, Peer> | undefined {
     let best: Match<File, Peer> | undefined;
     if (recent.length < SHARED_MIN) return undefined;
-    for (const { trail, index } of this.#places.get(recent.at(-1)!) ?? []) {
-      const left = Math.min(AHEAD, trail.files.length - index - 1);
-      if (left === 0 || !counts(trail)) continue;
-      const near = trail.files.slice(Math.max(0, index - BEFORE), index + 1 + AFTER);
+    for (const { sequence, index } of this.#places.get(recent.at(-1)!) ?? []) {
+      const left = Math.min(AHEAD, sequence.files.length - index - 1);
+      if (left === 0 || !counts(sequence)) continue;
+      const near = sequence.files.slice(Math.max(0, index - BEFORE), index + 1 + AFTER);
       const shared = recent.filter((file) => near.includes(file)).length;
       const isBetter = best ? (shared - best.shared || left - best.left) > 0 : shared >= SHARED_MIN;
-      if (isBetter) best = { trail, index, shared, left };
+      if (isBetter) best = { sequence, index, shared, left };
     }
     return best;
   }
 
-  #append(chapter: Chapter<File, Peer>, trail: Trail<File, Peer>, file: File): void {
+  #append(chapter: Chapter<File, Peer>, sequence: RequestSequence<File, Peer>, file: File): void {
     const places = this.#places.get(file) ?? [];
-    if (places.some((place) => place.trail === trail)) return;
-    const place = { trail, index: trail.files.push(file) - 1 };
+    if (places.some((place) => place.sequence === sequence)) return;
+    const place = { sequence, index: sequence.files.push(file) - 1 };
     // Unlike a spread, `concat` leaves no spare capacity in the array.
     this.#places.set(file, [place].concat(places.slice(0, PLACES_MAX - 1)));
     chapter.steps += 1;
@@ -98,12 +98,12 @@ export class TrailBook<File, Peer> {
   #trim(): void {
     while (this.#steps > STEPS_MAX) {
       const chapter = [...this.#chapters.values()].reduce((a, b) => (b.steps > a.steps ? b : a));
-      const trail = chapter.trails.shift()!;
-      if (chapter.trails.length === 0) this.#chapters.delete(trail.site);
-      chapter.steps -= trail.files.length;
-      this.#steps -= trail.files.length;
-      for (const file of trail.files.splice(0)) {
-        const others = this.#places.get(file)?.filter((place) => place.trail !== trail) ?? [];
+      const sequence = chapter.sequences.shift()!;
+      if (chapter.sequences.length === 0) this.#chapters.delete(sequence.site);
+      chapter.steps -= sequence.files.length;
+      this.#steps -= sequence.files.length;
+      for (const file of sequence.files.splice(0)) {
+        const others = this.#places.get(file)?.filter((place) => place.sequence !== sequence) ?? [];
         if (others.length > 0) this.#places.set(file, others);
         else this.#places.delete(file);
       }

@@ -1,13 +1,13 @@
 import { coded, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
-import type { Verdict } from '../../core/ports/gossip.ts';
+import type { GossipVerdict } from '../../core/ports/gossip.ts';
 import { Acknowledgments } from './acknowledgments.ts';
 import { EarlyPurges } from './early-purges.ts';
 import { Fanout, UnconfirmedNotices } from './fanout.ts';
 import type { Ledger } from './ledger.ts';
 import { expectReply, MAX_GOSSIPED_NOTICES, type NoticesCall, type NoticesReply } from './messages.ts';
 import { type Notice, type UnverifiedNotice, unverifiedOf } from './notice.ts';
-import { NoticePeers, type PendingCall } from './peers.ts';
+import { NoticePeers, type PendingNoticeCall } from './peers.ts';
 import { answerCompare, answerFetch, Reconciliation } from './reconciliation.ts';
 import type { NoticeRequest, NoticesEffect, NoticesInput, NoticesOptions } from './steps.ts';
 import { type Accepted, NoticeValidator } from './validator.ts';
@@ -33,7 +33,7 @@ const NO_CALLER = -1;
 export class Notices {
   readonly #ledger: Ledger;
   readonly #peers = new NoticePeers();
-  readonly #calls = new Map<number, PendingCall>();
+  readonly #calls = new Map<number, PendingNoticeCall>();
   readonly #validator: NoticeValidator;
   readonly #writes: PendingWrites;
   readonly #acknowledgments: Acknowledgments;
@@ -119,7 +119,7 @@ export class Notices {
     author: PopId,
     unverified: readonly UnverifiedNotice[],
     now: number,
-  ): { verdict: Verdict; effects: NoticesEffect[] } {
+  ): { verdict: GossipVerdict; effects: NoticesEffect[] } {
     this.#now = now;
     try {
       const notices = unverified.map((one) => this.#validator.open(one));
@@ -217,7 +217,7 @@ export class Notices {
     for (const peer of peers) this.#call({ type: 'push', peer, ids }, call);
   }
 
-  #call(pending: PendingCall, call: NoticesCall): void {
+  #call(pending: PendingNoticeCall, call: NoticesCall): void {
     const token = ++this.#token;
     this.#calls.set(token, pending);
     this.#effects.push({ type: 'call', peer: pending.peer, token, call });

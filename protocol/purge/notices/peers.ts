@@ -19,7 +19,7 @@ interface Peer {
 }
 
 /** A call to a peer that is not answered yet. */
-export type PendingCall =
+export type PendingNoticeCall =
   | { readonly type: 'push'; readonly peer: PopId; readonly ids: readonly string[] }
   | { readonly type: 'reconcile'; readonly peer: PopId; readonly reconciliation: Reconciliation };
 
@@ -114,7 +114,7 @@ export class NoticePeers {
     return true;
   }
 
-  failed(call: PendingCall, now: number): void {
+  failed(call: PendingNoticeCall, now: number): void {
     const peer = this.#peers.get(call.peer);
     if (!peer) return;
     if (call.type === 'reconcile' && peer.reconciliation === call.reconciliation)

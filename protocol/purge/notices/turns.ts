@@ -7,9 +7,9 @@ const WINDOW_MAX = NOTICES_PROTOCOL.concurrency - 2;
 /** Part of the round trip for which one more request is in flight, so that it travels instead of queueing, ms. */
 const MS_PER_REQUEST = 25;
 /** Wait for a free place in the window, real ms. It halves each time that it ends, so a silent peer delays little. */
-const PATIENCE_MS = { first: 1_000, least: 10 };
+const MAX_WAIT_MS = { first: 1_000, least: 10 };
 /** Time for which a request must wait for its peers to set the pace, real ms. */
-export const TURN_WAIT_MS = 2 * PATIENCE_MS.first;
+export const TURN_WAIT_MS = 2 * MAX_WAIT_MS.first;
 
 /**
  * Issues many requests as fast as the peers acknowledge them, so that no queue builds up in front of other notices.
@@ -23,7 +23,7 @@ export async function inTurns<Request extends object, Result>(
 ): Promise<Result[]> {
   const window = Math.min(WINDOW_MAX, 1 + Math.floor(roundTripMs / MS_PER_REQUEST));
   const issued: Promise<Result>[] = [];
-  let patienceMs = PATIENCE_MS.first;
+  let maxWaitMs = MAX_WAIT_MS.first;
   let next: Request | undefined;
   for (const following of requests) {
     if (next) {
@@ -35,8 +35,8 @@ export async function inTurns<Request extends object, Result>(
     next = following;
     const oldest = issued.at(-window);
     const isLate =
-      oldest && (await Promise.race([oldest.then(() => false), sleep(clock, patienceMs).then(() => true)]));
-    if (isLate) patienceMs = Math.max(PATIENCE_MS.least, patienceMs / 2);
+      oldest && (await Promise.race([oldest.then(() => false), sleep(clock, maxWaitMs).then(() => true)]));
+    if (isLate) maxWaitMs = Math.max(MAX_WAIT_MS.least, maxWaitMs / 2);
   }
   return Promise.all(next ? [...issued, issue(next, true)] : []);
 }

@@ -1,7 +1,7 @@
 import type { BlobHash, Key16, SiteId } from '../../core/ids.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { SlicePlace } from '../../core/slices.ts';
-import { EvictableMap, leastWorth } from '../../placement/least-utility.ts';
+import { EvictableMap, leastUtility } from '../../placement/least-utility.ts';
 import type { VariantId } from './versions.ts';
 
 /** The part of a large replica that always stays in memory. Its URL and header fields are read from disk on demand. */
@@ -89,16 +89,16 @@ export class BlobReferences {
   }
 
   /** Never returns a reference that `isKept`. Searches all references if the sample has no other. */
-  leastWorth(
+  leastUtility(
     random: Random,
-    worthOf: (reference: BlobReference) => number,
+    utilityOf: (reference: BlobReference) => number,
     isKept: (reference: BlobReference) => boolean,
   ): BlobReference | undefined {
-    const least = this.#references.leastWorth(random, (one) =>
-      isKept(one) ? Number.POSITIVE_INFINITY : worthOf(one),
+    const least = this.#references.leastUtility(random, (one) =>
+      isKept(one) ? Number.POSITIVE_INFINITY : utilityOf(one),
     );
     if (!least || !isKept(least)) return least;
     const others = this.#references.values().filter((one) => !isKept(one));
-    return leastWorth(others, random, worthOf);
+    return leastUtility(others, random, utilityOf);
   }
 }

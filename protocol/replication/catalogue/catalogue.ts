@@ -18,7 +18,7 @@ import {
   type Validity,
 } from '../../core/replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
-import { type Estimates, ReplicaWorth, type SitePolicy } from '../../placement/replica-utility.ts';
+import { type Estimates, ReplicaUtility, type SitePolicy } from '../../placement/replica-utility.ts';
 import { key16OfPurge, type PurgeNotice } from '../../purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
 import { Stems } from '../../purge/invalidation/stems.ts';
@@ -62,7 +62,7 @@ export interface CatalogueOptions {
   /** Number of this process run. Increases with each start. */
   readonly incarnation: number;
   readonly random: Random;
-  /** Maximum number of resources whose demand is counted for `worth`. */
+  /** Maximum number of resources whose demand is counted for `utility`. */
   readonly trackedResources: number;
   readonly maxVersions?: number;
 }
@@ -99,7 +99,7 @@ export class Catalogue {
   readonly stems = new Stems();
   readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are copied to this PoP. */
-  readonly worth: ReplicaWorth;
+  readonly utility: ReplicaUtility;
   readonly kept: KeptReplicas;
   /**
    * Called with the key16 of a resource when one of its variants is stored, deleted or may be outdated. The store knows only
@@ -120,7 +120,7 @@ export class Catalogue {
       lacksSlices: (key16: Key16, bytes: number) =>
         this.get(key16).some((head) => this.storedSlices(head, bytes).includes(false)),
     };
-    this.worth = new ReplicaWorth(
+    this.utility = new ReplicaUtility(
       self,
       stored,
       this.peers,
@@ -161,7 +161,7 @@ export class Catalogue {
     const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
     if (purged === 'gone') return 'gone';
     // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
-    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentRecipe(replica) ? 'stale' : 'gone';
+    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentConfigHash(replica) ? 'stale' : 'gone';
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
     return 'valid';
@@ -195,8 +195,8 @@ export class Catalogue {
     return isOutdated(replica, this.versions.get(id));
   }
 
-  begin(key: ResourceKey, key16: Key16, site: SiteId, recipe = ''): FetchTicket {
-    return { key, key16, site, ordinal: this.#purges.ordinal, recipe };
+  begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
+    return { key, key16, site, ordinal: this.#purges.ordinal, configHash };
   }
 
   /** See `ReplicaIndex.purgedSince`. */
@@ -212,7 +212,7 @@ export class Catalogue {
    */
   store(ticket: FetchTicket, response: FetchedResponse, now: Moment): CatalogueChange | undefined {
     const { key, key16, site } = ticket;
-    if (!this.#options.trust.hasCurrentRecipe(ticket)) return undefined;
+    if (!this.#options.trust.hasCurrentConfigHash(ticket)) return undefined;
     const handle = this.#purges.handle({ key, key16, site, tags: response.tags });
     const fence = this.#purges.fenceAt(ticket.ordinal, handle);
     if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
@@ -239,7 +239,7 @@ export class Catalogue {
       tags,
       version,
       provenance: response.provenance,
-      recipe: ticket.recipe || undefined,
+      configHash: ticket.configHash || undefined,
       clientHeaders: response.clientHeaders,
       source,
       group: 0,
@@ -255,7 +255,7 @@ export class Catalogue {
    * change without `replica` if it exceeds the storage budget.
    */
   adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
-    if (!this.#options.trust.hasCurrentRecipe(replica)) return undefined;
+    if (!this.#options.trust.hasCurrentConfigHash(replica)) return undefined;
     const handle = this.#purges.handle(replica);
     if (this.#purges.covers(replica.fence, replica, handle) !== 'valid') return undefined;
     if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
@@ -300,7 +300,8 @@ export class Catalogue {
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
     if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
-    if ((existing.recipe ?? '') !== ticket.recipe || !this.#isRenewable(existing, replica)) return undefined;
+    if ((existing.configHash ?? '') !== ticket.configHash || !this.#isRenewable(existing, replica))
+      return undefined;
     // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
     const provenance = existing.provenance && { ...existing.provenance, signature: undefined };
     const handle = provenance
@@ -474,7 +475,7 @@ export class Catalogue {
     const isNewer = !isUnannounced && !isKnown && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
     const announced = isUnannounced ? undefined : this.#row(held.id).held;
-    this.#load(held, demandNow, isForOneUse ? this.worth.of(held, demandNow) : undefined);
+    this.#load(held, demandNow, isForOneUse ? this.utility.of(held, demandNow) : undefined);
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
@@ -491,18 +492,18 @@ export class Catalogue {
   }
 
   /** Returns the least valuable replica in a random sample of those that have a blob and are not kept. */
-  leastBlob(demandNow: number): { readonly replica: BlobReference; readonly worth: number } | undefined {
-    const replica = this.references.leastWorth(
+  leastBlob(demandNow: number): { readonly replica: BlobReference; readonly utility: number } | undefined {
+    const replica = this.references.leastUtility(
       this.#options.random,
-      (one) => this.worth.of(one, demandNow),
+      (one) => this.utility.of(one, demandNow),
       ({ id }) => this.kept.has(id),
     );
-    return replica && { replica, worth: this.worth.of(replica, demandNow) };
+    return replica && { replica, utility: this.utility.of(replica, demandNow) };
   }
 
-  worthOfBlob(content: BlobHash, demandNow: number): number {
+  utilityOfBlob(content: BlobHash, demandNow: number): number {
     const key16 = this.references.resourceOf(content);
-    return key16 ? this.worth.of({ key16 }, demandNow) : 0;
+    return key16 ? this.utility.of({ key16 }, demandNow) : 0;
   }
 
   evict(replica: BlobReference, demandNow: number): CatalogueChange {
@@ -578,7 +579,7 @@ export class Catalogue {
     if (surplus) this.#delete(surplus.id, draft);
     held.outdated = isOutdated(held, this.versions.get(held.id));
     this.#load(held, demandNow);
-    this.worth.stored(held, demandNow);
+    this.utility.stored(held, demandNow);
     draft.reclaim(held.content);
     draft.replica = held;
     draft.writes.push({ table: 'replicas', key: held.id, value: held });
@@ -587,8 +588,8 @@ export class Catalogue {
     draft.addAnnouncement(held.id);
   }
 
-  #load(held: HeldReplica, demandNow: number, worth = Number.POSITIVE_INFINITY): void {
-    if (this.#freeMemory(demandNow, worth)) this.inventory.add(held);
+  #load(held: HeldReplica, demandNow: number, utility = Number.POSITIVE_INFINITY): void {
+    if (this.#freeMemory(demandNow, utility)) this.inventory.add(held);
     if (!held.body) this.references.add(held);
     if (!held.handle.slice) this.stems.add(held.key);
   }
@@ -642,15 +643,15 @@ export class Catalogue {
   }
 
   #evict(victim: BlobReference, demandNow: number, draft: Draft): void {
-    this.worth.evicted(tagOf(victim.key16), demandNow);
+    this.utility.evicted(tagOf(victim.key16), demandNow);
     this.#delete(victim.id, draft);
   }
 
-  /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `worth`. */
-  #freeMemory(demandNow: number, worth: number): boolean {
+  /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `utility`. */
+  #freeMemory(demandNow: number, utility: number): boolean {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
-      const victim = this.inventory.displacedBy(worth, this.#options.random, (held) =>
-        this.worth.of(held, demandNow),
+      const victim = this.inventory.displacedBy(utility, this.#options.random, (held) =>
+        this.utility.of(held, demandNow),
       );
       if (!victim) return false;
       this.inventory.remove(victim.id);

@@ -25,7 +25,7 @@ export class HeldReplica implements Replica {
   readonly tags: readonly string[];
   readonly version: Stamp;
   readonly provenance: Provenance | undefined;
-  readonly recipe: string | undefined;
+  readonly configHash: string | undefined;
   readonly clientHeaders: string | undefined;
   readonly source: ReplicaSource;
   readonly group: number;
@@ -68,7 +68,7 @@ export class HeldReplica implements Replica {
     this.tags = replica.tags;
     this.version = replica.version;
     this.provenance = replica.provenance;
-    this.recipe = replica.recipe;
+    this.configHash = replica.configHash;
     this.clientHeaders = replica.clientHeaders;
     this.source = replica.source;
     this.group = replica.group;
@@ -89,7 +89,7 @@ export class HeldReplica implements Replica {
 export function plainReplica(replica: Replica): Replica {
   const { key, key16, site, variant, status, headers, content, size, body, requestedAt, receivedAt } =
     replica;
-  const { fence, tags, version, provenance, recipe, clientHeaders, source, group, rules } = replica;
+  const { fence, tags, version, provenance, configHash, clientHeaders, source, group, rules } = replica;
   return {
     key,
     key16,
@@ -106,7 +106,7 @@ export function plainReplica(replica: Replica): Replica {
     tags,
     version,
     provenance,
-    recipe,
+    configHash,
     clientHeaders,
     source,
     group,

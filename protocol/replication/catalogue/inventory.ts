@@ -69,10 +69,10 @@ export class Inventory {
 
   /** See `EvictableMap.displacedBy`. */
   displacedBy(
-    worth: number,
+    utility: number,
     random: Random,
-    worthOf: (replica: HeldReplica) => number,
+    utilityOf: (replica: HeldReplica) => number,
   ): HeldReplica | undefined {
-    return this.#replicas.displacedBy(worth, random, worthOf, SAMPLE);
+    return this.#replicas.displacedBy(utility, random, utilityOf, SAMPLE);
   }
 }

@@ -5,8 +5,8 @@ import { messageCodec } from '../../core/wire/codec.ts';
 import { within } from '../../core/wire/limits.ts';
 import { bytes, popId, regionId, rows, sha256, siteId, text, uint } from '../../core/wire/schemas.ts';
 import { STORED_KEY_MAX } from '../../sites/key.ts';
-import { HASH, type ListedFile, PAGE_FILES, RELEASE_ID, RELEASES_MAX, type Release } from './preload.ts';
-import { DETAIL_MAX, EXAMPLES_MAX, type Failure, isFailureReason, type Report } from './progress.ts';
+import { HASH, type ListedFile, PAGE_FILES, PRELOAD_ID, PRELOADS_MAX, type Preload } from './preload.ts';
+import { DETAIL_MAX, EXAMPLES_MAX, isFailureReason, type PreloadFailure, type Report } from './progress.ts';
 
 /** Maximum number of files of one site in a release. */
 export const FILES_MAX = 2 ** 24;
@@ -14,9 +14,9 @@ export const FILES_MAX = 2 ** 24;
 const EXCHANGE_BYTES = 1 << 20;
 
 const digest = (hex: string | undefined) => (hex === undefined ? null : Buffer.from(hex, 'hex'));
-const id = v.pipe(text(12), v.regex(RELEASE_ID, 'id of a release'));
+const id = v.pipe(text(12), v.regex(PRELOAD_ID, 'id of a release'));
 
-const releaseRow = v.pipe(
+const preloadRow = v.pipe(
   v.strictTuple([
     v.strictTuple([id, siteId, v.pipe(uint(FILES_MAX), v.minValue(1)), uint(), v.nullable(regionId)]),
     v.strictTuple([v.nullable(uint()), uint(), v.boolean()]),
@@ -27,7 +27,7 @@ const releaseRow = v.pipe(
       [id, site, files, bytes, region],
       [at, until, isCancelled],
       [revision, issuer, forgetAt],
-    ]): Release => ({
+    ]): Preload => ({
       id,
       site,
       files,
@@ -43,23 +43,23 @@ const releaseRow = v.pipe(
   ),
 );
 
-const packRelease = (release: Release) => [
-  [release.id, release.site, release.files, release.bytes, release.region ?? null],
-  [release.at ?? null, release.until, release.isCancelled],
-  [release.revision, release.issuer, release.forgetAt],
+const packPreload = (preload: Preload) => [
+  [preload.id, preload.site, preload.files, preload.bytes, preload.region ?? null],
+  [preload.at ?? null, preload.until, preload.isCancelled],
+  [preload.revision, preload.issuer, preload.forgetAt],
 ];
 
 /** A release on disk. */
-export const RELEASE = messageCodec('release', releaseRow, packRelease, (release) => release);
+export const PRELOAD = messageCodec('release', preloadRow, packPreload, (preload) => preload);
 
 /** A newer version of Presage may send a reason that this one does not know. */
 export const failureRow = v.pipe(
   v.strictTuple([text(32), text(DETAIL_MAX)]),
   v.transform(
-    ([reason, detail]): Failure => ({ reason: isFailureReason(reason) ? reason : 'status', detail }),
+    ([reason, detail]): PreloadFailure => ({ reason: isFailureReason(reason) ? reason : 'status', detail }),
   ),
 );
-export const packFailure = ({ reason, detail }: Failure): string[] => [reason, detail];
+export const packFailure = ({ reason, detail }: PreloadFailure): string[] => [reason, detail];
 
 const reportRow = v.pipe(
   v.strictTuple([
@@ -86,33 +86,33 @@ const packReport = ({ pages, held, expiring, failed, bytes, proof, examples }: R
   examples.map((example) => [example.index, packFailure(example)]),
 ];
 
-export interface Exchange {
+export interface PreloadSync {
   /** Limits the call and its reply to one id. */
   readonly id: string | undefined;
-  readonly releases: readonly Release[];
+  readonly releases: readonly Preload[];
 }
 
 /** The releases of a PoP, and what it can take on. */
-export interface PopReport {
+export interface PreloadPopReport {
   /** See `KeptReplicas.room`. */
   readonly room: { readonly bytes: number; readonly replicas: number };
   /** Bytes that it has yet to copy for releases that are not in this report. */
   readonly pendingBytes: number;
   /** Its limit for copies. */
   readonly bytesPerSecond: number;
-  readonly releases: readonly { readonly release: Release; readonly report: Report }[];
+  readonly releases: readonly { readonly release: Preload; readonly report: Report }[];
 }
 
 /** Exchanges the releases of the sites that allow both PoPs. */
-export const RELEASES_PROTOCOL = streamProtocol({
+export const PRELOADS_PROTOCOL = streamProtocol({
   name: 'releases',
   id: '/presage/releases/1',
   concurrency: 8,
   request: messageCodec(
     'releases',
-    v.strictTuple([v.nullable(id), rows(releaseRow, RELEASES_MAX)]),
-    (call: Exchange) => [call.id ?? null, call.releases.map(packRelease)],
-    ([only, releases]): Exchange => ({ id: only ?? undefined, releases }),
+    v.strictTuple([v.nullable(id), rows(preloadRow, PRELOADS_MAX)]),
+    (call: PreloadSync) => [call.id ?? null, call.releases.map(packPreload)],
+    ([only, preloads]): PreloadSync => ({ id: only ?? undefined, releases: preloads }),
   ),
   reply: messageCodec(
     'reports on releases',
@@ -123,21 +123,21 @@ export const RELEASES_PROTOCOL = streamProtocol({
         uint(),
         uint(),
         uint(),
-        rows(v.strictTuple([releaseRow, reportRow]), RELEASES_MAX),
+        rows(v.strictTuple([preloadRow, reportRow]), PRELOADS_MAX),
       ]),
     ),
-    ({ room, pendingBytes, bytesPerSecond, releases }: PopReport) => [
+    ({ room, pendingBytes, bytesPerSecond, releases: preloads }: PreloadPopReport) => [
       room.bytes,
       room.replicas,
       pendingBytes,
       bytesPerSecond,
-      releases.map(({ release, report }) => [packRelease(release), packReport(report)]),
+      preloads.map(({ release: preload, report }) => [packPreload(preload), packReport(report)]),
     ],
-    ([bytes, replicas, pendingBytes, bytesPerSecond, releases]): PopReport => ({
+    ([bytes, replicas, pendingBytes, bytesPerSecond, preloads]): PreloadPopReport => ({
       room: { bytes, replicas },
       pendingBytes,
       bytesPerSecond,
-      releases: releases.map(([release, report]) => ({ release, report })),
+      releases: preloads.map(([preload, report]) => ({ release: preload, report })),
     }),
   ),
 });
@@ -188,7 +188,7 @@ export const PAGE = messageCodec(
 );
 
 /** Requests a page of the list. The reply is empty if the PoP does not have it. */
-export const RELEASE_PAGE_PROTOCOL = streamProtocol({
+export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
   name: 'release-page',
   id: '/presage/release-page/1',
   concurrency: 8,
@@ -200,7 +200,7 @@ export type FileReply =
   /** The caller can copy this variant. `size` is that of the whole file. */
   | { readonly kind: 'held'; readonly variant: string; readonly size: number }
   /** Any PoP would fail in this way. */
-  | { readonly kind: 'failed'; readonly failure: Failure }
+  | { readonly kind: 'failed'; readonly failure: PreloadFailure }
   /** The caller asks again. */
   | { readonly kind: 'pending' }
   /** The caller asks another PoP. */
@@ -212,7 +212,7 @@ function packFileReply(reply: FileReply): unknown[] {
 }
 
 /** Asks a PoP to get a file of a release into its own store, if necessary from the origin. */
-export const RELEASE_FILE_PROTOCOL = streamProtocol({
+export const PRELOAD_FILE_PROTOCOL = streamProtocol({
   name: 'release-file',
   id: '/presage/release-file/1',
   concurrency: 64,

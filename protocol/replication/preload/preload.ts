@@ -5,7 +5,7 @@ import type { PopId, RegionId, ResourceKey, SiteId } from '../../core/ids.ts';
 /** Number of files in a page, the unit in which a list is sent, stored and checked. */
 export const PAGE_FILES = 256;
 /** Maximum number of releases that a PoP knows, including those that have ended within the last day. */
-export const RELEASES_MAX = 1_024;
+export const PRELOADS_MAX = 1_024;
 export const DAY_MS = 86_400_000;
 /** Maximum time until the deadline, and from then until the end, ms. */
 export const SPAN_MAX_MS = 365 * DAY_MS;
@@ -29,8 +29,8 @@ export const algorithmOf = ({ length }: string): string => (length === 40 ? 'sha
  * The order to keep a list of files of one site. A list with several sites becomes several of these with one id, because
  * each site allows other PoPs. Times are real Unix ms.
  */
-export interface Release {
-  /** See `releaseId`. */
+export interface Preload {
+  /** See `preloadId`. */
   readonly id: string;
   readonly site: SiteId;
   readonly files: number;
@@ -49,36 +49,36 @@ export interface Release {
   readonly forgetAt: number;
 }
 
-export type Terms = Omit<Release, 'revision' | 'forgetAt'>;
+export type PreloadTerms = Omit<Preload, 'revision' | 'forgetAt'>;
 
 /** Names a release in memory and on disk. */
-export const nameOf = ({ id, site }: Pick<Release, 'id' | 'site'>): string => `${id}/${site}`;
+export const nameOf = ({ id, site }: Pick<Preload, 'id' | 'site'>): string => `${id}/${site}`;
 
-export const pageCount = ({ files }: Pick<Release, 'files'>): number => Math.ceil(files / PAGE_FILES);
+export const pageCount = ({ files }: Pick<Preload, 'files'>): number => Math.ceil(files / PAGE_FILES);
 
-export const isActive = ({ isCancelled, until }: Release, now: number): boolean =>
+export const isActive = ({ isCancelled, until }: Preload, now: number): boolean =>
   !isCancelled && now < until;
 
 export const urlOf = ({ key, isHttps }: ListedFile): string => `${isHttps ? 'https' : 'http'}://${key}`;
 
-export const RELEASE_ID = /^[0-9a-f]{12}$/;
+export const PRELOAD_ID = /^[0-9a-f]{12}$/;
 
 /** Returns 12 hex digits that follow from the files and the region, so that repeating a command changes its release. */
-export function releaseId(files: Iterable<ListedFile>, region: RegionId | undefined): string {
+export function preloadId(files: Iterable<ListedFile>, region: RegionId | undefined): string {
   const hash = createHash('sha256').update(region ?? '');
   for (const file of files) hash.update(`\n${urlOf(file)} ${file.hash ?? ''}`);
   return hash.digest('hex').slice(0, 12);
 }
 
 /** Returns the revision that replaces `previous` on all PoPs, even if the clock of its issuer was ahead. */
-export const revise = (previous: Release | undefined, terms: Terms, now: number): Release => ({
+export const revise = (previous: Preload | undefined, terms: PreloadTerms, now: number): Preload => ({
   ...terms,
   revision: Math.max(now, (previous?.revision ?? 0) + 1),
   forgetAt: Math.max(terms.until + DAY_MS, previous?.forgetAt ?? 0),
 });
 
 /** Whether a PoP that knows `known` takes `heard` instead. PoPs end with the same revision, whatever the order. */
-export function supersedes(heard: Release, known: Release | undefined, now: number): boolean {
+export function supersedes(heard: Preload, known: Preload | undefined, now: number): boolean {
   const isTimely = heard.revision < now + DAY_MS && heard.forgetAt < now + 2 * (SPAN_MAX_MS + DAY_MS);
   if (!isTimely || heard.forgetAt <= now) return false;
   if (!known) return true;
@@ -89,7 +89,7 @@ export function supersedes(heard: Release, known: Release | undefined, now: numb
 
 /** Whether a PoP must hold the files. The other PoPs that the site allows only pass the list on. */
 export const isTarget = (
-  { region }: Pick<Release, 'region'>,
+  { region }: Pick<Preload, 'region'>,
   site: Site,
   pop: { readonly name: string; readonly region: RegionId },
 ): boolean => siteAllows(site, pop.name) && (region ?? pop.region) === pop.region;

@@ -1,4 +1,4 @@
-import type { Release } from './preload.ts';
+import type { Preload } from './preload.ts';
 
 /** Why a PoP does not hold a file. Only `unavailable` usually ends without the operator. */
 export const FAILURES = {
@@ -19,12 +19,12 @@ export const DETAIL_MAX = 200;
 /** Maximum number of failures that a report names. */
 export const EXAMPLES_MAX = 10;
 
-export interface Failure {
+export interface PreloadFailure {
   readonly reason: FailureReason;
   readonly detail: string;
 }
 
-export const failure = (reason: FailureReason, detail = ''): Failure => ({
+export const failure = (reason: FailureReason, detail = ''): PreloadFailure => ({
   reason,
   detail: detail.slice(0, DETAIL_MAX),
 });
@@ -42,7 +42,7 @@ export interface Report {
   /** SHA-256 over the URLs and the SHA-256 of their stored bytes. Set only while all files are held. */
   readonly proof: string | undefined;
   /** The first failures, with the position of their file in the list. */
-  readonly examples: readonly (Failure & { readonly index: number })[];
+  readonly examples: readonly (PreloadFailure & { readonly index: number })[];
 }
 
 export const POP_STATES = [
@@ -53,20 +53,20 @@ export const POP_STATES = [
   'incompatible',
   'drained',
 ] as const;
-export type PopState = (typeof POP_STATES)[number];
+export type PreloadPopState = (typeof POP_STATES)[number];
 
 export const STATES = ['confirmed', 'copying', 'failed', 'cancelled', 'ended'] as const;
 export type State = (typeof STATES)[number];
 
 /** Returns the state of a PoP that has replied. It has failed once only the operator can bring it any further. */
-export function stateOfReport({ files }: Release, { proof, held, failed }: Report): PopState {
+export function stateOfReport({ files }: Preload, { proof, held, failed }: Report): PreloadPopState {
   if (proof !== undefined) return 'confirmed';
   return failed > 0 && held + failed === files ? 'failed' : 'copying';
 }
 
 interface PopProgress {
   readonly site: string;
-  readonly state: PopState;
+  readonly state: PreloadPopState;
   readonly proof: string | null;
 }
 
@@ -78,10 +78,10 @@ export function proofsDiffer(pops: readonly PopProgress[]): boolean {
 }
 
 /** Returns the state of a release from those of its target PoPs. A PoP that is down is awaited, unless it is drained. */
-export function stateOfRelease(release: Release, pops: readonly PopProgress[], now: number): State {
-  if (release.isCancelled) return 'cancelled';
-  if (now >= release.until) return 'ended';
-  const any = (state: PopState) => pops.some((pop) => pop.state === state);
+export function stateOfPreload(preload: Preload, pops: readonly PopProgress[], now: number): State {
+  if (preload.isCancelled) return 'cancelled';
+  if (now >= preload.until) return 'ended';
+  const any = (state: PreloadPopState) => pops.some((pop) => pop.state === state);
   if (any('copying')) return 'copying';
   if (any('failed') || any('incompatible') || proofsDiffer(pops)) return 'failed';
   const isProven = ({ site }: PopProgress) =>

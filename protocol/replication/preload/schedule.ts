@@ -9,7 +9,7 @@ const LIFETIME_PER_FILE_MS = 100;
 const STEP_MS = 15 * 60_000;
 
 /** When a stored response is revalidated, demand ms. */
-export interface Renewal {
+export interface PreloadRenewal {
   /** From then on, any check renews it. Files that arrived together are thus renewed together. */
   readonly from: number;
   /** By then, it must be checked. */
@@ -20,7 +20,7 @@ export interface Renewal {
  * Returns when a response that is fresh from `receivedAt` to `expiresAt` is renewed. Returns undefined if that time is so
  * short that a release of this many files would cost the origin more than 20 requests per second.
  */
-export function renewalOf(receivedAt: number, expiresAt: number, files: number): Renewal | undefined {
+export function renewalOf(receivedAt: number, expiresAt: number, files: number): PreloadRenewal | undefined {
   const freshMs = expiresAt - receivedAt;
   if (freshMs < Math.max(LIFETIME_MIN_MS, files * LIFETIME_PER_FILE_MS)) return undefined;
   return { from: expiresAt - 0.5 * freshMs, by: expiresAt - 0.4 * freshMs };

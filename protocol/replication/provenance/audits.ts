@@ -2,14 +2,14 @@ import { BoundedMap } from '../../core/bounded-map.ts';
 import type { PopId, ResourceKey, SiteId } from '../../core/ids.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { NamedPop, Replica } from '../../core/replica.ts';
-import type { Verdict } from './comparison.ts';
+import type { AuditVerdict } from './comparison.ts';
 
 const SIGNERS_MAX = 1_024;
 /** Lifetime that never causes an audit by itself, ms. */
 const USUAL_LIFETIME_MS = 86_400_000;
 
 /** Results of the audits of one PoP's signatures. */
-export interface SignerAudits extends NamedPop, Readonly<Record<Verdict, number>> {
+export interface SignerAudits extends NamedPop, Readonly<Record<AuditVerdict, number>> {
   /** The last forged replica, or else the last different one, and the PoPs on which its signer claims to rely. */
   readonly example: { readonly key: ResourceKey; readonly reliesOn: readonly string[] } | undefined;
 }
@@ -42,7 +42,7 @@ export class Audits {
     return lifetimeMs > (this.#longestMs.get(site) ?? lifetimeMs) || this.#random.float() < this.#share;
   }
 
-  record({ key, provenance }: Pick<Replica, 'key' | 'provenance'>, verdict: Verdict): void {
+  record({ key, provenance }: Pick<Replica, 'key' | 'provenance'>, verdict: AuditVerdict): void {
     const sources = provenance?.sources ?? [];
     const signer = sources.at(-1);
     if (!signer) return;

@@ -34,10 +34,10 @@ export const isSameResponse = (a: Response, b: Response): boolean =>
   expiresAlike(a, b);
 
 /** Result of an audit. A replica that is `different` may only be outdated. One that is `forged` cannot be. */
-export type Verdict = 'same' | 'different' | 'forged';
+export type AuditVerdict = 'same' | 'different' | 'forged';
 
 /** Compares a replica from a peer with the response that this PoP has received from the origin. */
-export function verdictOn(replica: Response, original: Response): Verdict {
+export function verdictOn(replica: Response, original: Response): AuditVerdict {
   if (isSameResponse(replica, original)) return 'same';
   const etag = fieldOf(original, 'etag');
   // A strong ETag identifies the bytes (RFC 9110 §8.8.1), but many origins use one for all content codings.

@@ -47,9 +47,19 @@ export const packSignature = (signature: ReplicaSignature): unknown[] => [
 
 /** A leaf is the hash of a JSON array, so it cannot pass for an inner node, which is the hash of hex digits. */
 function leafOf({ signer, reliesOn, receivedAt, replica }: Statement): string {
-  const { key16, site, variant, status, headers, content, size, fence, tags, version, recipe } = replica;
+  const { key16, site, variant, status, headers, content, size, fence, tags, version, configHash } = replica;
   // Without a recipe, the statement is that of releases without rules.
-  const response = [key16, site, variant, status, headers, content, size, tags, ...(recipe ? [recipe] : [])];
+  const response = [
+    key16,
+    site,
+    variant,
+    status,
+    headers,
+    content,
+    size,
+    tags,
+    ...(configHash ? [configHash] : []),
+  ];
   const stamp = [version.time, version.counter, version.pop];
   return hash('sha256', JSON.stringify([signer, reliesOn, receivedAt, response, [...fence], stamp]));
 }

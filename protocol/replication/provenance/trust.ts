@@ -2,7 +2,7 @@ import { type Site, siteAllows } from '../../cluster/charter/charter.ts';
 import type { Revocation } from '../../cluster/membership/revocation.ts';
 import type { PopId, SiteId } from '../../core/ids.ts';
 import type { NamedPop, Replica } from '../../core/replica.ts';
-import { rulingOfKey } from '../../sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../sites/effective-rules.ts';
 
 /** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
 export class Trust {
@@ -37,15 +37,19 @@ export class Trust {
   }
 
   /** Whether the current rules would fetch a resource as its replica or ticket states. */
-  hasCurrentRecipe({ site: id, key, recipe = '' }: Pick<Replica, 'site' | 'key' | 'recipe'>): boolean {
+  hasCurrentConfigHash({
+    site: id,
+    key,
+    configHash = '',
+  }: Pick<Replica, 'site' | 'key' | 'configHash'>): boolean {
     const site = this.#siteOf(id);
-    return !site || rulingOfKey(site, key).recipe === recipe;
+    return !site || effectiveRulesOfKey(site, key).configHash === configHash;
   }
 
   /** Whether a replica may be used without comparing it with the origin. */
-  accepts(replica: Pick<Replica, 'site' | 'key' | 'recipe' | 'provenance'>): boolean {
+  accepts(replica: Pick<Replica, 'site' | 'key' | 'configHash' | 'provenance'>): boolean {
     const { site: id, provenance } = replica;
-    if (!this.hasCurrentRecipe(replica)) return false;
+    if (!this.hasCurrentConfigHash(replica)) return false;
     if (!provenance) return true;
     const site = this.#siteOf(id);
     if (!site || site.verify === 'origin') return false;

@@ -4,7 +4,7 @@ import { type Policy, Replay, type ReplayOptions } from '../../../node/cli/simul
 import type { Trace } from '../../../node/cli/simulation/trace.ts';
 import type { BenchOptions, BenchResult } from '../bench.ts';
 import { absent, m4Hourly } from '../forecast-data.ts';
-import { networkTrial } from '../forecast-models.ts';
+import { networkBacktest } from '../forecast-models.ts';
 import { SITES } from '../foresight.ts';
 import { publishingSite, readAudience } from '../publisher.ts';
 import { longTail, movingCrowd } from '../race/loads/generated.ts';
@@ -37,7 +37,7 @@ const MECHANISMS: Readonly<Record<string, () => Pair | Promise<Pair>>> = {
   network() {
     const samples = m4Hourly();
     if (!samples) throw new Error(absent('m4-hourly-train.csv'));
-    const errors = networkTrial(samples, 0);
+    const errors = networkBacktest(samples, 0);
     return [100 * errors.without, 100 * errors.with];
   },
   shields() {
@@ -57,17 +57,17 @@ const MECHANISMS: Readonly<Record<string, () => Pair | Promise<Pair>>> = {
   },
   async companions() {
     const trace = await readLog('nasa-http-1995-08-01.tsv');
-    const without = new Altered((worth) => {
-      const visit = worth.visit.bind(worth);
+    const without = new Altered((utility) => {
+      const visit = utility.visit.bind(utility);
       // Trends need the visits too.
-      worth.visit = (...step) => visit(...step).filter(({ kind }) => kind !== 'companions');
+      utility.visit = (...step) => visit(...step).filter(({ kind }) => kind !== 'companions');
     });
     return [waitMs(trace, 0.02, without), waitMs(trace, 0.02)];
   },
   async trails() {
     const trace = await readLog('maven-ci-2023.tsv.gz');
-    const without = new Altered((worth) => {
-      worth.onTrail = () => undefined;
+    const without = new Altered((utility) => {
+      utility.inSequence = () => undefined;
     });
     return [waitMs(trace, 0.1, without), waitMs(trace, 0.1)];
   },

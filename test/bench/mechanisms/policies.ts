@@ -5,7 +5,7 @@ import { keyOf, resourceOf, SITE } from '../../../node/cli/simulation/forecasts.
 import { PresagePolicy } from '../../../node/cli/simulation/presage.ts';
 import type { Replay } from '../../../node/cli/simulation/replay.ts';
 import type { RegionId } from '../../../protocol/core/ids.ts';
-import type { CopyOrder, Worth } from '../../../protocol/placement/utility.ts';
+import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
 
 /** As in the daemon: the time for which a burst is expected to last, that of its report, the epoch and the horizon, s. */
 const BURST_S = 60;
@@ -15,9 +15,9 @@ const HORIZON_S = 7_200;
 
 /** Presage with a part of each PoP replaced, because the product has no switch for it. */
 export class Altered extends PresagePolicy {
-  readonly #alter: (worth: Worth) => void;
+  readonly #alter: (utility: Utility) => void;
 
-  constructor(alter: (worth: Worth) => void) {
+  constructor(alter: (utility: Utility) => void) {
     super();
     this.#alter = alter;
   }
@@ -29,10 +29,10 @@ export class Altered extends PresagePolicy {
   }
 }
 
-function copy(replay: Replay, pop: number, worth: Worth, order: CopyOrder | undefined): void {
+function copy(replay: Replay, pop: number, utility: Utility, order: ReplicationOrder | undefined): void {
   if (!order) return;
   replay.copy(pop, order.resource);
-  worth.copied(order, replay.now);
+  utility.copied(order, replay.now);
 }
 
 /** Presage with the daemon's detector of bursts, which `simulate` leaves out. */
@@ -54,9 +54,9 @@ export class WithBursts extends PresagePolicy {
       if (this.#detector.step(id, 1_000 * replay.now, count) !== 'rise') return;
       const requests = (count * BURST_S) / this.pops.length;
       replay.schedule(replay.now + REPORT_S, () => {
-        for (const [pop, worth] of this.pops.entries())
+        for (const [pop, utility] of this.pops.entries())
           if (pop !== reporter)
-            copy(replay, pop, worth, worth.burst(resource, reporter + 1, requests, replay.now));
+            copy(replay, pop, utility, utility.burst(resource, reporter + 1, requests, replay.now));
       });
     });
   }
@@ -100,12 +100,12 @@ export class WithSignals extends PresagePolicy {
     }
     this.#signals.evaluate(now);
     const forecasts = this.#signals.forecasts({ now, windowMs: 1_000 * EPOCH_S, level: 0.9 }, () => false);
-    for (const [pop, worth] of this.pops.entries()) {
+    for (const [pop, utility] of this.pops.entries()) {
       const rates = forecasts
         .filter(({ region }) => region === String(pop))
         .map(({ key16, mean }) => [resourceOf(key16), mean / 1_000 / HORIZON_S] as const);
-      worth.setForecasts(rates);
-      for (const [resource] of rates) copy(replay, pop, worth, worth.demandElsewhere(resource, nowS));
+      utility.setForecasts(rates);
+      for (const [resource] of rates) copy(replay, pop, utility, utility.demandElsewhere(resource, nowS));
     }
   }
 

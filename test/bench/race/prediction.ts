@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Outcome } from '../../../node/cli/simulation/comparison.ts';
+import type { ReplayOutcome } from '../../../node/cli/simulation/comparison.ts';
 import { PRESAGE } from './contenders/presage.ts';
 import { clientAddress, HOST } from './loads/load.ts';
 import { LAST_MILE_MS } from './loads/pages.ts';
@@ -64,7 +64,7 @@ export async function predictedRatio(
     writeFileSync(flags.log, accessLog(plan, samples, beganAt));
     writeFileSync(flags.pops, JSON.stringify(layoutOf(plan)));
     const { stdout } = await promisify(execFile)(process.execPath, [PRESAGE, 'simulate', '--json', ...words]);
-    const { policies } = JSON.parse(stdout) as { policies: Outcome[] };
+    const { policies } = JSON.parse(stdout) as { policies: ReplayOutcome[] };
     const msOf = (name: string) =>
       policies.find(({ policy }) => policy === name)!.latencyMs.mean - LAST_MILE_MS;
     return msOf('presage') / Math.min(msOf('reactive-lru'), msOf('shielded-lru'));

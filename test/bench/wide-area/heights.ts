@@ -2,9 +2,9 @@ import { NO_CHARTER } from '../../../protocol/cluster/charter/terms.ts';
 import { forEachSlot } from '../../../protocol/consensus/agreement/bitfield.ts';
 import { blocksOf } from '../../../protocol/consensus/agreement/compact-echo.ts';
 import {
-  type AgreementMessage,
+  type ConsensusMessage,
   ECHO_BLOCK_SLOTS,
-  encodeAgreement,
+  encodeConsensus,
   type SlotDigest,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
@@ -16,7 +16,7 @@ import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { genesisOf, TRUST } from '../../sim/consensus/operator.ts';
 import { decodeOnce, popOf, SimulatedPop } from '../../sim/consensus/pop.ts';
 import { Witness } from '../../sim/consensus/witness.ts';
-import { AgreementWorld } from '../../sim/world/consensus-world.ts';
+import { ConsensusWorld } from '../../sim/world/consensus-world.ts';
 import { summaryOf, viewOf } from '../agree-demand.ts';
 import { linksOf, meanSize, meshOf } from './overlay.ts';
 import { placePops, type RoundTrips } from './round-trips.ts';
@@ -110,12 +110,12 @@ class SameBodies {
 const BODY = 6;
 
 /** Returns the size of a message with plain ECHOs and with compact ECHOs. */
-function forms(message: AgreementMessage, said: number): readonly [plain: number, compact: number] {
+function forms(message: ConsensusMessage, said: number): readonly [plain: number, compact: number] {
   if (message.kind === 'echo') {
     const { height, echoes } = message;
     return [
       said,
-      encodeAgreement({ kind: 'compact-echo', height, blocks: blocksOf(height, [...echoes]) }).length,
+      encodeConsensus({ kind: 'compact-echo', height, blocks: blocksOf(height, [...echoes]) }).length,
     ];
   }
   if (message.kind !== 'compact-echo') return [said, said];
@@ -123,7 +123,7 @@ function forms(message: AgreementMessage, said: number): readonly [plain: number
   for (const [block, slots, hash] of message.blocks) {
     forEachSlot(slots, ECHO_BLOCK_SLOTS, (bit) => echoes.push([block * ECHO_BLOCK_SLOTS + bit, hash]));
   }
-  return [encodeAgreement({ kind: 'echo', height: message.height, echoes }).length, said];
+  return [encodeConsensus({ kind: 'echo', height: message.height, echoes }).length, said];
 }
 
 /**
@@ -132,7 +132,7 @@ function forms(message: AgreementMessage, said: number): readonly [plain: number
  */
 export function decideHeights(options: HeightsOptions): Heights {
   const { trips, pops, seed, committees, warmUp, heights, service } = options;
-  const world = new AgreementWorld(seed, () => ({
+  const world = new ConsensusWorld(seed, () => ({
     loss: 0,
     duplicates: 0,
     minMs: 0,

@@ -5,7 +5,7 @@ import { PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
 import { JOIN_PROTOCOL } from '../../../protocol/cluster/joining/relay.ts';
 import { ADMIT_PROTOCOL } from '../../../protocol/cluster/membership/admission.ts';
 import { decodeHeader } from '../../../protocol/consensus/agreement/header.ts';
-import { AGREEMENT_TOPIC, decodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import { CONSENSUS_TOPIC, decodeConsensus } from '../../../protocol/consensus/agreement/messages.ts';
 import { decodeProposal } from '../../../protocol/consensus/decision/proposal.ts';
 import { decodeOperation } from '../../../protocol/consensus/decision/roster.ts';
 import { decodeState } from '../../../protocol/consensus/decision/state-codec.ts';
@@ -49,7 +49,7 @@ function versions(): Record<string, string> {
   const each = (version: string, ...targets: string[]) =>
     Object.fromEntries(targets.map((target) => [target, version]));
   return {
-    ...each(AGREEMENT_TOPIC.id, 'agreement', 'header'),
+    ...each(CONSENSUS_TOPIC.id, 'agreement', 'header'),
     ...each(topic('summary'), 'summary'),
     ...each(topic('rising'), 'rising'),
     ...each(topic('announcement'), 'announcement'),
@@ -70,7 +70,7 @@ function versions(): Record<string, string> {
     ...each(protocol('trail'), 'trail-request', 'trail-reply'),
     ...each(JOIN_PROTOCOL, 'join-reply'),
     admission: `${ADMIT_PROTOCOL} ${certificate}`,
-    operation: `${AGREEMENT_TOPIC.id} ${certificate}`,
+    operation: `${CONSENSUS_TOPIC.id} ${certificate}`,
     proposal: marker('proposal'),
     state: marker('state'),
     cluster: marker('cluster'),
@@ -114,9 +114,9 @@ function decoders(): [string, Decode][] {
       `${topic('notices')} ${kind.name}`,
       (bytes) => kind.decode(bytes),
     ]),
-    [`${AGREEMENT_TOPIC.id} message`, decodeAgreement],
-    [`${AGREEMENT_TOPIC.id} header`, decodeHeader],
-    [`${AGREEMENT_TOPIC.id} operation`, decodeOperation],
+    [`${CONSENSUS_TOPIC.id} message`, decodeConsensus],
+    [`${CONSENSUS_TOPIC.id} header`, decodeHeader],
+    [`${CONSENSUS_TOPIC.id} operation`, decodeOperation],
     [`proposal ${marker('proposal')}`, decodeProposal],
     [`state ${marker('state')}`, decodeState],
   ];

@@ -1,4 +1,4 @@
-import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Daemon } from '../../e2e/daemon.ts';
@@ -73,11 +73,8 @@ async function recordState(
   return { recordedAt: Date.now(), port, documents, signed, invitation, ...records };
 }
 
-/** The first release works in no cluster with later ones, and has no list of its protocols. */
 async function recordFormats({ root }: Program, result: string): Promise<void> {
-  if (!existsSync(join(root, 'node/p2p/network/protocols.ts'))) return;
   const folder = join(root, 'test/compat/releases');
-  if (!existsSync(folder)) cpSync(import.meta.dirname, folder, { recursive: true });
   const { stdout } = await execute(process.execPath, [join(folder, 'print-formats.ts')]);
   writeFileSync(join(result, 'formats.json'), stdout);
 }

@@ -23,7 +23,7 @@ import {
 } from './state.ts';
 
 /** The agreement of this release cannot be converted, and starts again from the founders. */
-const AGREEMENT_STARTS_AGAIN = '429bf85';
+const CONSENSUS_STARTS_AGAIN = '429bf85';
 
 describe.each(RELEASES)('What %s stored', (release) => {
   const state: State = JSON.parse(readFixture(release, 'state.json'));
@@ -88,7 +88,7 @@ describe.each(RELEASES)('What %s stored', (release) => {
       const { id, series, height } = state.pops[name];
       expect(first[name].pop).toBe(id);
       expect(first[name].demand.series).toBeGreaterThanOrEqual(series);
-      if (release !== AGREEMENT_STARTS_AGAIN)
+      if (release !== CONSENSUS_STARTS_AGAIN)
         expect(first[name].agreement.height).toBeGreaterThanOrEqual(height);
     });
 

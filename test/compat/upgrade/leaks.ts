@@ -61,7 +61,7 @@ export async function personalPages(old: string, directory: string, report: Repo
     // The PoPs tell each other what they store.
     await sleep(3_000);
   };
-  const checkGuest = async (pop: Pop, query: string, source: string) => {
+  const checkAnonymous = async (pop: Pop, query: string, source: string) => {
     for (const path of Object.keys(VISITS))
       report.check(`a guest does not get ${path} from ${source}`, !(await leaks(pop, path + query)));
   };
@@ -80,10 +80,10 @@ export async function personalPages(old: string, directory: string, report: Repo
     }
 
   await upgrade(second);
-  await checkGuest(second, '?old', 'a peer with the old release');
+  await checkAnonymous(second, '?old', 'a peer with the old release');
   await upgrade(first);
-  await checkGuest(second, '?new', 'the old data of an upgraded peer');
-  await checkGuest(first, '?own', 'its own old data');
+  await checkAnonymous(second, '?new', 'the old data of an upgraded peer');
+  await checkAnonymous(first, '?own', 'its own old data');
   await cluster.stop();
   origin.close().closeAllConnections();
 }

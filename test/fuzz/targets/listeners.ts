@@ -4,8 +4,8 @@ import { parseDictionary, parseItem, parseList } from 'structured-headers';
 import { Query } from '../../../node/dns/answers/query.ts';
 import { parseZoneFile } from '../../../node/dns/zones/file.ts';
 import { EdgeRequest } from '../../../node/http/admission/request.ts';
-import { policyOf } from '../../../node/http/semantics/cache-control.ts';
-import { termsOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
+import { cacheControlOf } from '../../../node/http/semantics/cache-control.ts';
+import { cachePolicyOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
 import { parseDate } from '../../../node/http/semantics/date.ts';
 import { Directives } from '../../../node/http/semantics/directives.ts';
 import { endToEnd, type Fields, trailingFields } from '../../../node/http/semantics/fields.ts';
@@ -127,22 +127,22 @@ async function responseRead(input: Uint8Array): Promise<string> {
   const headers = lowered(linesIn(input));
   const request = { hasAuthorization: false, directives: Directives.NONE, lines: () => [] };
   const heuristic = { fraction: 0.1, maxSeconds: 3_600 };
-  const terms = termsOf({ status: 200, headers }, { heuristic, sharesCookies: false }, NOW);
-  if (!whyNotStored(request, terms))
-    mustHold(terms.lifetimeMs >= 0 && Number.isFinite(terms.lifetimeMs), 'invalid freshness lifetime');
+  const policy = cachePolicyOf({ status: 200, headers }, { heuristic, sharesCookies: false }, NOW);
+  if (!whyNotStored(request, policy))
+    mustHold(policy.lifetimeMs >= 0 && Number.isFinite(policy.lifetimeMs), 'invalid freshness lifetime');
   mustHold(initialAge(headers, NOW - 5, NOW) >= 0, 'a negative age');
   varyNames(headers);
   searchVariance(headers);
   trailingFields(Object.fromEntries(headers));
   const update = freshenedFields(headers, [['etag', '"b"']]);
   mustHold(update.length <= headers.length + 1, 'freshening added too many headers');
-  if (!terms.refusal && areStorable(headers)) await serve({ status: 200, headers });
-  return terms.refusal ?? 'stored';
+  if (!policy.refusal && areStorable(headers)) await serve({ status: 200, headers });
+  return policy.refusal ?? 'stored';
 }
 
 function structured(input: Uint8Array): unknown {
   const value = textOf(input);
-  policyOf([['cdn-cache-control', value]]);
+  cacheControlOf([['cdn-cache-control', value]]);
   const variance = searchVariance([['no-vary-search', value]]) ?? IGNORES_A;
   const counted = significantQuery(value, variance);
   if (variance.names.size > 0 && !variance.allBut)

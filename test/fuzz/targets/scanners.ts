@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { zstdCompressSync } from 'node:zlib';
-import { Names, withRemark } from '../../../actors/indexes/names.ts';
+import { IndexNames, withRemark } from '../../../actors/indexes/names.ts';
 import { scanCss } from '../../../node/http/formats/css.ts';
 import { scanDash } from '../../../node/http/formats/dash.ts';
 import { scanHls } from '../../../node/http/formats/hls.ts';
@@ -108,8 +108,11 @@ export const scannerTargets: readonly Target[] = [
       Buffer.from(`010001${'12'.repeat(20)}`, 'hex'),
     ],
     run(input) {
-      const names = indexes.resultOf(Names.unpack(input));
-      mustHold(!names || indexes.resultOf(Names.unpack(names.pack()))?.size === names.size, 'names are lost');
+      const names = indexes.resultOf(IndexNames.unpack(input));
+      mustHold(
+        !names || indexes.resultOf(IndexNames.unpack(names.pack()))?.size === names.size,
+        'names are lost',
+      );
     },
   },
   indexTarget('oci', '/v2/a/manifests/b', [indexes.MANIFEST, indexes.IMAGE_INDEX]),

@@ -7,10 +7,10 @@ import { verifyCertificate } from '../../../protocol/cluster/membership/certific
 import { FIRST_GENERATION } from '../../../protocol/cluster/membership/members.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import {
-  AGREEMENT_TOPIC,
-  type AgreementMessage,
-  decodeAgreement,
-  encodeAgreement,
+  CONSENSUS_TOPIC,
+  type ConsensusMessage,
+  decodeConsensus,
+  encodeConsensus,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import type { BlobHash, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -57,7 +57,7 @@ const fence = new Map([
 ]);
 
 const certified = [Uint8Array.of(1, 2, 3), [[0, signature] as const]] as const;
-const agreement: AgreementMessage[] = [
+const agreement: ConsensusMessage[] = [
   { kind: 'propose', height: 7, id: digest, length: 3, signature, body: Uint8Array.of(1, 2, 3) },
   { kind: 'propose', height: 7, id: digest, length: 3, signature, body: undefined },
   {
@@ -160,7 +160,7 @@ const summary = SUMMARY_TOPIC.message.encode({
     ],
   })),
   rateSums: [],
-  companions: [[0, 1, 5]],
+  coRequested: [[0, 1, 5]],
 });
 
 const certificateOf = (bytes: Uint8Array) => verifyCertificate(bytes, rawPublicKey(operator), genesis, START);
@@ -170,9 +170,9 @@ export const wireTargets: readonly Target[] = [
   {
     name: 'agreement',
     shape,
-    seeds: agreement.map(encodeAgreement),
+    seeds: agreement.map(encodeConsensus),
     maxBytes: 64 * 1024,
-    run: (input) => roundTrip(decodeAgreement, encodeAgreement)(input) && published(AGREEMENT_TOPIC)(input),
+    run: (input) => roundTrip(decodeConsensus, encodeConsensus)(input) && published(CONSENSUS_TOPIC)(input),
   },
   {
     name: 'summary',
@@ -296,7 +296,7 @@ export const wireTargets: readonly Target[] = [
     name: 'shield-calls',
     shape,
     seeds: [
-      SHIELD_PROTOCOL.request.encode({ id: 1, step: { key, recipe: '', headers: [['accept', '*/*']] } }),
+      SHIELD_PROTOCOL.request.encode({ id: 1, step: { key, configHash: '', headers: [['accept', '*/*']] } }),
       SHIELD_PROTOCOL.request.encode({ id: 1, step: 'cancel' }),
     ],
     run: roundTrip(SHIELD_PROTOCOL.request.decode, SHIELD_PROTOCOL.request.encode),

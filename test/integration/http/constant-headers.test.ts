@@ -98,7 +98,7 @@ describe('A constant unknown header', () => {
         ? void response.writeHead(304).end()
         : usual(request, response, seen);
     under.demand.push(61_000);
-    await under.edge.copying.copy(under.site, replicas()[0]!, {
+    await under.edge.replication.copy(under.site, replicas()[0]!, {
       source: 'plan',
       pace: async () => undefined,
     });

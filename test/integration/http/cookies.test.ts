@@ -34,11 +34,11 @@ async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> 
 }
 
 const guard =
-  (status = 307, ofGuests = {}, ofMembers: object = STATIC): Handler =>
+  (status = 307, ofAnonymous = {}, ofMembers: object = STATIC): Handler =>
   ({ headers }, response) => {
     if (headers.cookie?.includes(MEMBER.cookie))
       response.writeHead(200, { ...ofMembers, etag: '"m"' }).end('secret');
-    else response.writeHead(status, { location: '/login', etag: '"g"', ...ofGuests }).end('sign in');
+    else response.writeHead(status, { location: '/login', etag: '"g"', ...ofAnonymous }).end('sign in');
   };
 const open: Handler = (_, response) => void response.writeHead(200, STATIC).end('open');
 const chunked: Handler = (_, response) => {

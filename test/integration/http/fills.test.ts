@@ -121,7 +121,7 @@ describe('Storage failures', () => {
 
 describe('Edge.copy', () => {
   const copy = (path: string, pace: () => Promise<void> = async () => undefined) =>
-    under.edge.copying.copy(
+    under.edge.replication.copy(
       under.site,
       { key: `127.0.0.1:${under.port}${path}` as ResourceKey, key16: keyOf(path) },
       { source: 'plan', pace },
@@ -171,13 +171,13 @@ describe('Edge.copy', () => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
     });
     const paced = Promise.withResolvers<void>();
-    const copying = copy('/a', () => {
+    const replication = copy('/a', () => {
       paced.resolve();
       return new Promise(() => undefined);
     });
     await paced.promise;
     expect((await get('/a')).bytes.toString()).toBe('body');
-    expect(await copying).toMatchObject({ source: 'plan', size: 4 });
+    expect(await replication).toMatchObject({ source: 'plan', size: 4 });
     expect(origin.seen).toHaveLength(1);
   });
 
@@ -198,9 +198,9 @@ describe('Edge.copy', () => {
     );
     const client = get('/a');
     await expect.poll(() => sources).toEqual(['client']);
-    const copying = copy('/a', async () => undefined);
+    const replication = copy('/a', async () => undefined);
     arrived.resolve();
-    expect(await copying).toMatchObject({ source: 'client' });
+    expect(await replication).toMatchObject({ source: 'client' });
     await client;
     expect([sources, origin.seen.length]).toEqual([['client'], 1]);
   });

@@ -38,7 +38,7 @@ const get = (target: string, ...fields: string[]) => send(`GET ${target}`, field
 const variants = () => [...under.index.replicas.values()].flat();
 const stored = (count: number) => expect.poll(() => variants().length, { interval: 5 }).toBe(count);
 const prefetch = (part: Part) =>
-  under.edge.copying.copy(under.site, part, {
+  under.edge.replication.copy(under.site, part, {
     source: 'plan',
     pace: async () => undefined,
     fields: part.fields,

@@ -87,7 +87,7 @@ function ticketOf(path: string) {
 }
 const variantsOf = (path: string) => under.index.get(ticketOf(path).key16).length;
 const fetchWithoutClient = (path: string) =>
-  under.edge.copying.copy(under.site, ticketOf(path), { source: 'client', pace: async () => undefined });
+  under.edge.replication.copy(under.site, ticketOf(path), { source: 'client', pace: async () => undefined });
 
 describe('Abandoned requests', () => {
   it.each([

@@ -32,6 +32,6 @@ it('serves the new version of a live playlist once its new segment is stored', a
   const { key, key16 } = ordered.at(-1) as Part;
   expect(await playlist()).toContain('old.ts');
 
-  await edge.copying.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined });
+  await edge.replication.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined });
   await expect.poll(playlist).toContain('new.ts');
 });

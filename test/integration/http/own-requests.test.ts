@@ -19,7 +19,7 @@ it.each([
     else response.writeHead(200, FRESH).end('file');
   });
   const name = { key: `127.0.0.1:${under.port}/a` as ResourceKey, key16: keyOf('/a') };
-  const copied = under.edge.copying
+  const copied = under.edge.replication
     .copy(under.site, name, { source: 'plan', pace: async () => undefined })
     .catch(() => undefined);
   await expect.poll(() => origin.seen).toHaveLength(1);

@@ -39,7 +39,7 @@ async function visit(page: number): Promise<string[]> {
   await expect.poll(() => ordered.length, { interval: 5 }).toBeGreaterThan(0);
   const images = ordered.splice(0).filter(({ key }) => !key.endsWith('.js'));
   for (const part of images)
-    await under.edge.copying.copy(under.site, part, {
+    await under.edge.replication.copy(under.site, part, {
       source: 'plan',
       pace: async () => undefined,
       fields: part.fields,

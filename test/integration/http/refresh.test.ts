@@ -106,7 +106,7 @@ describe('Refresh before expiry', () => {
     const key = `127.0.0.1:${under.port}/copied` as ResourceKey;
     const name = { key, key16: key16Of(key, under.site.secret) };
     state.cookies = ['a=b'];
-    const copy = await under.edge.copying.copy(under.site, name, {
+    const copy = await under.edge.replication.copy(under.site, name, {
       source: 'plan',
       pace: async () => undefined,
     });

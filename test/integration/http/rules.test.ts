@@ -59,7 +59,7 @@ async function send(path: string, headers: Headers = {}, init: RequestInit = {})
 
 const copy = (path: string) => {
   const key = `127.0.0.1:${under.port}${path}` as ResourceKey;
-  return under.edge.copying.copy(
+  return under.edge.replication.copy(
     site,
     { key, key16: key16Of(key, site.secret) },
     { source: 'plan', pace: async () => undefined },
@@ -359,16 +359,16 @@ describe('Responses under rules', () => {
 
   it('get no lease for a front if a request condition could change them', async () => {
     const shared: boolean[] = [];
-    const lender = {
+    const leaseIssuer = {
       answerTest: () => undefined,
       invalidate: async () => undefined,
-      lend: (_message: unknown, _response: unknown, sharedAs: unknown) => {
+      issue: (_message: unknown, _response: unknown, sharedAs: unknown) => {
         shared.push(sharedAs !== undefined);
         return { mark: (_: number, head: readonly string[]) => [...head], end: () => undefined };
       },
     };
     const toml = `${MINUTE}\nrules = [{ path = ["/files/*"], bypass = false }, { cookie = ["user"], bypass = true }]`;
-    await begin(toml, sends(), { options: { trusted: ['127.0.0.1'] }, deps: { lender } });
+    await begin(toml, sends(), { options: { trusted: ['127.0.0.1'] }, deps: { leaseIssuer } });
     for (const path of ['/files/a', '/page']) await send(path);
     expect(shared).toEqual([true, false]);
   });

@@ -107,7 +107,7 @@ describe('Sliced files', () => {
     const { key, key16, size: bytes } = observations[0]!;
     index.replicas.clear();
 
-    await edge.copying.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined, bytes });
+    await edge.replication.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined, bytes });
     expect(await expectRange(0, 10)).toContain('hit');
     expect(origin.sentBytes).toBe(10 + 2 * HEAD_BYTES);
   });

@@ -115,7 +115,7 @@ beforeAll(async () => {
     };
     shared.fetchTimes.roundTripTo = () => 1;
     const puller = new Puller({
-      patienceMs: 60_000,
+      maxWaitMs: 60_000,
       ...shared,
       index: pop.replicas,
       streams,
@@ -149,7 +149,7 @@ beforeAll(async () => {
         cluster: {
           hasPeers: () => true,
           peers: new PeerSources({
-            sizeGuesses: pop.replicas.catalogue.worth.sizeGuesses,
+            sizeGuesses: pop.replicas.catalogue.utility.sizeGuesses,
             fetchTimes: shared.fetchTimes,
             clock: realClock,
             puller,

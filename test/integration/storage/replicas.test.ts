@@ -89,7 +89,7 @@ describe('ReplicaStore', () => {
   it('serves a response for one use without unloading more valuable ones, or announcing it again', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
-      const { inventory, worth, log } = pop.replicas.catalogue;
+      const { inventory, utility, log } = pop.replicas.catalogue;
       const pages = Array.from({ length: 100 }, (_, n) => resource(`a.example/${n}`, ['news']));
       // Peers could not guess the fence that the responses get.
       await pop.purge(tag('news'));
@@ -98,7 +98,9 @@ describe('ReplicaStore', () => {
       const loaded = [...inventory];
       const { position } = log;
       const seen = { region: 'eu' as RegionId, bytes: 1, size: 20_000, clientPrefix: 1, shareable: true };
-      worth.request(loaded.map(({ key16, site }) => ({ ...seen, key16, site, at: Date.now(), count: 100 })));
+      utility.request(
+        loaded.map(({ key16, site }) => ({ ...seen, key16, site, at: Date.now(), count: 100 })),
+      );
       for (const { key16 } of pages) expect(await pop.replicas.load(key16, true)).toHaveLength(1);
       expect([...inventory]).toEqual(loaded);
       expect(log.position).toBe(position);
@@ -186,7 +188,7 @@ describe('ReplicaStore with large responses', () => {
       for (let n = 0; n < 250; n += 1) await pop.fetchedSmall(resource(`a.example/${n}`), textOf(45_000));
       const large = Array.from({ length: 10 }, (_, n) => resource(`a.example/large/${n}`));
       const seen = { region: 'eu' as RegionId, bytes: 1, size: 100_000, clientPrefix: 1, shareable: true };
-      pop.replicas.catalogue.worth.request(
+      pop.replicas.catalogue.utility.request(
         large.map((one) => ({ ...seen, ...one, at: Date.now(), count: 100 })),
       );
       for (const one of large) {

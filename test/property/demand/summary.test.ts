@@ -62,7 +62,7 @@ const summary: fc.Arbitrary<Summary> = fc
       capacities,
       resources,
       rateSums: [1, 2, 3],
-      companions: pairs.filter(([a, b]) => a < resources.length && b < resources.length),
+      coRequested: pairs.filter(([a, b]) => a < resources.length && b < resources.length),
     };
   });
 
@@ -85,7 +85,7 @@ test('fitSummary moves the least requested resources to the tail to fit the size
     regions: [{ region: 'eu' as RegionId, count: 3000 - i, bytes: 1024 }],
   }));
   const requests = resources.reduce((sum, row) => sum + row.regions[0]!.count, 0);
-  const companions = Array.from({ length: 6000 }, (_, i) => [i % 3000, (i * 7) % 3000, 1] as const);
+  const coRequested = Array.from({ length: 6000 }, (_, i) => [i % 3000, (i * 7) % 3000, 1] as const);
   const full: Summary = {
     pop: POP,
     sequence: 1,
@@ -97,7 +97,7 @@ test('fitSummary moves the least requested resources to the tail to fit the size
     capacities: { storageBudgetMiB: 1, storageFreeMiB: 1, fillKiBps: 1, load: 0, state: 'up' },
     resources,
     rateSums: [],
-    companions,
+    coRequested,
   };
   for (const pops of [1, 5, 128, 300, 1000]) {
     const bytes = SUMMARY_TOPIC.message.encode(fitSummary(full, pops));
@@ -110,7 +110,7 @@ test('fitSummary moves the least requested resources to the tail to fit the size
     const kept = decoded.resources.reduce((sum, row) => sum + row.regions[0]!.count, 0);
     expect(decoded.tail.requests).toBe(requests + 5 - kept);
     expect(
-      decoded.companions.every(([a, b]) => a < decoded.resources.length && b < decoded.resources.length),
+      decoded.coRequested.every(([a, b]) => a < decoded.resources.length && b < decoded.resources.length),
     ).toBe(true);
   }
 });

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { actionOf, locationOf } from '../../../protocol/sites/actions.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalTarget, VERBATIM } from '../../../protocol/sites/key.ts';
 import { capturesOf, comparablePath, matches, urlPatternOf } from '../../../protocol/sites/patterns.ts';
 
@@ -44,10 +44,13 @@ describe('Patterns of rules', () => {
     const site = { rules: [{ name: 'files', path: ['/a*'], rewrite: '/files/$1' }] };
     fc.assert(
       fc.property(paths, (path) => {
-        const ruling = rulingOf(site, 'h', path);
-        if (ruling.rewritten === undefined) expect(actionOf(ruling, GET)).toMatchObject({ status: 400 });
+        const effectiveRules = effectiveRulesOf(site, 'h', path);
+        if (effectiveRules.rewritten === undefined)
+          expect(actionOf(effectiveRules, GET)).toMatchObject({ status: 400 });
         else
-          expect(new URL(`http://h${ruling.rewritten.replace(/%2F/gi, '/')}`).pathname).toMatch(/^\/files\//);
+          expect(new URL(`http://h${effectiveRules.rewritten.replace(/%2F/gi, '/')}`).pathname).toMatch(
+            /^\/files\//,
+          );
       }),
       SEEDED,
     );
@@ -57,7 +60,7 @@ describe('Patterns of rules', () => {
     const site = { rules: [{ name: 'moved', path: ['/a*'], respond: 301, location }] };
     fc.assert(
       fc.property(paths, (path) => {
-        const { rule } = actionOf(rulingOf(site, 'h', path), GET)!;
+        const { rule } = actionOf(effectiveRulesOf(site, 'h', path), GET)!;
         expect(new URL(locationOf(rule, path, '')!, 'https://h/').host).toBe('h');
       }),
       SEEDED,

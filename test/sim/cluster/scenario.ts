@@ -11,7 +11,7 @@ import { SeededDraws } from '../world/random.ts';
 import { BoundsChecker } from './checkers/bounds.ts';
 import { BudgetChecker } from './checkers/budgets.ts';
 import { CatalogueChecker } from './checkers/catalogues.ts';
-import { AgreementChecker } from './checkers/consensus.ts';
+import { ConsensusChecker } from './checkers/consensus.ts';
 import { ContentChecker } from './checkers/content.ts';
 import { DemandChecker } from './checkers/demand.ts';
 import { DurableChecker } from './checkers/durable.ts';
@@ -88,7 +88,7 @@ export class Scenario {
   readonly #watch: Watch;
   readonly #workload: Workload;
   readonly #faults: FaultInjector;
-  readonly #agreement: AgreementChecker;
+  readonly #agreement: ConsensusChecker;
   readonly #plans = new PlanChecker();
   readonly #budgets: BudgetChecker;
   #crashes = 0;
@@ -125,7 +125,7 @@ export class Scenario {
     const charter = charterOf(drawn.epochMs, drawn.speed);
     const named = new Map(resources.map(({ key }) => [key, key16In(charter, key)]));
     const scene = () => this.#scene();
-    this.#agreement = new AgreementChecker(drawn.pops);
+    this.#agreement = new ConsensusChecker(drawn.pops);
     this.#budgets = new BudgetChecker(
       { diskBytes: drawn.storageBytes, bytesPerSecond: drawn.bytesPerSecond },
       scene,

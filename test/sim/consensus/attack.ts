@@ -1,11 +1,11 @@
 import { hasBit, newBits, setBit } from '../../../protocol/consensus/agreement/bitfield.ts';
 import type {
-  AgreementMessage,
+  ConsensusMessage,
   RoundVotes,
   VoteMessage,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
-import type { AgreementWorld } from '../world/consensus-world.ts';
+import type { ConsensusWorld } from '../world/consensus-world.ts';
 
 /**
  * Targeted attacks on the protocol, as opposed to random faults:
@@ -49,7 +49,7 @@ export class Attack {
   #active = true;
   #seq = 1_000;
 
-  constructor(kind: AttackKind, world: AgreementWorld, size: number, liars: ReadonlySet<number>) {
+  constructor(kind: AttackKind, world: ConsensusWorld, size: number, liars: ReadonlySet<number>) {
     this.kind = kind;
     this.#size = size;
     this.#liars = liars;
@@ -79,7 +79,7 @@ export class Attack {
   }
 
   /** Returns the extra delay of a message between honest PoPs, ms; infinity if it is lost. */
-  delay(from: number, to: number, message: AgreementMessage): number {
+  delay(from: number, to: number, message: ConsensusMessage): number {
     if (!this.#active) return 0;
     if (this.kind === 'camps') return this.side[from] === this.side[to] ? 0 : Number.POSITIVE_INFINITY;
     if (this.kind === 'belated') return message.kind === 'propose' || message.kind === 'body' ? 3_000 : 0;
@@ -94,7 +94,7 @@ export class Attack {
   }
 
   /** Returns the messages that a Byzantine PoP sends instead of `message`. */
-  tamper(from: number, to: number, message: AgreementMessage): AgreementMessage[] {
+  tamper(from: number, to: number, message: ConsensusMessage): ConsensusMessage[] {
     const hidden = this.kind !== 'gag' && this.#victims.has(to);
     switch (message.kind) {
       case 'propose':

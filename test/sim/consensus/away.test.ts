@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { encodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import { encodeConsensus } from '../../../protocol/consensus/agreement/messages.ts';
 import { quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
-import { AgreementWorld } from '../world/consensus-world.ts';
+import { ConsensusWorld } from '../world/consensus-world.ts';
 import { firstState, SimulatedApplication } from './application.ts';
 import { admission, genesisOf } from './operator.ts';
 import { decodeOnce, popOf, SimulatedPop } from './pop.ts';
@@ -14,7 +14,7 @@ const HOUR = 20;
 
 /** PoPs on a reliable network, which decide one height per epoch. */
 class Cluster {
-  readonly world = new AgreementWorld(1, () => ({
+  readonly world = new ConsensusWorld(1, () => ({
     loss: 0,
     duplicates: 0,
     minMs: 5,
@@ -75,7 +75,7 @@ class Cluster {
     const forged = this.forgers.has(from);
     const snapshot = forged ? message.snapshot.map((byte) => byte ^ 1) : message.snapshot;
     this.decisions.push({ to, forged, bytes: bytes.length });
-    return encodeAgreement({ ...message, snapshot });
+    return encodeConsensus({ ...message, snapshot });
   }
 
   start(index: number): void {

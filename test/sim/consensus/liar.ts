@@ -2,15 +2,15 @@ import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import { setBit } from '../../../protocol/consensus/agreement/bitfield.ts';
 import { commitStatement, digestOf, proposeStatement } from '../../../protocol/consensus/agreement/header.ts';
 import {
-  type AgreementMessage,
-  decodeAgreement,
-  encodeAgreement,
+  type ConsensusMessage,
+  decodeConsensus,
+  encodeConsensus,
   type RoundVotes,
   type VoteMessage,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import type { SeededDraws } from '../world/random.ts';
 
-/** Kinds of Byzantine behavior. Each Byzantine PoP draws a fixed set. `twins` runs two machines with one identity. */
+/** Kinds of Byzantine behavior. Each Byzantine PoP draws a fixed set. `sidecars` runs two machines with one identity. */
 export const LIES = [
   'mute',
   'silent',
@@ -36,8 +36,8 @@ export interface LiarOptions {
   /** Side (0 or 1) of each receiver, for sending conflicting messages. */
   readonly side: readonly number[];
   sign(message: Uint8Array): Uint8Array;
-  /** Decoder, by default `decodeAgreement`. */
-  readonly decode?: (bytes: Uint8Array) => AgreementMessage;
+  /** Decoder, by default `decodeConsensus`. */
+  readonly decode?: (bytes: Uint8Array) => ConsensusMessage;
 }
 
 /** Turns the messages of an honest machine into Byzantine ones, separately for each receiver. */
@@ -48,11 +48,11 @@ export class Liar {
   readonly #size: number;
   readonly #side: readonly number[];
   readonly #sign: (message: Uint8Array) => Uint8Array;
-  readonly #decode: (bytes: Uint8Array) => AgreementMessage;
+  readonly #decode: (bytes: Uint8Array) => ConsensusMessage;
   #seq = 1_000;
   readonly #bodies = new Map<string, Uint8Array>();
 
-  constructor({ genesis, draws, lies, size, side, sign, decode = decodeAgreement }: LiarOptions) {
+  constructor({ genesis, draws, lies, size, side, sign, decode = decodeConsensus }: LiarOptions) {
     [this.#genesis, this.#world, this.#lies, this.#size, this.#side] = [genesis, draws, lies, size, side];
     this.#sign = sign;
     this.#decode = decode;
@@ -68,12 +68,12 @@ export class Liar {
     if (this.#lies.has('mute')) return [];
     if (this.#lies.has('silent') && world.chance(0.5)) return [];
     const message = this.#decode(bytes);
-    const lies = this.#tamper(message, to).map((lie) => encodeAgreement(lie));
+    const lies = this.#tamper(message, to).map((lie) => encodeConsensus(lie));
     if (this.#lies.has('poison') && world.chance(0.1)) lies.push(this.#garbage(bytes));
     return lies;
   }
 
-  #tamper(message: AgreementMessage, to: number): AgreementMessage[] {
+  #tamper(message: ConsensusMessage, to: number): ConsensusMessage[] {
     const world = this.#world;
     switch (message.kind) {
       case 'propose': {

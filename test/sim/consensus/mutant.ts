@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, wr
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Agreement } from '../../../protocol/consensus/agreement/agreement.ts';
+import type { Consensus } from '../../../protocol/consensus/agreement/agreement.ts';
 
 /** One change of a file in `protocol/consensus/agreement/`: `text`, which must occur there exactly once, becomes `by`. */
 export interface Edit {
@@ -14,10 +14,10 @@ export interface Edit {
 const CONSENSUS = resolve(import.meta.dirname, '../../../protocol/consensus');
 
 /**
- * Loads `Agreement` from a temporary copy of its folder with the edits applied; other folders are not copied. Throws if
+ * Loads `Consensus` from a temporary copy of its folder with the edits applied; other folders are not copied. Throws if
  * a text does not occur exactly once, so that a mutation cannot silently become the original.
  */
-export async function loadMutant(edits: readonly Edit[]): Promise<typeof Agreement> {
+export async function loadMutant(edits: readonly Edit[]): Promise<typeof Consensus> {
   const copy = mkdtempSync(join(tmpdir(), 'presage-mutant-'));
   try {
     cpSync(join(CONSENSUS, 'agreement'), copy, { recursive: true });
@@ -33,7 +33,7 @@ export async function loadMutant(edits: readonly Edit[]): Promise<typeof Agreeme
     }
     writeFileSync(join(copy, 'package.json'), '{ "type": "module" }');
     symlinkSync(join(CONSENSUS, '../node_modules'), join(copy, 'node_modules'));
-    return (await import(pathToFileURL(join(copy, 'agreement.ts')).href)).Agreement;
+    return (await import(pathToFileURL(join(copy, 'agreement.ts')).href)).Consensus;
   } finally {
     rmSync(copy, { recursive: true });
   }

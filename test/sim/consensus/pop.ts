@@ -1,19 +1,19 @@
 import { hash } from 'node:crypto';
 import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
-import { Agreement } from '../../../protocol/consensus/agreement/agreement.ts';
-import { type AgreementMessage, decodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import { Consensus } from '../../../protocol/consensus/agreement/agreement.ts';
+import { type ConsensusMessage, decodeConsensus } from '../../../protocol/consensus/agreement/messages.ts';
 import type {
-  AgreementEffect,
-  AgreementInput,
-  AgreementWrite,
   Application,
+  ConsensusEffect,
+  ConsensusInput,
+  ConsensusWrite,
   Decided,
 } from '../../../protocol/consensus/agreement/steps.ts';
 import { encodeOperation } from '../../../protocol/consensus/decision/roster.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
-import { type AgreementWorld, VirtualDisk } from '../world/consensus-world.ts';
+import { type ConsensusWorld, VirtualDisk } from '../world/consensus-world.ts';
 import type { DiskConditions } from '../world/database.ts';
 import type { Witness } from './witness.ts';
 
@@ -40,13 +40,13 @@ const verify = (pop: PopId, message: Uint8Array, signature: Uint8Array): boolean
   return holds;
 };
 
-const decoded = new WeakMap<Uint8Array, AgreementMessage | PresageError>();
+const decoded = new WeakMap<Uint8Array, ConsensusMessage | PresageError>();
 /** Decodes a message. The result is cached, so that a broadcast is decoded once for all receivers. */
-export function decodeOnce(bytes: Uint8Array): AgreementMessage {
+export function decodeOnce(bytes: Uint8Array): ConsensusMessage {
   let known = decoded.get(bytes);
   if (!known) {
     try {
-      known = decodeAgreement(bytes);
+      known = decodeConsensus(bytes);
     } catch (error) {
       if (!(error instanceof PresageError)) throw error;
       known = error;
@@ -67,7 +67,7 @@ export interface PopOptions {
   readonly index: number;
   readonly founders: readonly PopId[];
   readonly origin: Uint8Array;
-  readonly world: AgreementWorld;
+  readonly world: ConsensusWorld;
   /** Returns the join request to send while the PoP is not a member. */
   readonly pass: () => Uint8Array | undefined;
   readonly random: Random;
@@ -77,8 +77,8 @@ export interface PopOptions {
   readonly epochMs: number;
   /** Undefined for Byzantine PoPs. */
   readonly witness: Witness | undefined;
-  /** A mutant to run instead of `Agreement`. */
-  readonly machine?: typeof Agreement;
+  /** A mutant to run instead of `Consensus`. */
+  readonly machine?: typeof Consensus;
   readonly forgetful: boolean;
   /** Draws whether the PoP crashes during a write. */
   readonly crashAtWrite: () => boolean;
@@ -95,7 +95,7 @@ export class SimulatedPop {
   up = false;
   readonly #options: PopOptions;
   readonly #disk = new VirtualDisk();
-  #machine: Agreement | undefined;
+  #machine: Consensus | undefined;
   #life = 0;
   #timer = 0;
 
@@ -109,7 +109,7 @@ export class SimulatedPop {
     return this.#machine?.height ?? 0;
   }
 
-  get machine(): Agreement | undefined {
+  get machine(): Consensus | undefined {
     return this.#machine;
   }
 
@@ -117,7 +117,7 @@ export class SimulatedPop {
     const { founders, origin, application, random, epochMs, witness } = this.#options;
     this.up = true;
     this.#life += 1;
-    const Machine = this.#options.machine ?? Agreement;
+    const Machine = this.#options.machine ?? Consensus;
     this.#machine = new Machine({
       self: this.pop,
       genesis: GENESIS,
@@ -147,7 +147,7 @@ export class SimulatedPop {
     if (this.#options.forgetful) this.#disk.forget();
   }
 
-  step(input: AgreementInput): void {
+  step(input: ConsensusInput): void {
     if (this.up) this.#run(this.#machine!.step(input, this.#now));
   }
 
@@ -155,7 +155,7 @@ export class SimulatedPop {
     return this.#options.world.clock.now;
   }
 
-  #run(effects: readonly AgreementEffect[]): void {
+  #run(effects: readonly ConsensusEffect[]): void {
     const life = this.#life;
     for (const effect of effects) {
       if (life !== this.#life) return;
@@ -163,7 +163,7 @@ export class SimulatedPop {
     }
   }
 
-  #carryOut(effect: AgreementEffect): void {
+  #carryOut(effect: ConsensusEffect): void {
     const { carrier, witness, world } = this.#options;
     switch (effect.type) {
       case 'publish':
@@ -205,7 +205,7 @@ export class SimulatedPop {
   }
 
   /** A crash may come before the write is complete, or after it but before anything was sent. */
-  #write(token: number, writes: readonly AgreementWrite[]): void {
+  #write(token: number, writes: readonly ConsensusWrite[]): void {
     const { world, disk, crashAtWrite, tearsWrite, crashed } = this.#options;
     const life = this.#life;
     const { clock } = world;

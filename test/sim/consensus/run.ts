@@ -1,6 +1,6 @@
 import { Scenario } from './scenario.ts';
 
-export interface AgreementRun {
+export interface ConsensusRun {
   readonly seeds: number;
   readonly from: number;
   readonly pops: number | undefined;
@@ -11,7 +11,7 @@ export interface AgreementRun {
 const PROGRESS = 1_000;
 
 /** Simulates only the agreement protocol. Prints the seeds that fail and returns their number. */
-export function runAgreement({ seeds, from, pops, verbose }: AgreementRun): number {
+export function runConsensus({ seeds, from, pops, verbose }: ConsensusRun): number {
   let failed = 0;
   const total = { heights: 0, messages: 0, crashes: 0, liars: 0, rounds: 0, contested: 0, convergedMs: 0 };
   for (let seed = from; seed < from + seeds; seed += 1) {

@@ -2,9 +2,9 @@ import { parseArgs } from 'node:util';
 import { forEachSlot } from '../../../protocol/consensus/agreement/bitfield.ts';
 import { blocksOf } from '../../../protocol/consensus/agreement/compact-echo.ts';
 import {
-  type AgreementMessage,
+  type ConsensusMessage,
   ECHO_BLOCK_SLOTS,
-  encodeAgreement,
+  encodeConsensus,
   type SlotDigest,
 } from '../../../protocol/consensus/agreement/messages.ts';
 import { Scenario } from './scenario.ts';
@@ -19,23 +19,23 @@ const { values } = parseArgs({
 });
 
 /** Returns the size of a message as it was sent, with plain ECHOs, and with compact ECHOs. */
-function bytesOf(message: AgreementMessage): readonly [published: number, plain: number, compact: number] {
+function bytesOf(message: ConsensusMessage): readonly [published: number, plain: number, compact: number] {
   if (message.kind === 'propose') {
-    const bytes = encodeAgreement({ ...message, body: undefined }).length;
+    const bytes = encodeConsensus({ ...message, body: undefined }).length;
     return [bytes, bytes, bytes];
   }
-  const published = encodeAgreement(message).length;
+  const published = encodeConsensus(message).length;
   if (message.kind === 'echo') {
     const { height, echoes } = message;
     const blocks = blocksOf(height, echoes);
-    return [published, published, encodeAgreement({ kind: 'compact-echo', height, blocks }).length];
+    return [published, published, encodeConsensus({ kind: 'compact-echo', height, blocks }).length];
   }
   if (message.kind !== 'compact-echo') return [published, published, published];
   const echoes: SlotDigest[] = [];
   for (const [block, slots, hash] of message.blocks) {
     forEachSlot(slots, ECHO_BLOCK_SLOTS, (bit) => echoes.push([block * ECHO_BLOCK_SLOTS + bit, hash]));
   }
-  return [published, encodeAgreement({ kind: 'echo', height: message.height, echoes }).length, published];
+  return [published, encodeConsensus({ kind: 'echo', height: message.height, echoes }).length, published];
 }
 
 for (const pops of values.pops.split(',').map(Number)) {

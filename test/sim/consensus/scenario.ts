@@ -1,10 +1,10 @@
-import type { Agreement } from '../../../protocol/consensus/agreement/agreement.ts';
-import { type AgreementMessage, encodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import type { Consensus } from '../../../protocol/consensus/agreement/agreement.ts';
+import { type ConsensusMessage, encodeConsensus } from '../../../protocol/consensus/agreement/messages.ts';
 import { type Quorum, quorumOf } from '../../../protocol/consensus/agreement/quorum.ts';
 import { encodeState } from '../../../protocol/consensus/decision/state-codec.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
-import { AgreementWorld } from '../world/consensus-world.ts';
+import { ConsensusWorld } from '../world/consensus-world.ts';
 import { firstState, SimulatedApplication } from './application.ts';
 import { Attack, type AttackKind, attacksOn } from './attack.ts';
 import { SimulatedForecasts } from './forecasts.ts';
@@ -22,7 +22,7 @@ export interface ScenarioOptions {
   /** Drawn from the seed if absent. */
   readonly pops?: number;
   /** A mutant that runs at all PoPs. */
-  readonly machine?: typeof Agreement;
+  readonly machine?: typeof Consensus;
   /** Minimum number of proposals in a decision, by default a quorum. */
   readonly included?: (quorum: Quorum) => number;
   /** Mutation: disks lose all data in a crash. */
@@ -36,13 +36,13 @@ export interface ScenarioOptions {
   /** Disables all faults, except for the given number of Byzantine PoPs. */
   readonly calm?: { readonly liars: number };
   /** Called with each message that an honest PoP gossips. */
-  readonly published?: (message: AgreementMessage) => void;
+  readonly published?: (message: ConsensusMessage) => void;
 }
 
 /** One simulated history, determined by its seed: a period with faults, then one without. */
 export class Scenario {
   readonly #options: ScenarioOptions;
-  readonly #world: AgreementWorld;
+  readonly #world: ConsensusWorld;
   readonly #size: number;
   readonly #witness: Witness;
   /** Machines of each PoP: one, or two for twins. */
@@ -66,7 +66,7 @@ export class Scenario {
 
   constructor(options: ScenarioOptions) {
     this.#options = options;
-    const world = new AgreementWorld(options.seed, (w) => ({
+    const world = new ConsensusWorld(options.seed, (w) => ({
       loss: w.pick([0, 0, 0.05, 0.1, 0.2, 0.4]),
       duplicates: w.pick([0, 0.05, 0.2]),
       minMs: w.pick([1, 20]),
@@ -162,16 +162,16 @@ export class Scenario {
   #found(index: number, founders: readonly PopId[], lies: boolean, bodyBytes: number): SimulatedPop[] {
     const world = this.#world;
     const kinds = lies ? this.#kinds() : new Set<Lie>();
-    const twins = kinds.has('twins');
+    const sidecars = kinds.has('twins');
     if (lies) {
-      const plain = twins && kinds.size === 1;
+      const plain = sidecars && kinds.size === 1;
       const liar = plain ? undefined : this.#liar(popOf(index), kinds);
       this.#liars.set(index, liar);
     }
     const machines: SimulatedPop[] = [];
     const state = genesisOf(founders, this.#missesAllowed);
     const origin = this.#forecasts ? encodeState(state) : firstState(state);
-    for (let twin = 0; twin < (twins ? 2 : 1); twin += 1) {
+    for (let twin = 0; twin < (sidecars ? 2 : 1); twin += 1) {
       const random = seededRandom(world.random.uint32());
       const witness = lies ? undefined : this.#witness;
       machines.push(
@@ -191,7 +191,7 @@ export class Scenario {
             witness,
             lies: kinds.has('invalid'),
           }),
-          carrier: this.#carrier(twins ? twin : undefined),
+          carrier: this.#carrier(sidecars ? twin : undefined),
           disk: { minMs: 1, maxMs: world.pick(this.#attack?.kind === 'relapse' ? [80] : [2, 20, 80]) },
           tearsWrite: () => world.chance(this.#attack?.kind === 'relapse' ? 0.8 : 0.4),
           ...(this.#options.machine && { machine: this.#options.machine }),
@@ -269,7 +269,7 @@ export class Scenario {
   #told(from: number, to: number, bytes: Uint8Array): Uint8Array[] {
     if (!this.#liars.has(from)) return [bytes];
     if (this.#attack?.scripted) {
-      return this.#attack.tamper(from, to, decodeOnce(bytes)).map((message) => encodeAgreement(message));
+      return this.#attack.tamper(from, to, decodeOnce(bytes)).map((message) => encodeConsensus(message));
     }
     return this.#liars.get(from)?.tell(bytes, to) ?? [bytes];
   }

@@ -1,5 +1,5 @@
 import { type Header, inSlotOrder } from '../../../protocol/consensus/agreement/header.ts';
-import type { AgreementMessage } from '../../../protocol/consensus/agreement/messages.ts';
+import type { ConsensusMessage } from '../../../protocol/consensus/agreement/messages.ts';
 import type { Decided, Equivocation } from '../../../protocol/consensus/agreement/steps.ts';
 import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -122,7 +122,7 @@ export class Witness {
   }
 
   /** Checks that a message of an honest PoP contradicts none of its earlier ones, even across crashes. */
-  published(pop: PopId, message: AgreementMessage): void {
+  published(pop: PopId, message: ConsensusMessage): void {
     if (message.kind !== 'propose' && message.kind !== 'echo' && message.kind !== 'vote') return;
     let sent = this.#votes.get(pop);
     if (!sent || sent.height < message.height) {

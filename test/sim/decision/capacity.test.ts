@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import {
   decodeProposal,
-  type Proposal,
+  type ForecastProposal,
   type ProposedResource,
   proposalBytesMax,
 } from '../../../protocol/consensus/decision/proposal.ts';
@@ -62,7 +62,7 @@ class Cluster {
   }
 
   /** Decides one height. `alive` selects the resources that are still in demand. */
-  step(alive: (number: number) => boolean = () => true): Proposal[] {
+  step(alive: (number: number) => boolean = () => true): ForecastProposal[] {
     const { state } = this;
     const committees = committeesOf(state);
     const bodies = this.#own.map((known, slot) => {

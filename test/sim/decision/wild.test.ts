@@ -3,7 +3,7 @@ import { Plan, popsOf } from '../../../protocol/consensus/decision/plan.ts';
 import {
   decodeProposal,
   encodeProposal,
-  type Proposal,
+  type ForecastProposal,
   proposalBytesMax,
 } from '../../../protocol/consensus/decision/proposal.ts';
 import { buildProposal } from '../../../protocol/consensus/decision/proposer.ts';
@@ -84,7 +84,7 @@ function run(wild: boolean): { state: DecidedState; ranges: Map<string, Range> }
   return { state, ranges };
 }
 
-function exaggerated(honest: Proposal, from: number): Proposal {
+function exaggerated(honest: ForecastProposal, from: number): ForecastProposal {
   const times = (value: number) => Math.min(VALUE_MAX, value * 1000);
   const invented = Array.from({ length: 150 }, (_, n) =>
     resource(1_000_000 + from + n, [requests(REGIONS[n % 4]!, { mean: VALUE_MAX })]),

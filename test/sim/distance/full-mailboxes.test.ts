@@ -7,7 +7,7 @@ const FILES = ['/a/1~100000', '/a/2~100000'];
 const FILLERS: Readonly<Record<string, object>> = {
   catalogue: { type: 'purged', purges: [] },
   warmer: { type: 'purged', purges: [] },
-  copier: { type: 'parts', parts: [] },
+  replicator: { type: 'parts', parts: [] },
 };
 /** More than any of their mailboxes holds. */
 const FLOOD = 4_200;
@@ -46,7 +46,7 @@ describe('Although its mailboxes are full, a PoP', () => {
     await cluster.purge(20_000);
     expect(cluster.origin.requests).toBe(FILES.length);
     for (const { store, sites } of [NEAR, FAR].map((pop) => cluster.running(pop))) {
-      const { copies, warming } = store.replicas.catalogue.worth;
+      const { copies, warming } = store.replicas.catalogue.utility;
       expect(copies).toContainEqual(expect.objectContaining({ kind: 'purge', copies: FILES.length }));
       // Only the warmer records a purge of a whole site. At the time 0, that record is still recent.
       expect(sites.all.some(({ id }) => warming.isJustPurged(id, 0))).toBe(true);
@@ -58,7 +58,7 @@ describe('Although its mailboxes are full, a PoP', () => {
     for (const path of FILES) await cluster.get(path, NEAR, FAR);
     await cluster.add(NEIGHBOR, 10_000);
     expect(storedAt(NEIGHBOR)).toBe(FILES.length);
-    expect(cluster.running(NEIGHBOR).store.replicas.catalogue.worth.copies).toContainEqual(
+    expect(cluster.running(NEIGHBOR).store.replicas.catalogue.utility.copies).toContainEqual(
       expect.objectContaining({ kind: 'join', copies: FILES.length }),
     );
   });

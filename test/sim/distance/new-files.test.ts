@@ -9,7 +9,7 @@ const keyOf = (path: string) => `${STALE_HOST}${path}` as ResourceKey;
 let cluster: DistantCluster;
 afterEach(() => cluster.stop());
 
-const worthAt = (pop: number) => cluster.pop(pop).running!.store.replicas.catalogue.worth;
+const utilityAt = (pop: number) => cluster.pop(pop).running!.store.replicas.catalogue.utility;
 
 function publish(...keys: ResourceKey[]): Promise<unknown> {
   const publication = { index: keyOf('/feed'), files: keys.map((key) => ({ key })) };
@@ -33,7 +33,7 @@ describe('New files of an index', () => {
     expect(cluster.origin.bytes).toBe(9_001_000);
     for (const path of paths) await expectHits(path, POPS);
     for (const pop of POPS)
-      expect(worthAt(pop).families.records()).toMatchObject([{ files: 2, requested: 2 }]);
+      expect(utilityAt(pop).families.records()).toMatchObject([{ files: 2, requested: 2 }]);
   });
 
   it('reach a PoP that was down, although the one that found them has crashed since', async () => {
@@ -51,7 +51,7 @@ describe('New files of an index', () => {
     await publish(...paths.map(keyOf));
     for (const path of paths) await cluster.get(path, FAR);
     await cluster.pass(70_000);
-    const forecasts = POPS.map((pop) => worthAt(pop).families.records()[0]?.forecast ?? 0);
+    const forecasts = POPS.map((pop) => utilityAt(pop).families.records()[0]?.forecast ?? 0);
     expect(forecasts.map((rate) => rate > 0)).toEqual([false, true, false]);
     const { forecaster } = cluster.pop(FAR).running!.actors;
     const plan = forecaster.ask((reply) => ({ type: 'list-plan', limit: 9, pop: undefined, reply }), 1_000);

@@ -17,7 +17,7 @@ async function start(site: Partial<Site> = {}, ownRequests: 'on' | 'off' = 'on')
   await cluster.waitUntilSummaries(24_000);
 }
 
-const copies = () => cluster.running(FAR).store.worth.copies.find(({ kind }) => kind === 'trails')!;
+const copies = () => cluster.running(FAR).store.utility.copies.find(({ kind }) => kind === 'trails')!;
 
 describe('A build that another PoP has seen', () => {
   it('finds most files in place, also sliced ones, for two questions and no request to the origin', async () => {
@@ -63,19 +63,19 @@ describe('A copy along a trail that no peer delivers', () => {
     cluster.origin.requests = 0;
     cluster.crash(NEAR, OCEAN_MS / 4);
     const options = {
-      purpose: 'trail',
+      purpose: 'sequence',
       isPeersOnly: true,
       source: 'plan',
       pace: async () => undefined,
     } as const;
-    const copying = Promise.allSettled(
+    const replication = Promise.allSettled(
       paths
         .map((path) => (STALE_HOST + path) as ResourceKey)
-        .map((key) => edge.copying.copy(site, { key, key16: key16Of(key, site.secret) }, options)),
+        .map((key) => edge.replication.copy(site, { key, key16: key16Of(key, site.secret) }, options)),
     );
     await cluster.wait(10);
     await build(cluster, FAR, paths.slice(1));
-    expect(await cluster.finish(copying)).toMatchObject([
+    expect(await cluster.finish(replication)).toMatchObject([
       { reason: { code: 'CONTENT_MISSING' } },
       { status: 'fulfilled' },
     ]);

@@ -93,10 +93,10 @@ it('stores shadows without worth or content, and purges them with their URL', as
   const shadow = store.replicas.get(key16Of(shadowKey(KEY), site().secret))[0]!;
   expect(shadow.provenance).toBeDefined();
   expect(new TextDecoder().decode(shadow.body)).not.toContain(body);
-  const worthOf = (tag: number, bytes: number) =>
-    store.worth.ofEntry({ tag, bytes, uses: 0 }, edge.core.context.deps.demand.now());
-  const ofUnusedResponse = worthOf(1, MAX_BODY_BYTES);
-  expect(worthOf(tagOf(shadow.key16), shadow.size)).toBeLessThan(ofUnusedResponse);
+  const utilityOf = (tag: number, bytes: number) =>
+    store.utility.ofEntry({ tag, bytes, uses: 0 }, edge.core.context.deps.demand.now());
+  const ofUnusedResponse = utilityOf(1, MAX_BODY_BYTES);
+  expect(utilityOf(tagOf(shadow.key16), shadow.size)).toBeLessThan(ofUnusedResponse);
   expect(shadow.handle.scopes).toContain(key16Of(KEY, site().secret));
   body = 'second edition';
   await cluster.purge(2_000);

@@ -50,7 +50,7 @@ describe('After a purge', () => {
     await cluster.wait(20_000);
     const copies = cluster
       .running(FAR)
-      .store.replicas.catalogue.worth.copies.filter(({ copies }) => copies > 0);
+      .store.replicas.catalogue.utility.copies.filter(({ copies }) => copies > 0);
     expect(copies).toMatchObject([{ kind: 'purge', copies: FILES.length }]);
   });
 

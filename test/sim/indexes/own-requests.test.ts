@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { parse } from 'smol-toml';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
-import type { CopyOptions } from '../../../actors/supervision/parts.ts';
+import type { ReplicationOptions } from '../../../actors/supervision/parts.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { SCANNERS } from '../../../node/http/formats/formats.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -48,11 +48,14 @@ async function keepReading(pops: number[], seconds: number, headers: object = GE
   return [...bodies];
 }
 
-async function copy(pop: number, path: string, options: Partial<CopyOptions> = {}): Promise<void> {
+async function copy(pop: number, path: string, options: Partial<ReplicationOptions> = {}): Promise<void> {
   const { edge, sites } = world.pops[pop]!.running!;
   const [site, key] = [sites.ofHost(HOST)!, (HOST + path) as ResourceKey];
   const how = { source: 'plan', pace: async () => undefined, ...options } as const;
-  await Promise.all([edge.copying.copy(site, { key, key16: key16Of(key, site.secret) }, how), world.pass(2)]);
+  await Promise.all([
+    edge.replication.copy(site, { key, key16: key16Of(key, site.secret) }, how),
+    world.pass(2),
+  ]);
 }
 
 const ownRequests = () => world.seen.filter(({ headers }) => headers.has('sec-purpose'));

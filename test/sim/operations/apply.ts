@@ -5,7 +5,7 @@ import { openChanges } from '../../../node/daemon/changes.ts';
 import type { Pop } from '../../../node/daemon/pop.ts';
 import { OPERATOR_CALL_MS } from '../../../node/p2p/network/operator-calls.ts';
 import { ClusterLink, type Link } from '../../../node/p2p/operator/link.ts';
-import { OperatorDesk } from '../../../protocol/admin/operator/handler.ts';
+import { OperatorHandler } from '../../../protocol/admin/operator/handler.ts';
 import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
@@ -46,7 +46,7 @@ export class SimulatedApply {
   /** Called when a PoP has answered a call, before the reply leaves it. */
   onAnswer: (call: string) => void = () => undefined;
   readonly #fleet: Fleet;
-  readonly #desks = new WeakMap<Pop, OperatorDesk>();
+  readonly #desks = new WeakMap<Pop, OperatorHandler>();
   #runs = 0;
 
   constructor(fleet: Fleet) {
@@ -57,9 +57,9 @@ export class SimulatedApply {
   async start(machine: Machine): Promise<void> {
     await this.#fleet.start(machine);
     const { running, identity, world } = machine.pop;
-    const desk = new OperatorDesk();
-    openChanges(desk, running!, identity, world, () => undefined);
-    this.#desks.set(running!, desk);
+    const operatorHandler = new OperatorHandler();
+    openChanges(operatorHandler, running!, identity, world, () => undefined);
+    this.#desks.set(running!, operatorHandler);
   }
 
   /** Starts the command. `table` must have no new origin, since PoPs would probe that over the real network. */
@@ -72,7 +72,15 @@ export class SimulatedApply {
     const ignore = () => undefined;
     const result = runChange(
       new ClusterTarget(this.#link(clock), SIGNER, change),
-      { clock, dryRun: false, force: false, trialMs: CANARY_MS, waitMs: 60_000, requests: undefined, signal },
+      {
+        clock,
+        dryRun: false,
+        force: false,
+        canaryMs: CANARY_MS,
+        waitMs: 60_000,
+        requests: undefined,
+        signal,
+      },
       { waiting: ignore, planned: ignore, trying: ignore, tried: ignore },
     );
     return { result, kill: () => life.end() };
@@ -109,9 +117,9 @@ export class SimulatedApply {
   /** Returns undefined if the PoP is down, or crashes before its reply. */
   async #answer({ pop }: Machine, name: string, request: Uint8Array): Promise<Uint8Array | undefined> {
     const { running } = pop;
-    const desk = running && this.#desks.get(running);
-    if (!desk) return undefined;
-    const reply = await desk.answer(name, request, { delegation: DELEGATION });
+    const operatorHandler = running && this.#desks.get(running);
+    if (!operatorHandler) return undefined;
+    const reply = await operatorHandler.answer(name, request, { delegation: DELEGATION });
     this.onAnswer(name);
     return pop.running === running ? reply : undefined;
   }

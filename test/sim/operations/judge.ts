@@ -1,4 +1,4 @@
-import { type Delivery, deliver } from '../../../node/admin/rpc/results/delivery.ts';
+import { deliver, type PurgeDelivery } from '../../../node/admin/rpc/results/delivery.ts';
 import type { ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 
 import { Broken } from '../cluster/facts.ts';
@@ -65,7 +65,7 @@ export class Judge {
   }
 
   /** Changes the page and purges it. If all PoPs are said to have acknowledged, none may serve the old one. */
-  async checkPurge(issuer: Machine): Promise<Delivery> {
+  async checkPurge(issuer: Machine): Promise<PurgeDelivery> {
     const fleet = this.#fleet;
     const { page } = fleet;
     for (const machine of fleet.running) await fleet.get(machine, page);
@@ -152,10 +152,10 @@ export class Judge {
       const isKnown =
         this.#operator.founders.includes(id) ||
         witnesses.some(({ met }) => (met.get(id) ?? Number.POSITIVE_INFINITY) < before.at);
-      const twins = fleet.machines.filter((one) => one !== machine && one.pop.id === id);
+      const sidecars = fleet.machines.filter((one) => one !== machine && one.pop.id === id);
       const isHidden =
-        twins.length > 0 &&
-        !witnesses.some((one) => wereLinked(one, machine) && twins.some((twin) => wereLinked(one, twin)));
+        sidecars.length > 0 &&
+        !witnesses.some((one) => wereLinked(one, machine) && sidecars.some((twin) => wereLinked(one, twin)));
       if (isKnown && !isHidden)
         throw new Broken(
           'purge',

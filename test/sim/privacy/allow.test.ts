@@ -10,21 +10,21 @@ import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
-import { TRAIL_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
+import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import {
-  RELEASE_FILE_PROTOCOL,
-  RELEASE_PAGE_PROTOCOL,
-  RELEASES_PROTOCOL,
+  PRELOAD_FILE_PROTOCOL,
+  PRELOAD_PAGE_PROTOCOL,
+  PRELOADS_PROTOCOL,
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
-import { rulingOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { build, jobOf } from '../distance/builds.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR } from '../distance/world.ts';
-import { showRelease, startRelease } from '../world/releases.ts';
+import { showPreload, startPreload } from '../world/releases.ts';
 import { CALL, openServices } from '../world/services.ts';
 
 /** Each path, tag and body of the site contains this word, and so does the User-Agent of its clients. */
@@ -103,7 +103,7 @@ async function foretell(): Promise<void> {
   await cluster.finish(announce.call({ url: urlOf(pathOf('announced')), at: soon }, at(NEAR), CALL));
   await cluster.finish(signal.call({ url: urlOf(pathOf('signalled')) }, at(NEAR), CALL));
   const files = ['a', 'b', 'c', 'd'].map((name) => ({ url: urlOf(pathOf(`release/${name}`)) }));
-  release = (await cluster.finish(startRelease(cluster.pop(NEAR), files))).id;
+  release = (await cluster.finish(startPreload(cluster.pop(NEAR), files))).id;
   await cluster.wait(35_000);
 }
 
@@ -182,19 +182,22 @@ const QUESTIONS = [
   question(NAME_PROTOCOL, () => [key16At(POPULAR[0]!)]),
   question(ORIGIN_TIME_PROTOCOL, () => site().id, Boolean),
   question(
-    RELEASES_PROTOCOL,
+    PRELOADS_PROTOCOL,
     () => ({ id: undefined, releases: [] }),
     ({ releases }) => releases.length > 0,
   ),
-  question(RELEASE_FILE_PROTOCOL, placeInRelease, ({ kind }) => kind !== 'declined'),
-  question(RELEASE_PAGE_PROTOCOL, placeInRelease),
+  question(PRELOAD_FILE_PROTOCOL, placeInRelease, ({ kind }) => kind !== 'declined'),
+  question(PRELOAD_PAGE_PROTOCOL, placeInRelease),
   question(REMOVAL_PROTOCOL, () => key16At(SCRIPT), Boolean),
   question(REPLICA_PROTOCOL, () => [{ key16: key16At(POPULAR[0]!), variant: undefined }]),
   question(SHIELD_PROTOCOL, () => {
     const key = (STALE_HOST + pathOf('guessed')) as ResourceKey;
-    return { id: 1_000_000, step: { key, recipe: rulingOfKey(site(), key).recipe, headers: [] } };
+    return {
+      id: 1_000_000,
+      step: { key, configHash: effectiveRulesOfKey(site(), key).configHash, headers: [] },
+    };
   }),
-  question(TRAIL_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
+  question(SEQUENCE_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
 ];
 
 async function ask(pop: number): Promise<void> {
@@ -346,7 +349,7 @@ describe('A cluster with every feature', () => {
   it.each(['demand', 'parts', 'published', 'announcement', 'purge', 'join', 'trails'])(
     'has made copies of the kind %s',
     (kind) => {
-      const accounts = ALLOWED.flatMap((pop) => at(pop).store.replicas.catalogue.worth.copies);
+      const accounts = ALLOWED.flatMap((pop) => at(pop).store.replicas.catalogue.utility.copies);
       expect(accounts.some((account) => account.kind === kind && account.copies > 0)).toBe(true);
     },
   );
@@ -355,7 +358,7 @@ describe('A cluster with every feature', () => {
     expect(cluster.pop(NEIGHBOR).metrics.sum('pulled_bytes_total')).toBeGreaterThan(SLICE_BYTES);
     // The purge of the tag counts once for each of the two sites.
     expect(cluster.pop(EXCLUDED).metrics.sum('purges_applied_total')).toBe(5);
-    const { pops } = await cluster.finish(showRelease(cluster.pop(NEAR), release));
+    const { pops } = await cluster.finish(showPreload(cluster.pop(NEAR), release));
     expect(pops.map(({ state }) => state)).toEqual(ALLOWED.map(() => 'confirmed'));
     expect([...told.excluded]).toEqual([]);
   });

@@ -143,7 +143,7 @@ function countsOf(history: History, pops: readonly SimulatedPop[]): Outcome['cou
     slices: arrivals.filter(({ request }) => 'if-range' in request.headers).length,
   };
   for (const { kind, copies } of pops.flatMap(
-    (pop) => pop.running?.store.replicas.catalogue.worth.copies ?? [],
+    (pop) => pop.running?.store.replicas.catalogue.utility.copies ?? [],
   ))
     counts[`copies (${kind})`] = (counts[`copies (${kind})`] ?? 0) + copies;
   return counts;

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
-import { cancelRelease, showRelease, startRelease } from '../world/releases.ts';
+import { cancelPreload, showPreload, startPreload } from '../world/releases.ts';
 import { FILES, HOST, ServedCluster } from './world.ts';
 
 let cluster: ServedCluster;
@@ -10,8 +10,8 @@ beforeEach(async () => {
 afterEach(() => cluster.stop());
 
 const start = async (files = FILES, keepMs?: number) =>
-  (await cluster.finish(startRelease(cluster.pops[0], files, keepMs))).id;
-const show = (id: string, pop = cluster.pops[0]) => cluster.finish(showRelease(pop, id));
+  (await cluster.finish(startPreload(cluster.pops[0], files, keepMs))).id;
+const show = (id: string, pop = cluster.pops[0]) => cluster.finish(showPreload(pop, id));
 const statesOf = async (id: string, pop = cluster.pops[0]) =>
   (await show(id, pop)).pops.map(({ state }) => state);
 const keptBytes = (id: string) =>
@@ -60,7 +60,7 @@ describe('A release', () => {
     const id = await start();
     await cluster.pass(10_000);
     late.crash();
-    await cluster.finish(cancelRelease(issuer, id));
+    await cluster.finish(cancelPreload(issuer, id));
     await cluster.start([late]);
     expect(keptBytes(id)).toEqual([0, 0, 0]);
   });
@@ -116,8 +116,8 @@ describe('The actor for releases', () => {
   });
 
   it('refuses commands while its mailbox is full', async () => {
-    const { actors, releases } = cluster.pops[0].running!;
+    const { actors, releases: preloads } = cluster.pops[0].running!;
     while (actors.releases.tell({ type: 'recheck' }));
-    await expect(releases.cancel('0123456789ab')).rejects.toMatchObject({ code: 'MAILBOX_FULL' });
+    await expect(preloads.cancel('0123456789ab')).rejects.toMatchObject({ code: 'MAILBOX_FULL' });
   });
 });

@@ -1,5 +1,5 @@
 import { hash, X509Certificate } from 'node:crypto';
-import type { Authority, Order } from '../../../actors/certificates/authority.ts';
+import type { Authority, CertificateOrder } from '../../../actors/certificates/authority.ts';
 import type { AcmeClientDeps } from '../../../node/http/tls/acme/client.ts';
 import { httpChallengeName } from '../../../protocol/certificates/challenges.ts';
 import type { Acme } from '../../../protocol/cluster/charter/charter.ts';
@@ -15,7 +15,7 @@ const LIFETIME_MS = 90 * 86_400_000;
 
 /** A certificate authority in memory, which demands HTTP-01. */
 export class VirtualAuthority {
-  readonly orders: (Order & { readonly pop: string })[] = [];
+  readonly orders: (CertificateOrder & { readonly pop: string })[] = [];
   /** Ids of the revoked certificates. */
   readonly revoked: string[] = [];
   /** Returns the response of the PoP that a name leads to. If unset, each challenge succeeds. */

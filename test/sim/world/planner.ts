@@ -1,10 +1,10 @@
 import { Planner, type PlannerOptions } from '../../../forecasting/planner/planner.ts';
 import type { PlannerHandle, PlannerThread } from '../../../forecasting/planner/thread.ts';
 import { verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
-import { type AgreementMessage, decodeAgreement } from '../../../protocol/consensus/agreement/messages.ts';
+import { type ConsensusMessage, decodeConsensus } from '../../../protocol/consensus/agreement/messages.ts';
 import type { LocalForecast } from '../../../protocol/consensus/decision/application.ts';
 import {
-  type AgreementSeams,
+  type ConsensusSeams,
   type MachineEffect,
   Participant,
 } from '../../../protocol/consensus/decision/participant.ts';
@@ -28,7 +28,7 @@ class SimulatedPlanner {
   readonly #tamperings: PlannerTamperings;
   #participant: Participant | undefined;
 
-  constructor(options: PlannerOptions, tamperings: PlannerTamperings, seams: AgreementSeams) {
+  constructor(options: PlannerOptions, tamperings: PlannerTamperings, seams: ConsensusSeams) {
     this.#tamperings = tamperings;
     this.#planner = new Planner(options, {
       participate: (setup, view) => {
@@ -59,14 +59,14 @@ class SimulatedPlanner {
 
 /** Caches of verified signatures and decoded broadcasts, which all simulated PoPs share to save time. */
 export class SharedWork {
-  readonly #decoded = new WeakMap<Uint8Array, AgreementMessage | PresageError>();
+  readonly #decoded = new WeakMap<Uint8Array, ConsensusMessage | PresageError>();
   readonly #checked = new WeakMap<Uint8Array, Map<string, boolean>>();
 
-  readonly decode = (bytes: Uint8Array): AgreementMessage => {
+  readonly decode = (bytes: Uint8Array): ConsensusMessage => {
     let known = this.#decoded.get(bytes);
     if (!known) {
       try {
-        known = decodeAgreement(bytes);
+        known = decodeConsensus(bytes);
       } catch (error) {
         if (!(error instanceof PresageError)) throw error;
         known = error;

@@ -1,4 +1,4 @@
-import { releaseCancel, releaseShow, releaseStart } from '../../../node/admin/rpc/methods/preload.ts';
+import { preloadCancel, preloadShow, preloadStart } from '../../../node/admin/rpc/methods/preload.ts';
 import type { NamedFile } from '../../../protocol/replication/preload/list.ts';
 import type { SimulatedPop } from './pop.ts';
 
@@ -6,10 +6,10 @@ import type { SimulatedPop } from './pop.ts';
 
 const context = { signal: new AbortController().signal };
 
-export const startRelease = (pop: SimulatedPop, files: readonly NamedFile[], keepMs?: number) =>
-  releaseStart.call({ files, keepMs }, pop.running!, context);
+export const startPreload = (pop: SimulatedPop, files: readonly NamedFile[], keepMs?: number) =>
+  preloadStart.call({ files, keepMs }, pop.running!, context);
 
-export const showRelease = (pop: SimulatedPop, id: string) => releaseShow.call({ id }, pop.running!, context);
+export const showPreload = (pop: SimulatedPop, id: string) => preloadShow.call({ id }, pop.running!, context);
 
-export const cancelRelease = (pop: SimulatedPop, id: string) =>
-  releaseCancel.call({ id }, pop.running!, context);
+export const cancelPreload = (pop: SimulatedPop, id: string) =>
+  preloadCancel.call({ id }, pop.running!, context);

@@ -11,9 +11,9 @@ import {
   HOST,
   missesOn,
   type Published,
+  preload,
   progressOn,
   publish,
-  release,
   sizesOf,
   sumsOf,
 } from './stage.ts';
@@ -27,7 +27,7 @@ const pop = (index: number) => cluster.pops[index] as Daemon;
 const states = async () => (await progressOn(pop(0)))?.pops.map(({ state }) => state);
 const sentOf = (name: string) => origin.sent.filter(({ path }) => path === `/v1/${name}`).length;
 const releaseSums = (files: readonly Published[], ...args: string[]) =>
-  release(pop(0), ['-', '--base', BASE, ...args], sumsOf(files));
+  preload(pop(0), ['-', '--base', BASE, ...args], sumsOf(files));
 const get = (index: number, name: string) =>
   http({ url: `${pop(index).ready.http}/v1/${name}`, headers: { host: HOST } });
 
@@ -48,8 +48,8 @@ beforeAll(async () => {
 afterEach(async () => {
   origin.fields = {};
   origin.refuse = () => undefined;
-  const { releases } = await pop(0).rpc<Result<'release.list'>>('release.list');
-  for (const { id, state } of releases) if (state === 'active') await pop(0).rpc('release.cancel', { id });
+  const { releases: preloads } = await pop(0).rpc<Result<'release.list'>>('release.list');
+  for (const { id, state } of preloads) if (state === 'active') await pop(0).rpc('release.cancel', { id });
 });
 
 afterAll(async () => {
@@ -74,7 +74,7 @@ describe('presage release', { timeout: 180_000 }, () => {
     expect(origin.sentBytes).toBe(36 * MIB);
 
     const { id = '' } = (await progressOn(pop(2))) ?? {};
-    expect((await release(pop(2), ['files', id])).out).toBe(sumsOf(files).replaceAll('  ', `  ${BASE}`));
+    expect((await preload(pop(2), ['files', id])).out).toBe(sumsOf(files).replaceAll('  ', `  ${BASE}`));
     await cluster.meshed();
     origin.refuse = () => [503];
     for (const one of cluster.pops) expect(await missesOn(one, files)).toEqual([]);
@@ -152,14 +152,14 @@ describe('presage release', { timeout: 180_000 }, () => {
 
   it('withdraws its proof after a purge, and proves the new version', async () => {
     const body = origin.put('/v1/latest.txt', Buffer.from('one'));
-    expect((await release(pop(1), ['-', '--wait'], `${BASE}latest.txt`)).code).toBe(0);
+    expect((await preload(pop(1), ['-', '--wait'], `${BASE}latest.txt`)).code).toBe(0);
     const { id = '' } = (await progressOn(pop(0))) ?? {};
-    expect((await release(pop(2), ['files', id])).out).toContain(hash('sha256', body));
+    expect((await preload(pop(2), ['files', id])).out).toContain(hash('sha256', body));
     origin.put('/v1/latest.txt', Buffer.from('two'));
     await pop(0).rpc('purge', { url: `${BASE}latest.txt`, wait: true, timeoutMs: 60_000 });
-    expect((await release(pop(0), ['show', id, '--wait'])).code).toBe(0);
+    expect((await preload(pop(0), ['show', id, '--wait'])).code).toBe(0);
     for (const one of cluster.pops)
-      expect((await release(one, ['files', id])).out).toContain(hash('sha256', 'two'));
+      expect((await preload(one, ['files', id])).out).toContain(hash('sha256', 'two'));
     expect(sentOf('latest.txt')).toBe(2);
   });
 
@@ -171,7 +171,7 @@ describe('presage release', { timeout: 180_000 }, () => {
       '/v1/sitemap.xml',
       Buffer.from(`<sitemapindex><sitemap><loc>${BASE}pages.xml</loc></sitemap></sitemapindex>`),
     );
-    const mapped = await release(pop(0), [`${BASE}sitemap.xml`, '--wait']);
+    const mapped = await preload(pop(0), [`${BASE}sitemap.xml`, '--wait']);
     expect(mapped).toMatchObject({
       code: 0,
       out: expect.stringMatching(/^3 files.*skipped 1 URL of other hosts/s),
@@ -183,9 +183,9 @@ describe('presage release', { timeout: 180_000 }, () => {
     origin.fields = { 'content-encoding': 'gzip' };
     origin.put(`/v1/${other.name}`, gzipSync(other.body));
     origin.put('/v1/SHA512SUMS', gzipSync(`${hash('sha512', other.body)} *./${other.name}\n`));
-    const summed = await release(pop(0), [`${BASE}SHA512SUMS`, '--wait', '--json']);
+    const summed = await preload(pop(0), [`${BASE}SHA512SUMS`, '--wait', '--json']);
     expect(JSON.parse(summed.out)).toMatchObject({ files: 1, state: 'confirmed' });
-    const refused = await release(pop(0), [`${BASE}nothing.xml`]);
+    const refused = await preload(pop(0), [`${BASE}nothing.xml`]);
     expect(refused).toMatchObject({
       code: 1,
       err: expect.stringContaining('nothing.xml: the origin responds with status 404'),
@@ -196,7 +196,7 @@ describe('presage release', { timeout: 180_000 }, () => {
     const [open, closed] = publish(origin, [100, 200], 'mixed') as [Published, Published];
     const list = `${BASE}${open.name}\nhttp://club.test/v1/${closed.name}\n`;
     const { id, pops }: Result<'release.show'> = JSON.parse(
-      (await release(pop(0), ['-', '--wait', '--json'], list)).out,
+      (await preload(pop(0), ['-', '--wait', '--json'], list)).out,
     );
     expect(pops.map(({ site, name }) => `${site} ${name}`)).toEqual([
       'club pop0',
@@ -205,14 +205,14 @@ describe('presage release', { timeout: 180_000 }, () => {
       'main pop1',
       'main pop2',
     ]);
-    expect((await release(pop(2), ['files', id])).out).toBe(`${open.sha256}  ${BASE}${open.name}\n`);
-    expect((await release(pop(2), ['-'], list)).err).toContain('the site club does not allow pop2');
+    expect((await preload(pop(2), ['files', id])).out).toBe(`${open.sha256}  ${BASE}${open.name}\n`);
+    expect((await preload(pop(2), ['-'], list)).err).toContain('the site club does not allow pop2');
 
-    expect((await release(pop(1), ['cancel', id])).out).toContain('cancelled at');
+    expect((await preload(pop(1), ['cancel', id])).out).toContain('cancelled at');
     await expect
-      .poll(async () => (await release(pop(2), ['list'])).out, PATIENTLY)
+      .poll(async () => (await preload(pop(2), ['list'])).out, PATIENTLY)
       .toContain(`${id}  cancelled`);
-    expect((await release(pop(0), ['show', id, '--wait'])).code).toBe(1);
+    expect((await preload(pop(0), ['show', id, '--wait'])).code).toBe(1);
   });
 
   it('revalidates its files before they expire, without a new download, until it ends', async () => {

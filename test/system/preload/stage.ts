@@ -47,7 +47,7 @@ export const sumsOf = (files: readonly Published[]): string =>
   files.map(({ name, sha256 }) => `${sha256}  ${name}\n`).join('');
 
 /** Runs `presage release` on a PoP, with `list` as standard input. */
-export const release = (pop: Daemon, args: readonly string[], list = '') =>
+export const preload = (pop: Daemon, args: readonly string[], list = '') =>
   presage(['release', ...args, '--data-dir', pop.dataDir], {
     stdin: (async function* () {
       yield Buffer.from(list);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { http } from '../../e2e/daemon.ts';
 import { IS_LONG, installed } from '../../support/programs.ts';
-import { release } from '../preload/stage.ts';
+import { preload } from '../preload/stage.ts';
 import { APT_PROGRAMS, type AptRepository, startAptRepository } from './programs/apt.ts';
 import { startNginx } from './programs/nginx.ts';
 import type { Relay } from './relay.ts';
@@ -94,7 +94,7 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS, 'xz'))('apt behind a redire
         .poll(() => install(pop), { timeout: 60_000, interval: 3_000 })
         .toEqual(['app_2_amd64.deb']);
 
-    const { out, err } = await release(pops[0]!, [index, '--wait']);
+    const { out, err } = await preload(pops[0]!, [index, '--wait']);
     expect(out + err).toContain('all target PoPs hold the files');
     expect((out + err).includes('skipped 4 package lists')).toBe('LACKING' in layout);
   });
@@ -180,7 +180,7 @@ describe.runIf(IS_LONG && installed('nginx', 'npm', 'tar'))('Files on nginx', ()
     const paths = ['/agent', '/agent-same', `/empty?${'a'.repeat(1_500)}`, `/empty?${'b'.repeat(3_000)}`];
     const map = `<urlset>${paths.map((path) => `<url><loc>${path}</loc></url>`).join('')}</urlset>`;
     writeFiles(root, { map, agent: '1', 'agent-same': '2', empty: '' });
-    const { out, err } = await release(site.cluster.pops[0]!, [`${way.url}/map`, '--wait']);
+    const { out, err } = await preload(site.cluster.pops[0]!, [`${way.url}/map`, '--wait']);
     for (const text of ['3 of 4', 'varies by user-agent', 'skipped 1 URL of more than 2048'])
       expect(out + err).toContain(text);
     const { headers } = await http({

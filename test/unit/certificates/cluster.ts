@@ -1,10 +1,14 @@
 import { generateKeyPairSync, hash, type KeyObject, X509Certificate } from 'node:crypto';
-import type { Authority, Obtained, Order } from '../../../actors/certificates/authority.ts';
+import type {
+  Authority,
+  CertificateOrder,
+  ObtainedCertificate,
+} from '../../../actors/certificates/authority.ts';
 import { type Holding, Holdings } from '../../../actors/certificates/holdings.ts';
 import {
   type CertificateState,
   type CertificatesMessage,
-  createKeeper,
+  createRenewer,
 } from '../../../actors/certificates/renewer.ts';
 import type { ActorRef } from '../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
@@ -44,12 +48,13 @@ export const charterOf = (site: string, version = 1, directory = 'https://ca.tes
     operator,
   );
 
-const idOf = ({ certificate }: Obtained): string => hash('sha256', new X509Certificate(certificate).raw);
+const idOf = ({ certificate }: ObtainedCertificate): string =>
+  hash('sha256', new X509Certificate(certificate).raw);
 
 /** One run of a PoP's process. */
 interface Process {
   readonly holdings: Holdings;
-  readonly keeper: ActorRef<CertificatesMessage>;
+  readonly renewer: ActorRef<CertificatesMessage>;
   states(): CertificateState[];
   /** What the PoP knows of the operator's documents. */
   charter: Charter;
@@ -78,7 +83,7 @@ export interface TestPop {
 export class Cluster {
   readonly pops: readonly TestPop[];
   issuer = new Issuer();
-  readonly orders: (Order & { readonly pop: string; readonly at: number })[] = [];
+  readonly orders: (CertificateOrder & { readonly pop: string; readonly at: number })[] = [];
   readonly revoked: string[] = [];
   lifetimeMs = 90 * DAY;
   /** The error of the authority for all orders and revocations. */
@@ -149,7 +154,7 @@ export class Cluster {
   follow(pops: readonly TestPop[]): void {
     for (const process of pops.flatMap((pop) => pop.process ?? [])) {
       Object.assign(process, { charter: this.#charter, revocations: this.#excluded.size });
-      process.keeper.notify({ type: 'review' });
+      process.renewer.notify({ type: 'review' });
     }
   }
 
@@ -182,10 +187,10 @@ export class Cluster {
     });
     const metrics = new CountingMetrics();
     const system = new ActorSystem({ clock, metrics, log: silentLog, yieldTurn: async () => undefined });
-    const keeper = system.reference<CertificatesMessage>('keeper', { capacity: 64, overflow: 'refuse' });
+    const renewer = system.reference<CertificatesMessage>('keeper', { capacity: 64, overflow: 'refuse' });
     const process: Process = {
       holdings,
-      keeper,
+      renewer,
       streams,
       handlers,
       watchers,
@@ -193,7 +198,7 @@ export class Cluster {
       charter: this.#charter,
       revocations: this.#excluded.size,
     };
-    const create = createKeeper({
+    const create = createRenewer({
       holdings,
       streams,
       name: pop.name,
@@ -218,7 +223,7 @@ export class Cluster {
     });
     pop.process = process;
     const root = system.group('pop', 'one-for-one', { restarts: 0, withinMs: 0 }, [
-      system.run(keeper, create),
+      system.run(renewer, create),
     ]);
     await system.start(root, (error) => {
       throw error;
@@ -232,7 +237,7 @@ export class Cluster {
   }
 
   #authority(pop: TestPop, sleep: (ms: number) => Promise<void>): Authority {
-    const place = async (order: Order): Promise<string> => {
+    const place = async (order: CertificateOrder): Promise<string> => {
       const url = `https://ca.test/order/${this.orders.push({ ...order, pop: pop.name, at: this.now })}`;
       await sleep(pop.hangs ? 1000 * DAY : ORDER_MS);
       if (this.failure) throw this.failure;

@@ -294,10 +294,10 @@ describe('A private key', () => {
     await cluster.run(MINUTE);
     cluster.failure = undefined;
     cluster.pops[0]!.writeMs = 10;
-    const { keeper, holdings } = cluster.pops[0]!.process!;
+    const { renewer, holdings } = cluster.pops[0]!.process!;
     const wanted = holdings.wanted.get(SITE)!;
     await Promise.all([
-      keeper.ask<void>((reply) => ({ type: 'order', wanted, reply }), MINUTE),
+      renewer.ask<void>((reply) => ({ type: 'order', wanted, reply }), MINUTE),
       cluster.run(MINUTE),
     ]);
     expect(cluster.revoked).toEqual(before);

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { type Issued, isBetter, wantedBy } from '../../../protocol/certificates/certificate.ts';
 import {
   afterFailure,
-  type Failure,
+  type OrderFailure,
   renewalTime,
   turnTime,
 } from '../../../protocol/certificates/schedule.ts';
@@ -52,7 +52,7 @@ describe('afterFailure', () => {
   const fault = { code: 'ACME_REFUSED', detail: 'x'.repeat(5_000) } as const;
 
   it('doubles the delay up to six hours', () => {
-    let failure: Failure | undefined;
+    let failure: OrderFailure | undefined;
     const delays = Array.from({ length: 2_000 }, () => {
       failure = afterFailure(failure, wanted, fault, 0);
       return failure.retryAt / MINUTE;

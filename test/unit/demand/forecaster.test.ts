@@ -62,7 +62,7 @@ const summary = (sequence: number, to: number, count: number): Summary => ({
     },
   ],
   rateSums: [],
-  companions: [],
+  coRequested: [],
 });
 
 async function forecaster(options: {

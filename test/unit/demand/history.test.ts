@@ -35,7 +35,7 @@ function summary(
       regions: [{ region, count, bytes: count * 1000 }],
     })),
     rateSums: [],
-    companions: [],
+    coRequested: [],
   };
 }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { simulate } from '../../../node/cli/simulate.ts';
-import type { Outcome } from '../../../node/cli/simulation/comparison.ts';
+import type { ReplayOutcome } from '../../../node/cli/simulation/comparison.ts';
 import type { Contribution } from '../../../node/cli/simulation/replay.ts';
 import type { CommandIo } from '../../../node/platform/terminal.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
@@ -47,7 +47,7 @@ async function run(more: Partial<Parameters<typeof simulate>[0]> = {}): Promise<
 }
 
 test('simulate prints one JSON object with all keys and policies', async () => {
-  const report = JSON.parse(await run()) as { requests: number; bytes: number; policies: Outcome[] };
+  const report = JSON.parse(await run()) as { requests: number; bytes: number; policies: ReplayOutcome[] };
   expect(report.requests).toBe(1500);
   const names = report.policies.map(({ policy }) => policy);
   for (const name of [
@@ -145,7 +145,7 @@ test('simulate reads and validates a PoP layout file', async () => {
 
 test('simulate accepts storage sizes in percent and writes an HTML report', async () => {
   const html = join(directory, 'report.html');
-  const { policies } = JSON.parse(await run({ storage: '10%,all', html })) as { policies: Outcome[] };
+  const { policies } = JSON.parse(await run({ storage: '10%,all', html })) as { policies: ReplayOutcome[] };
   const storages = [...new Set(policies.map(({ storage }) => storage))];
   expect(storages).toHaveLength(2);
   expect(storages[0]! / storages[1]!).toBeCloseTo(0.1, 3);
@@ -170,7 +170,7 @@ test('simulate sends countries to their PoPs, and prefetches the parts that Refe
     JSON.stringify({ pops: ['a', 'b'], distances, clientMs: 30, originMs: [50, 200], countries }),
   );
   const text = await run({ log: [file], pops: layout, regionBy: 'tld', warmUp: '1s' });
-  const { policies } = JSON.parse(text) as { policies: Outcome[] };
+  const { policies } = JSON.parse(text) as { policies: ReplayOutcome[] };
   const means = Object.fromEntries(policies.map(({ policy, latencyMs }) => [policy, latencyMs.mean]));
   expect(means).toMatchObject({ 'reactive-lru': 230, presage: 180 });
 });

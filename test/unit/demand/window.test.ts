@@ -67,8 +67,8 @@ test('DemandWindow pairs resources that one client requests within a minute', ()
   window.observe(seen(2, { at: 2_000 }));
   window.observe(seen(3, { at: 3_000, clientPrefix: 2 }));
   window.observe(seen(4, { at: 90_000 }));
-  const { resources, companions } = window.close(100_000, CAPACITIES);
-  const named = companions.map(([a, b, n]) => [resources[a]?.key16, resources[b]?.key16, n]);
+  const { resources, coRequested } = window.close(100_000, CAPACITIES);
+  const named = coRequested.map(([a, b, n]) => [resources[a]?.key16, resources[b]?.key16, n]);
   expect(named).toEqual([[key(1), key(2), 1]]);
 });
 

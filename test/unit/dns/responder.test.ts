@@ -1,9 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { TALLY } from '../../../node/dns/server/responder.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
-import { type Asked, createWorld, heldInBoston, optionOf, query, rcodeOf, shop, subnet } from './world.ts';
+import {
+  createWorld,
+  heldInBoston,
+  optionOf,
+  query,
+  rcodeOf,
+  shop,
+  subnet,
+  type UpstreamRequest,
+} from './world.ts';
 
-const data = (answer: Asked) => (answer.answers ?? []).map((record) => record.data);
+const data = (answer: UpstreamRequest) => (answer.answers ?? []).map((record) => record.data);
 const us = subnet(1, 24, [198, 51, 100]);
 
 describe('Responder: routed names', () => {
@@ -92,7 +101,7 @@ describe('Responder: routed names', () => {
 
 describe('Responder: client subnets (RFC 7871)', () => {
   const world = createWorld();
-  const scopeOf = (answer: Asked) => optionOf(answer, 8)?.[3];
+  const scopeOf = (answer: UpstreamRequest) => optionOf(answer, 8)?.[3];
   const withSubnet = (option: ReturnType<typeof subnet>, client?: string) =>
     world.ask('cdn.example', 'A', { edns: { options: [option] }, ...(client ? { client } : {}) });
 

@@ -3,7 +3,7 @@ import { Resolution, type SiteOfName } from '../../../node/dns/answers/resolutio
 import { Cookies } from '../../../node/dns/server/cookie.ts';
 import { RateLimit, type RateLimitOptions } from '../../../node/dns/server/rate-limit.ts';
 import { Responder, type Transport } from '../../../node/dns/server/responder.ts';
-import { TextRecords } from '../../../node/dns/zones/text-records.ts';
+import { ZoneTextRecords } from '../../../node/dns/zones/text-records.ts';
 import { type ZoneConfig, Zones } from '../../../node/dns/zones/zone.ts';
 import { addressBytes } from '../../../node/platform/address.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
@@ -83,7 +83,7 @@ export interface WorldOptions {
 }
 
 /** A decoded response, including fields that the types of `dns-packet` omit. */
-export type Asked = Omit<packets.DecodedPacket, 'answers'> & {
+export type UpstreamRequest = Omit<packets.DecodedPacket, 'answers'> & {
   readonly bytes: Uint8Array;
   readonly rcode: string;
   readonly answers?: {
@@ -101,7 +101,7 @@ export type Asked = Omit<packets.DecodedPacket, 'answers'> & {
 export function createWorld(options: WorldOptions = {}) {
   const time = { nowMs: 1_700_000_000_000 };
   const compiled = new Zones(options.zones ?? zones);
-  const texts = new TextRecords();
+  const texts = new ZoneTextRecords();
   const geography = new Geography(charter);
   const build = (over: WorldOptions) =>
     RoutingTable.build({
@@ -144,10 +144,10 @@ export function createWorld(options: WorldOptions = {}) {
       name: string,
       type: string,
       how: { client?: string; transport?: Transport; edns?: EdnsQuery; flags?: number; class?: string } = {},
-    ): Asked {
+    ): UpstreamRequest {
       const bytes = raw(query(name, type, how), how.client, how.transport);
       if (!bytes) throw new Error(`no response to ${name} ${type}`);
-      return Object.assign(packets.decode(Buffer.from(bytes)), { bytes }) as unknown as Asked;
+      return Object.assign(packets.decode(Buffer.from(bytes)), { bytes }) as unknown as UpstreamRequest;
     },
   };
 }
@@ -207,7 +207,7 @@ export function rcodeOf(bytes: Uint8Array): number {
 }
 
 /** Returns the data of an EDNS option in a response, if present. */
-export function optionOf(answer: Asked, code: number): Buffer | undefined {
+export function optionOf(answer: UpstreamRequest, code: number): Buffer | undefined {
   const opt = answer.additionals?.find(({ type }) => type === 'OPT') as
     | { options: { code: number; data: Buffer }[] }
     | undefined;

@@ -12,7 +12,7 @@ const START = 100 * HOUR;
 const WINDOW = 600_000;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-interface Asked {
+interface UpstreamRequest {
   readonly n: number;
   readonly region: RegionId;
   readonly count: number;
@@ -21,7 +21,7 @@ interface Asked {
 }
 
 let sequence = 0;
-function fold(history: History, from: number, asked: readonly Asked[]): void {
+function fold(history: History, from: number, asked: readonly UpstreamRequest[]): void {
   const summary: Summary = {
     pop: 'a' as PopId,
     sequence: ++sequence,
@@ -41,7 +41,7 @@ function fold(history: History, from: number, asked: readonly Asked[]): void {
       regions: [{ region, count, bytes: 0 }],
     })),
     rateSums: [],
-    companions: [],
+    coRequested: [],
   };
   history.add(summary);
 }

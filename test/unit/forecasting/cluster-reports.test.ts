@@ -35,7 +35,7 @@ const summaryOf = (
     regions: [{ region, count, bytes: 0 }],
   })),
   rateSums: [],
-  companions: [],
+  coRequested: [],
 });
 
 describe('RecentDemand', () => {

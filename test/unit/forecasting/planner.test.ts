@@ -2,10 +2,10 @@ import { describe, expect, it } from 'vitest';
 import type { PlanSummary } from '../../../forecasting/planner/messages.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
-import type { AgreementInput } from '../../../protocol/consensus/agreement/steps.ts';
+import type { ConsensusInput } from '../../../protocol/consensus/agreement/steps.ts';
 import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
 import type { Capacities, Summary } from '../../../protocol/demand/summary.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { youngForecasts } from '../../bench/young.ts';
 import { charterOf } from '../../property/consensus/decision/charter.ts';
@@ -75,7 +75,7 @@ class Driver {
           regions: [{ region: where, count, bytes: count * 1_000 }],
         })),
         rateSums: [],
-        companions: [],
+        coRequested: [],
       };
       this.planner.addSummary(summary);
     }
@@ -117,7 +117,7 @@ class Driver {
       privateKey: FOUNDER.key.export({ format: 'der', type: 'pkcs8' }),
       records: { own: none, body: none, header: none, snapshot: none },
     });
-    const inputs: AgreementInput[] = [{ type: 'start' }, { type: 'propose' }];
+    const inputs: ConsensusInput[] = [{ type: 'start' }, { type: 'propose' }];
     for (let input = inputs.shift(); input; input = inputs.shift()) {
       for (const effect of this.planner.step(input, 0, this.now)) {
         if (effect.type === 'persist') inputs.push({ type: 'persisted', token: effect.token });
@@ -144,8 +144,8 @@ describe('Planner with signals', () => {
     expect(plan?.forecasts.map(({ key16 }) => key16)).toContain(key(9_000));
 
     const storage = { budgetBytes: 1 << 30, has: () => false, random: () => undefined };
-    const worth = new ReplicaWorth(FOUNDER.pop, storage, new PeerHoldings(), 1_000);
-    const copies = worth.expect(plan?.forecasts ?? [], driver.now);
+    const utility = new ReplicaUtility(FOUNDER.pop, storage, new PeerHoldings(), 1_000);
+    const copies = utility.expect(plan?.forecasts ?? [], driver.now);
     expect(copies.map(({ key16 }) => key16)).toContain(key(9_000));
   });
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { policyOf } from '../../../node/http/semantics/cache-control.ts';
-import { termsOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
+import { cacheControlOf } from '../../../node/http/semantics/cache-control.ts';
+import { cachePolicyOf, whyNotStored } from '../../../node/http/semantics/cache-policy.ts';
 import { parseDate } from '../../../node/http/semantics/date.ts';
 import { DELTA_MAX, Directives, INVALID } from '../../../node/http/semantics/directives.ts';
 import { endToEnd, type Fields, membersOf } from '../../../node/http/semantics/fields.ts';
@@ -17,7 +17,7 @@ import { canonicalEncodings, variantOf, varyNames } from '../../../node/http/sem
 
 const NOW = Date.UTC(2026, 10, 23, 5, 0, 0);
 const at = (seconds: number) => new Date(NOW + seconds * 1000).toUTCString();
-const lifetime = (...headers: [string, string][]) => explicitLifetime(policyOf(headers), headers, NOW);
+const lifetime = (...headers: [string, string][]) => explicitLifetime(cacheControlOf(headers), headers, NOW);
 
 describe('parseDate', () => {
   it.each([
@@ -123,12 +123,14 @@ describe('freshness', () => {
       ['date', at(0)],
     ];
     const rule = { fraction: 0.1, maxSeconds: 5000 };
-    expect(heuristicLifetime(200, policyOf(headers), headers, undefined, NOW)).toBe(0);
-    expect(heuristicLifetime(200, policyOf(headers), headers, rule, NOW)).toBe(5000);
-    expect(heuristicLifetime(404, policyOf(headers), headers, { ...rule, maxSeconds: 1e9 }, NOW)).toBe(8640);
-    expect(heuristicLifetime(201, policyOf(headers), headers, rule, NOW)).toBe(0);
+    expect(heuristicLifetime(200, cacheControlOf(headers), headers, undefined, NOW)).toBe(0);
+    expect(heuristicLifetime(200, cacheControlOf(headers), headers, rule, NOW)).toBe(5000);
+    expect(heuristicLifetime(404, cacheControlOf(headers), headers, { ...rule, maxSeconds: 1e9 }, NOW)).toBe(
+      8640,
+    );
+    expect(heuristicLifetime(201, cacheControlOf(headers), headers, rule, NOW)).toBe(0);
     const open: Fields = [...headers, ['cache-control', 'public']];
-    expect(heuristicLifetime(599, policyOf(open), open, rule, NOW)).toBe(5000);
+    expect(heuristicLifetime(599, cacheControlOf(open), open, rule, NOW)).toBe(5000);
   });
   it.each([
     ['30', 30],
@@ -174,9 +176,11 @@ describe('storability', () => {
       readonly directives?: Directives;
     } = {},
   ) => {
-    const terms = termsOf({ status, headers }, { heuristic: undefined, sharesCookies: true }, NOW);
-    const why = whyNotStored({ hasAuthorization, directives, lines: () => [] }, terms);
-    return why ? { store: false, why } : { store: true, lifetime: terms.lifetimeMs / 1000, omit: terms.omit };
+    const policy = cachePolicyOf({ status, headers }, { heuristic: undefined, sharesCookies: true }, NOW);
+    const why = whyNotStored({ hasAuthorization, directives, lines: () => [] }, policy);
+    return why
+      ? { store: false, why }
+      : { store: true, lifetime: policy.lifetimeMs / 1000, omit: policy.omit };
   };
   const control = (line: string): Fields => [['cache-control', line]];
   it.each([

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { importsOf } from '../../../node/http/formats/scripts.ts';
-import { termsOf } from '../../../node/http/semantics/cache-policy.ts';
+import { cachePolicyOf } from '../../../node/http/semantics/cache-policy.ts';
 import { isVersionedCode } from '../../../node/http/semantics/removals.ts';
 
 describe('maxLifetime of 30 s', () => {
@@ -12,7 +12,7 @@ describe('maxLifetime of 30 s', () => {
   ])('turns %s at the age %d into %d s, and %d s while revalidating', (control, age, fresh, stale) => {
     const headers = Object.entries({ 'cache-control': control, age: String(age) });
     const rule = { maxLifetime: 30_000, heuristic: undefined, sharesCookies: false };
-    const { lifetimeMs, limits } = termsOf({ status: 200, headers }, rule, 0);
+    const { lifetimeMs, limits } = cachePolicyOf({ status: 200, headers }, rule, 0);
     expect([lifetimeMs / 1000, limits.whileRevalidate]).toEqual([fresh, stale]);
   });
 });

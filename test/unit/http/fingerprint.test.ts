@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { Fingerprint } from '../../../node/http/fills/slices/fingerprint.ts';
+import { BodyChecksum } from '../../../node/http/fills/slices/fingerprint.ts';
 import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import { Extent, type ExtentFile } from '../../../protocol/core/ports/extents.ts';
 
@@ -18,7 +18,7 @@ it.each([undefined, 0, 100, 399, 400, 650, 999])(
         length: end - start,
         hash: chunkHashOf(BODY.subarray(start, end)),
       });
-    const sent = new Fingerprint();
+    const sent = new BodyChecksum();
     sent.add(BODY.subarray(0, 100));
     const growing = [hashed(100, 250), hashed(100, 400).subarray(150)];
     const withoutTheirHash = [hashed(600, 700).subarray(0, 50), hashed(600, 700).subarray(50)];

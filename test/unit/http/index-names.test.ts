@@ -1,19 +1,19 @@
 import { hash } from 'node:crypto';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { idOf, markOf, Names, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
+import { IndexNames, idOf, markOf, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import { LISTED_MAX } from '../../../node/http/formats/indexes.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { NAMES_BYTES_MAX } from '../../../protocol/demand/watch.ts';
 import { resultOf } from '../../support/index-samples.ts';
 
-const unpack = (packed: Uint8Array) => resultOf(Names.unpack(packed));
+const unpack = (packed: Uint8Array) => resultOf(IndexNames.unpack(packed));
 const keyOf = (number: number) => `site.test/${hash('sha256', String(number), 'base64url')}` as ResourceKey;
 const mark = (content: string, algorithm = 'sha256') => markOf(hash(algorithm, content));
 
 describe('The names of an index', () => {
   it.each([3, LISTED_MAX])('fit into a version if there are %i random ones', { timeout: 60_000 }, (count) => {
-    const names = new Names();
+    const names = new IndexNames();
     const old = mark('old');
     for (let at = 0; at < count; at += 1) names.add(keyOf(at), '', old);
     const packed = withRemark(names.pack(), 'a remark');

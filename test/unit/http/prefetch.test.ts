@@ -4,7 +4,7 @@ import { LivePlaylists } from '../../../node/http/prefetch/live.ts';
 import { Playback } from '../../../node/http/prefetch/playback.ts';
 import type { ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
-import { Worth } from '../../../protocol/placement/utility.ts';
+import { Utility } from '../../../protocol/placement/utility.ts';
 import { PartBudgets } from '../../../protocol/replication/part-budgets.ts';
 import { StepClock } from '../../support/step-clock.ts';
 
@@ -78,16 +78,16 @@ describe('Trust in parts', () => {
       originOf: () => ({ kind: 'origin' as const, firstByteMs: 100, roundTripMs: 0, byteMs: 0 }),
       storage: 1e9,
     };
-    const worth = new Worth({ pop: 1, capacity: 1001, cluster: new ClusterDemand(1001), surroundings });
+    const utility = new Utility({ pop: 1, capacity: 1001, cluster: new ClusterDemand(1001), surroundings });
     for (let resource = 0; resource < 1000; resource += 1) {
-      const order = worth.part(resource, 'parts', 7);
-      if (order) worth.copied(order, 0);
+      const order = utility.part(resource, 'parts', 7);
+      if (order) utility.copied(order, 0);
     }
-    expect(worth.copies.outcomeOf('parts').copies).toBeLessThan(300);
-    expect(worth.part(1000, 'parts', 7)).toBeUndefined();
-    expect(worth.part(1000, 'parts', 8)).toBeDefined();
-    expect(worth.part(1000, 'segments', 7)).toBeDefined();
-    worth.count(999, 1);
-    expect(worth.part(1000, 'parts', 7)).toBeDefined();
+    expect(utility.copies.outcomeOf('parts').copies).toBeLessThan(300);
+    expect(utility.part(1000, 'parts', 7)).toBeUndefined();
+    expect(utility.part(1000, 'parts', 8)).toBeDefined();
+    expect(utility.part(1000, 'segments', 7)).toBeDefined();
+    utility.count(999, 1);
+    expect(utility.part(1000, 'parts', 7)).toBeDefined();
   });
 });

@@ -6,7 +6,7 @@ import { rate } from '../../../protocol/cluster/charter/rate.ts';
 import type { RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { limiterOf } from '../../../protocol/sites/actions.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 
 const clients = new Clients(() => 'eu' as RegionId, []);
 
@@ -15,12 +15,12 @@ function limited(written: unknown) {
   const time = { ms: 1_000 };
   const clock: Clock = { now: () => time.ms, monotonic: () => time.ms, after: () => () => undefined };
   const shared = { table: rateTable(1), offsetMs: 0 };
-  const ruling = rulingOf({ rules: [{ name: 'slow', rate: written }] }, 'host', '/');
+  const effectiveRules = effectiveRulesOf({ rules: [{ name: 'slow', rate: written }] }, 'host', '/');
   const thread = () => {
     const rates = new RuleRates(clock);
     rates.share(shared);
     return (address: string, site = 'www') => {
-      const limiter = limiterOf(ruling, { method: 'GET', query: '', address, raw: [] });
+      const limiter = limiterOf(effectiveRules, { method: 'GET', query: '', address, raw: [] });
       return limiter && rates.ticketFor(site as SiteId, limiter, clients.ofAddress(address));
     };
   };

@@ -75,7 +75,7 @@ it.each([
 describe('The directory of the threads', () => {
   const keyOf = (n: number) => n.toString(16).padStart(32, 'f') as Key16;
   const noteOf = (unit: number) =>
-    ({ kind: 'shelved', segment: 1, unit, units: 2, receivedAt: 3, content: 2 ** 32 - 1 }) as const;
+    ({ kind: 'on-disk', segment: 1, unit, units: 2, receivedAt: 3, content: 2 ** 32 - 1 }) as const;
 
   function opened() {
     const [memory, changes] = [directoryMemory(1), new ChangeCounters()];

@@ -1,15 +1,15 @@
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { ActorRef, CreateBehavior, MailboxPolicy, Reply } from '../../../actors/kernel/actor.ts';
+import type { ActorRef, ActorReply, CreateBehavior, MailboxPolicy } from '../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 
 type Message =
   | { type: 'add'; n: number }
-  | { type: 'read'; reply: Reply<number> }
+  | { type: 'read'; reply: ActorReply<number> }
   | { type: 'crash' }
   | { type: 'wait'; until: Promise<void> }
-  | { type: 'silent'; reply: Reply<number> };
+  | { type: 'silent'; reply: ActorReply<number> };
 
 interface ActorSpec<M> {
   readonly name: string;

@@ -3,7 +3,7 @@ import type { ActorContext, MailboxPolicy } from '../../../actors/kernel/actor.t
 import { subscribe } from '../../../actors/kernel/gossip.ts';
 import { MachineShell } from '../../../actors/kernel/machine.ts';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
-import { AGREEMENT_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
+import { CONSENSUS_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { type GossipReceiver, typedGossip } from '../../../protocol/core/ports/gossip.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
@@ -170,7 +170,7 @@ describe('subscribe', () => {
         deliver = receiver;
       },
     });
-    subscribe(context, gossip, AGREEMENT_TOPIC, receive);
+    subscribe(context, gossip, CONSENSUS_TOPIC, receive);
     return () => deliver('peer' as PopId, Uint8Array.of(1));
   }
 

@@ -4,7 +4,7 @@ import { encode } from '../../../protocol/core/wire/codec.ts';
 import { familyOf, PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
 import { Families, NEW_S, type NewFile } from '../../../protocol/placement/families.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 
 const HOUR_MS = 3_600_000;
@@ -39,25 +39,25 @@ const fileOf = (n: number, at: number, predecessor?: number): NewFile => ({
 /** One PoP, whose copies arrive at once. Its methods return the numbers of the new files that it copies. */
 class Pop {
   readonly #stored = new Set<Key16>();
-  readonly worth: ReplicaWorth;
+  readonly utility: ReplicaUtility;
   now = Date.UTC(2026, 0, 5);
   areCopiesFailing = false;
 
   constructor(budgetBytes = 1e9) {
     const store = { budgetBytes, has: (key16: Key16) => this.#stored.has(key16), random: () => undefined };
-    this.worth = new ReplicaWorth('self' as PopId, store, new PeerHoldings(), 1_000);
+    this.utility = new ReplicaUtility('self' as PopId, store, new PeerHoldings(), 1_000);
   }
 
   publish(n: number, predecessor?: number): number[] {
-    this.worth.families.add(fileOf(n, this.now, predecessor));
-    return this.#copy(this.worth.published('added', this.now));
+    this.utility.families.add(fileOf(n, this.now, predecessor));
+    return this.#copy(this.utility.published('added', this.now));
   }
 
   /** Lets an hour pass, and then sets the agreed forecast of the family, requests per hour. */
   hour(forecast = 0): number[] {
     this.now += HOUR_MS;
     return this.#copy(
-      this.worth.expect([{ key16: FAMILY, site: SITE, size: 0, rate: forecast / 3_600 }], this.now),
+      this.utility.expect([{ key16: FAMILY, site: SITE, size: 0, rate: forecast / 3_600 }], this.now),
     );
   }
 
@@ -67,12 +67,12 @@ class Pop {
     for (let hours = 0; hours <= NEW_S / 3_600; hours += 1) this.hour(forecast);
   }
 
-  #copy(requests: ReturnType<ReplicaWorth['published']>): number[] {
+  #copy(requests: ReturnType<ReplicaUtility['published']>): number[] {
     for (const { key16, size } of requests) {
-      if (this.areCopiesFailing) this.worth.notCopied(key16);
+      if (this.areCopiesFailing) this.utility.notCopied(key16);
       else {
         this.#stored.add(key16);
-        this.worth.copied(key16, size, this.now);
+        this.utility.copied(key16, size, this.now);
       }
     }
     return requests.filter(({ kind }) => kind === 'published').map(({ key16 }) => Number.parseInt(key16, 16));
@@ -95,13 +95,13 @@ describe('A new file', () => {
     pop.ignore(30, 2);
     pop.hour(0.2);
     expect([pop.publish(1), pop.hour(0.2)]).toEqual([[], []]);
-    expect(pop.worth.families.explain(key(1))?.accuracy).toBeLessThan(0.1);
+    expect(pop.utility.families.explain(key(1))?.accuracy).toBeLessThan(0.1);
   });
 
   it('is copied if clients here request its predecessor', () => {
     const pop = new Pop();
     pop.ignore(30);
-    pop.worth.request([{ ...request(7, pop.now), count: 5 }]);
+    pop.utility.request([{ ...request(7, pop.now), count: 5 }]);
     expect([pop.publish(1, 7), pop.publish(2, 8)]).toEqual([[1], []]);
   });
 
@@ -111,7 +111,7 @@ describe('A new file', () => {
     for (let hours = 0; hours < 12; hours += 1) pop.hour(2);
     pop.hour();
     expect(pop.publish(1)).toEqual([]);
-    pop.worth.setOffPeak(true);
+    pop.utility.setOffPeak(true);
     expect(pop.hour()).toEqual([1]);
   });
 
@@ -119,7 +119,7 @@ describe('A new file', () => {
     const pop = new Pop();
     pop.publish(1);
     pop.hour(10);
-    expect(pop.worth.explain(key(1), pop.now)?.requestsPerHour).toBeGreaterThan(10);
+    expect(pop.utility.explain(key(1), pop.now)?.requestsPerHour).toBeGreaterThan(10);
   });
 
   it('that cannot be fetched is tried four times', () => {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import {
   costMs,
+  type FetchSource,
   fetchMs,
   peerSource,
-  type Source,
   sourceOfMiss,
   waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
@@ -12,7 +12,7 @@ const MIB = 2 ** 20;
 /** 200 Mbit/s. */
 const BYTE_MS = 1 / 25_000;
 
-const origin = (roundTripMs: number, thinkMs = 30, price = 0): Source => ({
+const origin = (roundTripMs: number, thinkMs = 30, price = 0): FetchSource => ({
   kind: 'origin',
   firstByteMs: roundTripMs + thinkMs,
   roundTripMs,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { BlobHash, Key16, PopId, RegionId, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { Observation } from '../../../protocol/demand/window.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { HeldReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 
@@ -36,36 +36,36 @@ const replicaOf = (n: number) =>
     { key: '' as ResourceKey, site: undefined, scopes: [] },
   );
 
-function createWorth(trackedResources = 100, stored: readonly number[] = []) {
+function createUtility(trackedResources = 100, stored: readonly number[] = []) {
   const keys = new Set(stored.map(key));
   const has = (key16: Key16) => keys.has(key16);
   const storage = { budgetBytes: 1e6, has, random: () => undefined };
-  return new ReplicaWorth('self' as PopId, storage, new PeerHoldings(), trackedResources);
+  return new ReplicaUtility('self' as PopId, storage, new PeerHoldings(), trackedResources);
 }
 
 /** Runs `save` to completion and returns the snapshot. */
 function saved(
-  worth: ReplicaWorth,
+  utility: ReplicaUtility,
   now: number,
-): ReturnType<ReturnType<ReplicaWorth['save']>['next']>['value'] {
-  const saving = worth.save(now);
+): ReturnType<ReturnType<ReplicaUtility['save']>['next']>['value'] {
+  const saving = utility.save(now);
   for (let step = saving.next(); ; step = saving.next()) if (step.done) return step.value;
 }
 
 describe('ReplicaWorth', () => {
   it('ranks early slices above late ones, and those of an old version last', () => {
-    const worth = createWorth();
-    worth.request([1, 2].map((n) => request(n, START)));
+    const utility = createUtility();
+    utility.request([1, 2].map((n) => request(n, START)));
     const of = (index: number, receivedAt = START) =>
-      worth.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
+      utility.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
     expect(of(0)).toBeGreaterThan(of(9));
     expect(of(9)).toBeGreaterThan(of(0, START - 48 * 60 * MINUTE_MS));
   });
 
   it('restores worth after a restart, decayed by the elapsed time', () => {
-    const before = createWorth();
+    const before = createUtility();
     before.request([request(1, START), request(1, START), request(2, START)]);
-    const after = createWorth();
+    const after = createUtility();
     after.restore(saved(before, START + MINUTE_MS));
     const later = START + 60 * MINUTE_MS;
     for (const n of [1, 2])
@@ -74,23 +74,23 @@ describe('ReplicaWorth', () => {
   });
 
   it('restores companions after a restart', () => {
-    const before = createWorth(100, [1, 2]);
+    const before = createUtility(100, [1, 2]);
     for (let client = 1; client < 6; client += 1)
       before.request([request(1, START, client), request(2, START, client)]);
-    const after = createWorth(100, [1]);
+    const after = createUtility(100, [1]);
     after.restore(saved(before, START));
     const copies = after.request([request(1, START + MINUTE_MS, 9)]);
     expect(copies).toMatchObject([{ key16: key(2), kind: 'companions' }]);
   });
 
   it('restores the outcomes of copies, counting missing ones as evicted', () => {
-    const before = createWorth();
+    const before = createUtility();
     for (const n of [1, 2, 3]) {
       before.burst({ key16: key(n), size: 1_000, reporter: OTHER, requests: 10 }, START);
       before.copied(key(n), 1_000, START);
     }
     before.request([request(1, START)]);
-    const after = createWorth(100, [1, 2]);
+    const after = createUtility(100, [1, 2]);
     after.restore(saved(before, START));
     const burst = () => after.copies.find(({ kind }) => kind === 'burst');
     expect(burst()).toMatchObject({ copies: 3, bytes: 3_000, usedBytes: 1_000, evictedBytes: 1_000 });
@@ -99,19 +99,19 @@ describe('ReplicaWorth', () => {
   });
 
   it('restores the most recently requested resources if its capacity was lowered', () => {
-    const before = createWorth();
+    const before = createUtility();
     for (let n = 0; n < 50; n += 1) before.request([request(n, START + n)]);
-    const after = createWorth(10);
+    const after = createUtility(10);
     after.restore(saved(before, START + MINUTE_MS));
     expect(after.of(replicaOf(49), START + MINUTE_MS)).toBeGreaterThan(0);
     expect(after.of(replicaOf(0), START + MINUTE_MS)).toBe(0);
   });
 
   it('rejects a damaged snapshot without changing its state', () => {
-    const before = createWorth();
+    const before = createUtility();
     before.request([request(1, START)]);
     const snapshot = saved(before, START);
-    const after = createWorth();
+    const after = createUtility();
     for (const damaged of [
       {},
       7,
@@ -123,7 +123,7 @@ describe('ReplicaWorth', () => {
   });
 
   it('orders only one copy of a resource that two PoPs announced', () => {
-    const worth = createWorth();
+    const utility = createUtility();
     const announced = [OTHER, 'third' as PopId].map((reporter) => ({
       key16: key(1),
       size: 0,
@@ -131,17 +131,17 @@ describe('ReplicaWorth', () => {
       requests: 10,
       start: START,
     }));
-    expect(worth.announce(announced, START)).toHaveLength(1);
-    expect(worth.announce(announced, START + MINUTE_MS)).toEqual([]);
-    worth.notCopied(key(1));
-    expect(worth.announce(announced, START + MINUTE_MS)).toHaveLength(1);
+    expect(utility.announce(announced, START)).toHaveLength(1);
+    expect(utility.announce(announced, START + MINUTE_MS)).toEqual([]);
+    utility.notCopied(key(1));
+    expect(utility.announce(announced, START + MINUTE_MS)).toHaveLength(1);
   });
 
   it('ranks by measured latency as soon as there is a measurement', () => {
-    const worth = createWorth();
-    worth.request([request(1, START)]);
-    const assumed = worth.of(replicaOf(1), START);
-    worth.fetchTimes.firstByte(SITE, 2_000);
-    expect(worth.of(replicaOf(1), START)).toBeGreaterThan(3 * assumed);
+    const utility = createUtility();
+    utility.request([request(1, START)]);
+    const assumed = utility.of(replicaOf(1), START);
+    utility.fetchTimes.firstByte(SITE, 2_000);
+    expect(utility.of(replicaOf(1), START)).toBeGreaterThan(3 * assumed);
   });
 });

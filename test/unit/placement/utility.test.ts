@@ -1,26 +1,26 @@
 import { describe, expect, it } from 'vitest';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
-import { CompanionCounts } from '../../../protocol/placement/co-request-counts.ts';
-import { CopyAccounts } from '../../../protocol/placement/copies.ts';
+import { CoRequestCounts } from '../../../protocol/placement/co-request-counts.ts';
+import { ReplicationAccounts } from '../../../protocol/placement/copies.ts';
 import { DecayingCounts, SPEEDS } from '../../../protocol/placement/decaying-counts.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import type { Source } from '../../../protocol/placement/miss-cost.ts';
+import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
 import { RATES, RateWeights, weightsOf } from '../../../protocol/placement/rate-weights.ts';
 import { ResourceNumbers } from '../../../protocol/placement/resource-numbers.ts';
-import { type Surroundings, Worth } from '../../../protocol/placement/utility.ts';
+import { type Surroundings, Utility } from '../../../protocol/placement/utility.ts';
 
 const MIB = 2 ** 20;
-const PEER: Source = { kind: 'peer', firstByteMs: 30, roundTripMs: 0, byteMs: 1 / 10_000 };
-const ORIGIN: Source = { ...PEER, kind: 'origin', firstByteMs: 200 };
+const PEER: FetchSource = { kind: 'peer', firstByteMs: 30, roundTripMs: 0, byteMs: 1 / 10_000 };
+const ORIGIN: FetchSource = { ...PEER, kind: 'origin', firstByteMs: 200 };
 /** Number of the PoP that announces demand. */
 const ANNOUNCER = 2;
 
 /** One PoP of a cluster of four, with resources of 1 KiB, none of them stored here. */
-function createWorth(surroundings: Partial<Surroundings> = {}) {
+function createUtility(surroundings: Partial<Surroundings> = {}) {
   const cluster = new ClusterDemand(100);
   cluster.pops = 4;
-  const worth = new Worth({
+  const utility = new Utility({
     pop: 0,
     capacity: 100,
     cluster,
@@ -34,11 +34,11 @@ function createWorth(surroundings: Partial<Surroundings> = {}) {
       ...surroundings,
     },
   });
-  return { cluster, worth };
+  return { cluster, utility };
 }
 
-function announce(worth: Worth, demand: { requests?: number; start?: number }, now: number) {
-  return worth.announce([{ resource: 7, reporter: ANNOUNCER, requests: 10, start: 1_000, ...demand }], now);
+function announce(utility: Utility, demand: { requests?: number; start?: number }, now: number) {
+  return utility.announce([{ resource: 7, reporter: ANNOUNCER, requests: 10, start: 1_000, ...demand }], now);
 }
 
 describe('DecayingCounts', () => {
@@ -54,20 +54,20 @@ describe('DecayingCounts', () => {
 
 describe('Worth', () => {
   it('copies large content with a low chance of use only in off-peak hours', () => {
-    const { worth } = createWorth({ sizeOf: () => MIB, storage: 100 * MIB });
-    expect(announce(worth, { requests: 0.25 }, 900)).toHaveLength(0);
-    worth.isOffPeak = true;
-    expect(announce(worth, { requests: 0.25 }, 900)).toHaveLength(1);
+    const { utility } = createUtility({ sizeOf: () => MIB, storage: 100 * MIB });
+    expect(announce(utility, { requests: 0.25 }, 900)).toHaveLength(0);
+    utility.isOffPeak = true;
+    expect(announce(utility, { requests: 0.25 }, 900)).toHaveLength(1);
   });
 
   it('values the last copy more, and risks fewer copies, if origin traffic has a price', () => {
     const priced = (price: number) =>
-      createWorth({
+      createUtility({
         sizeOf: () => MIB,
         storage: 100 * MIB,
         nearestPeer: () => undefined,
         originOf: () => ({ ...PEER, price }),
-      }).worth;
+      }).utility;
     expect(priced(1_000).savedMs(7) - priced(0).savedMs(7)).toBeCloseTo(1_000);
     expect(announce(priced(0), { requests: 1 }, 900)).toHaveLength(1);
     expect(announce(priced(1_000), { requests: 1 }, 900)).toHaveLength(0);
@@ -76,61 +76,63 @@ describe('Worth', () => {
 
   it('values a replica by the source that a miss would use', () => {
     const savedMs = (roundTripMs: number) =>
-      createWorth({ nearestPeer: () => ({ ...PEER, firstByteMs: roundTripMs, roundTripMs }) }).worth.savedMs(
-        7,
-      );
+      createUtility({
+        nearestPeer: () => ({ ...PEER, firstByteMs: roundTripMs, roundTripMs }),
+      }).utility.savedMs(7);
     expect(savedMs(100)).toBeCloseTo(100, 0);
     expect(savedMs(400)).toBeCloseTo(200, 0);
   });
 
   it('ranks frequent, small and rare content above the rest', () => {
-    const { worth } = createWorth({
+    const { utility } = createUtility({
       sizeOf: (resource) => (resource === 2 ? MIB : 1_024),
       nearestPeer: (resource) => (resource === 3 ? undefined : PEER),
     });
-    for (const resource of [0, 0, 0, 1, 2, 3]) worth.count(resource, 1_000);
-    const [frequent, once, large, lastCopy] = [0, 1, 2, 3].map((resource) => worth.worth(resource, 1_060));
+    for (const resource of [0, 0, 0, 1, 2, 3]) utility.count(resource, 1_000);
+    const [frequent, once, large, lastCopy] = [0, 1, 2, 3].map((resource) =>
+      utility.utility(resource, 1_060),
+    );
     expect(frequent).toBeGreaterThan(once ?? 0);
     expect(once).toBeGreaterThan(large ?? 0);
     expect(lastCopy).toBeGreaterThan(once ?? 0);
   });
 
   it('orders the companions of a page once visits have shown them', () => {
-    const { worth } = createWorth();
+    const { utility } = createUtility();
     const orders = Array.from({ length: 5 }, (_, client) => {
-      const companions = worth.visit(0, client, 100 * client);
-      worth.visit(1, client, 100 * client + 1);
-      return companions.map(({ resource }) => resource);
+      const coRequested = utility.visit(0, client, 100 * client);
+      utility.visit(1, client, 100 * client + 1);
+      return coRequested.map(({ resource }) => resource);
     });
     expect(orders).toEqual([[], [1], [1], [1], [1]]);
   });
 
   it('needs a second visit for a companion while most such copies are unused', () => {
-    const { worth } = createWorth();
-    worth.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 0);
+    const { utility } = createUtility();
+    utility.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 0);
     const ordersOf = (client: number) =>
-      [0, 1].flatMap((resource) => worth.visit(resource, client, 1)).length;
+      [0, 1].flatMap((resource) => utility.visit(resource, client, 1)).length;
     expect([1, 2, 3].map(ordersOf)).toEqual([0, 0, 1]);
   });
 
   it('orders no copy of a resource that is stored, too large or hardly requested', () => {
     const rate = 1 / 60;
-    const request = ({ cluster, worth }: ReturnType<typeof createWorth>) => {
+    const request = ({ cluster, utility }: ReturnType<typeof createUtility>) => {
       cluster.add(1, [[5, 600 * rate]], 600);
-      return worth.demandElsewhere(5, 600);
+      return utility.demandElsewhere(5, 600);
     };
-    expect(request(createWorth())?.kind).toBe('demand');
-    expect(request(createWorth({ isStored: () => true }))).toBeUndefined();
-    expect(request(createWorth({ sizeOf: () => MIB / 2 }))).toBeUndefined();
-    expect(createWorth().worth.demandElsewhere(5, 600)).toBeUndefined();
+    expect(request(createUtility())?.kind).toBe('demand');
+    expect(request(createUtility({ isStored: () => true }))).toBeUndefined();
+    expect(request(createUtility({ sizeOf: () => MIB / 2 }))).toBeUndefined();
+    expect(createUtility().utility.demandElsewhere(5, 600)).toBeUndefined();
   });
 
   it('does not copy what one client elsewhere wanted, if the storage will soon be full', () => {
     const orderAfter = (ownFiles: number, requests = 1) => {
-      const { cluster, worth } = createWorth({ sizeOf: () => 10_000 });
-      for (let resource = 0; resource < ownFiles; resource += 1) worth.count(resource, 10);
+      const { cluster, utility } = createUtility({ sizeOf: () => 10_000 });
+      for (let resource = 0; resource < ownFiles; resource += 1) utility.count(resource, 10);
       cluster.add(1, [[99, requests]], 30);
-      return worth.demandElsewhere(99, 30);
+      return utility.demandElsewhere(99, 30);
     };
     expect(orderAfter(0)?.kind).toBe('demand');
     expect(orderAfter(10)).toBeUndefined();
@@ -139,92 +141,98 @@ describe('Worth', () => {
   });
 
   it('protects a copied companion from eviction for a minute', () => {
-    const { worth } = createWorth();
-    worth.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 100);
-    expect(worth.worth(7, 159)).toBe(Number.POSITIVE_INFINITY);
-    expect(worth.worth(7, 161)).toBeLessThan(1);
+    const { utility } = createUtility();
+    utility.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 100);
+    expect(utility.utility(7, 159)).toBe(Number.POSITIVE_INFINITY);
+    expect(utility.utility(7, 161)).toBeLessThan(1);
   });
 
   it('orders a copy of an announced resource from ten minutes before the start until ten minutes after it', () => {
-    const { worth } = createWorth();
-    const ordered = [399, 400, 1_600, 1_601].map((now) => announce(worth, { start: 1_000 }, now).length);
+    const { utility } = createUtility();
+    const ordered = [399, 400, 1_600, 1_601].map((now) => announce(utility, { start: 1_000 }, now).length);
     expect(ordered).toEqual([0, 1, 1, 0]);
   });
 
   it('orders no copy of an announced resource with negligible demand or a recent request', () => {
-    const { worth } = createWorth();
-    expect(announce(worth, { requests: 0.01 }, 900)).toEqual([]);
-    worth.count(7, 900);
-    expect(announce(worth, {}, 901)).toEqual([]);
+    const { utility } = createUtility();
+    expect(announce(utility, { requests: 0.01 }, 900)).toEqual([]);
+    utility.count(7, 900);
+    expect(announce(utility, {}, 901)).toEqual([]);
   });
 
   it('protects an announced copy until its first use, at most until ten minutes after the start', () => {
-    const { worth } = createWorth();
-    const [order] = announce(worth, {}, 900);
-    if (order) worth.copied(order, 900);
-    expect([worth.worth(7, 1_599), worth.worth(7, 1_601) < 1]).toEqual([Number.POSITIVE_INFINITY, true]);
-    worth.count(7, 1_000);
-    expect(worth.worth(7, 1_001)).toBeLessThan(1);
+    const { utility } = createUtility();
+    const [order] = announce(utility, {}, 900);
+    if (order) utility.copied(order, 900);
+    expect([utility.utility(7, 1_599), utility.utility(7, 1_601) < 1]).toEqual([
+      Number.POSITIVE_INFINITY,
+      true,
+    ]);
+    utility.count(7, 1_000);
+    expect(utility.utility(7, 1_001)).toBeLessThan(1);
   });
 
   it('does not change the worth of a resource when it is announced', () => {
-    const { worth } = createWorth();
-    worth.count(7, 100);
-    const before = worth.worth(7, 900);
-    announce(worth, { requests: 1e9 }, 900);
-    expect(worth.worth(7, 900)).toBe(before);
+    const { utility } = createUtility();
+    utility.count(7, 100);
+    const before = utility.utility(7, 900);
+    announce(utility, { requests: 1e9 }, 900);
+    expect(utility.utility(7, 900)).toBe(before);
   });
 
   it('lowers the trust in a PoP for unused announcements, and raises it for correct ones', () => {
-    const { worth } = createWorth();
-    const trust = () => worth.copies.trustIn('announcement', ANNOUNCER);
+    const { utility } = createUtility();
+    const trust = () => utility.copies.trustIn('announcement', ANNOUNCER);
     for (let n = 10; n < 60; n += 1)
-      worth.copied({ resource: n, kind: 'announcement', reporter: ANNOUNCER, chance: 1, until: 1_600 }, 900);
+      utility.copied(
+        { resource: n, kind: 'announcement', reporter: ANNOUNCER, chance: 1, until: 1_600 },
+        900,
+      );
     const fallen = trust();
     expect(fallen).toBeLessThan(0.4);
-    expect(worth.copies.trustIn('announcement', ANNOUNCER + 1)).toBe(1);
-    announce(worth, {}, 900);
-    worth.count(7, 1_000);
+    expect(utility.copies.trustIn('announcement', ANNOUNCER + 1)).toBe(1);
+    announce(utility, {}, 900);
+    utility.count(7, 1_000);
     expect(trust()).toBeGreaterThan(fallen);
   });
 
   it('stops copies for burst reports when unused ones take a fifth of the storage', () => {
-    const { worth } = createWorth({ sizeOf: () => MIB / 10 });
+    const { utility } = createUtility({ sizeOf: () => MIB / 10 });
     const orders = [1, 2, 3].map((resource) => {
-      const order = worth.burst(resource, 5, 100, 100);
-      if (order) worth.copied(order, 100);
+      const order = utility.burst(resource, 5, 100, 100);
+      if (order) utility.copied(order, 100);
       return order !== undefined;
     });
     expect(orders).toEqual([true, true, false]);
   });
 
   it('raises the worth of a stored resource as soon as a burst is reported', () => {
-    const { worth } = createWorth({ isStored: () => true });
-    worth.count(1, 100, 5);
-    worth.count(2, 100);
-    worth.burst(2, 5, 100, 110);
-    expect(worth.worth(2, 110)).toBeGreaterThan(worth.worth(1, 110));
+    const { utility } = createUtility({ isStored: () => true });
+    utility.count(1, 100, 5);
+    utility.count(2, 100);
+    utility.burst(2, 5, 100, 110);
+    expect(utility.utility(2, 110)).toBeGreaterThan(utility.utility(1, 110));
   });
 
   it('ranks popular content above a flood of false burst reports', () => {
-    const { cluster, worth } = createWorth();
+    const { cluster, utility } = createUtility();
     for (const pop of [1, 2]) cluster.add(pop, [[0, 500]], 100);
-    for (let n = 0; n < 10_000; n += 1) worth.burst(1 + (n % 40), 3, 2 ** 31, 100);
-    expect(worth.worth(1, 100)).toBeLessThan(worth.worth(0, 100) / 3);
+    for (let n = 0; n < 10_000; n += 1) utility.burst(1 + (n % 40), 3, 2 ** 31, 100);
+    expect(utility.utility(1, 100)).toBeLessThan(utility.utility(0, 100) / 3);
   });
 
   it('counts no negative requests for a resource that is forgotten before its estimate is checked', () => {
-    const { worth } = createWorth({ randomStored: () => 7 });
-    worth.count(7, 0, 1_000);
-    worth.count(8, 86_400);
-    worth.forget(7);
-    worth.count(8, 90_000);
-    expect(Math.min(...worth.weights.sums.actual)).toBeGreaterThan(0);
+    const { utility } = createUtility({ randomStored: () => 7 });
+    utility.count(7, 0, 1_000);
+    utility.count(8, 86_400);
+    utility.forget(7);
+    utility.count(8, 90_000);
+    expect(Math.min(...utility.weights.sums.actual)).toBeGreaterThan(0);
   });
 
   it('explains a refused copy by its chance, the trust and the reason', () => {
-    const { worth } = createWorth();
-    expect(worth.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
+    const { utility } = createUtility();
+    expect(utility.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
   });
 });
 
@@ -242,16 +250,16 @@ describe('ClusterDemand', () => {
 
 describe('CompanionCounts', () => {
   it('ignores pairs that only one other PoP reports', () => {
-    const companions = new CompanionCounts(10);
+    const coRequested = new CoRequestCounts(10);
     const list = (pop: number) => {
       const found: number[] = [];
-      companions.forEach(0, pop, 1, (companion) => void found.push(companion));
+      coRequested.forEach(0, pop, 1, (coRequest) => void found.push(coRequest));
       return found;
     };
-    companions.add(1, 0, 5);
+    coRequested.add(1, 0, 5);
     expect(list(1)).toEqual([5]);
     expect(list(2)).toEqual([]);
-    companions.add(3, 0, 5);
+    coRequested.add(3, 0, 5);
     expect(list(2)).toEqual([5]);
   });
 });
@@ -259,7 +267,7 @@ describe('CompanionCounts', () => {
 describe('CopyAccounts', () => {
   it('lose their trust within a few dozen evictions while most stay unused, and not otherwise', () => {
     const trustAfter = (isUsed: (resource: number) => boolean) => {
-      const copies = new CopyAccounts();
+      const copies = new ReplicationAccounts();
       for (let resource = 0; resource < 30; resource += 1) {
         copies.add(resource, { kind: 'demand', reporter: 0, chance: 0.5 }, 100, 0);
         if (isUsed(resource)) copies.used(resource, 100);
@@ -274,7 +282,7 @@ describe('CopyAccounts', () => {
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
   it('lowers trust when most copies stay unused, and raises it when most are used', () => {
-    const copies = new CopyAccounts();
+    const copies = new ReplicationAccounts();
     const copy = (usedOfTen: number) => {
       for (let i = 0; i < 1_000; i += 1) {
         copies.add(i, order, 100, 0);
@@ -288,7 +296,7 @@ describe('CopyAccounts', () => {
   });
 
   it('counts bytes as used, evicted or waiting, by the size that arrived', () => {
-    const copies = new CopyAccounts();
+    const copies = new ReplicationAccounts();
     for (const resource of [1, 2, 3, 4]) copies.add(resource, order, 0, 0);
     for (const resource of [1, 2, 3]) copies.arrived(resource, 100, 0);
     copies.used(1, 100);
@@ -304,7 +312,7 @@ describe('CopyAccounts', () => {
   });
 
   it('restores the trust when an ordered copy cannot be made', () => {
-    const copies = new CopyAccounts();
+    const copies = new ReplicationAccounts();
     copies.add(1, order, 100, 0);
     copies.cancelled(1);
     expect(copies.trustIn('demand')).toBeCloseTo(0.5, 10);
@@ -380,52 +388,52 @@ describe('ResourceNumbers', () => {
 describe('Trends', () => {
   const [LEADER, OTHER] = [2, 3];
 
-  function request(worth: Worth, resource: number, client: number, now: number) {
-    worth.count(resource, now);
-    worth.visit(resource, client, now);
+  function request(utility: Utility, resource: number, client: number, now: number) {
+    utility.count(resource, now);
+    utility.visit(resource, client, now);
   }
 
   it('reports a new resource at its second client, and then what else such a crowd requests', () => {
-    const { worth } = createWorth();
-    request(worth, 1, 100, 1_000);
-    request(worth, 1, 100, 1_001);
-    request(worth, 2, 101, 1_000);
-    request(worth, 2, 102, 1_030);
-    expect(worth.trends.takeRisen()).toEqual([]);
+    const { utility } = createUtility();
+    request(utility, 1, 100, 1_000);
+    request(utility, 1, 100, 1_001);
+    request(utility, 2, 101, 1_000);
+    request(utility, 2, 102, 1_030);
+    expect(utility.trends.takeRisen()).toEqual([]);
 
-    request(worth, 3, 103, 1_040);
-    request(worth, 3, 104, 1_041);
-    request(worth, 3, 105, 1_042);
-    request(worth, 4, 105, 1_043);
-    request(worth, 5, 106, 1_043);
-    expect(worth.trends.takeRisen()).toEqual([3, 4]);
-    request(worth, 3, 107, 1_060);
-    request(worth, 3, 108, 1_061);
-    expect(worth.trends.takeRisen()).toEqual([]);
+    request(utility, 3, 103, 1_040);
+    request(utility, 3, 104, 1_041);
+    request(utility, 3, 105, 1_042);
+    request(utility, 4, 105, 1_043);
+    request(utility, 5, 106, 1_043);
+    expect(utility.trends.takeRisen()).toEqual([3, 4]);
+    request(utility, 3, 107, 1_060);
+    request(utility, 3, 108, 1_061);
+    expect(utility.trends.takeRisen()).toEqual([]);
   });
 
   it('copies what rises at a PoP only if clients here have followed its reports', () => {
-    const { worth } = createWorth();
-    expect(worth.rising(0, LEADER, 990)).toBeUndefined();
+    const { utility } = createUtility();
+    expect(utility.rising(0, LEADER, 990)).toBeUndefined();
     for (let resource = 1; resource <= 10; resource += 1) {
-      worth.rising(resource, LEADER, 1_000 + resource);
-      worth.rising(20 + resource, OTHER, 1_000 + resource);
-      request(worth, resource, resource, 1_001 + resource);
+      utility.rising(resource, LEADER, 1_000 + resource);
+      utility.rising(20 + resource, OTHER, 1_000 + resource);
+      request(utility, resource, resource, 1_001 + resource);
     }
-    expect(worth.rising(50, LEADER, 1_020)?.chance).toBeGreaterThan(0.6);
-    expect(worth.rising(51, OTHER, 1_020)).toBeUndefined();
+    expect(utility.rising(50, LEADER, 1_020)?.chance).toBeGreaterThan(0.6);
+    expect(utility.rising(51, OTHER, 1_020)).toBeUndefined();
     // The copy outranks what was requested once, but only while its crowd is expected.
-    expect(worth.worth(50, 1_025)).toBeGreaterThan(worth.worth(1, 1_025));
-    expect(worth.worth(50, 1_040)).toBeLessThan(worth.worth(1, 1_040));
+    expect(utility.utility(50, 1_025)).toBeGreaterThan(utility.utility(1, 1_025));
+    expect(utility.utility(50, 1_040)).toBeLessThan(utility.utility(1, 1_040));
   });
 
   it('gives a PoP no credit for reporting what is popular here anyway', () => {
-    const { worth } = createWorth();
+    const { utility } = createUtility();
     for (let resource = 1; resource <= 10; resource += 1) {
-      request(worth, resource, 1, 1_000);
-      worth.rising(resource, OTHER, 1_020);
-      request(worth, resource, 2, 1_021);
+      request(utility, resource, 1, 1_000);
+      utility.rising(resource, OTHER, 1_020);
+      request(utility, resource, 2, 1_021);
     }
-    expect(worth.rising(50, OTHER, 1_022)).toBeUndefined();
+    expect(utility.rising(50, OTHER, 1_022)).toBeUndefined();
   });
 });

@@ -8,88 +8,88 @@ import {
 import { concurrencyOf, OriginPace } from '../../../protocol/placement/origin-pace.ts';
 import { PopSizes } from '../../../protocol/placement/pop-sizes.ts';
 import { RATES } from '../../../protocol/placement/rate-weights.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 
 const START = Date.UTC(2026, 0, 5);
 const HOUR_MS = 3_600_000;
 const SITE = 'www' as SiteId;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-function createWorth(holders: readonly { pop: PopId }[] = [], originPriceOf = () => 0) {
+function createUtility(holders: readonly { pop: PopId }[] = [], originPriceOf = () => 0) {
   const policy = { isTarget: () => true, prefetches: () => true, originPriceOf };
   const stored = { budgetBytes: 1e6, has: () => false, random: () => undefined };
-  return new ReplicaWorth('self' as PopId, stored, { holders: () => holders }, 100, policy);
+  return new ReplicaUtility('self' as PopId, stored, { holders: () => holders }, 100, policy);
 }
 
-function request(worth: ReplicaWorth, n: number, count: number, at = START, size = 1_000): void {
+function request(utility: ReplicaUtility, n: number, count: number, at = START, size = 1_000): void {
   const seen = { key16: key(n), site: SITE, region: 'eu' as RegionId, bytes: size, size, at, count };
-  worth.request([{ ...seen, clientPrefix: n, shareable: true }]);
+  utility.request([{ ...seen, clientPrefix: n, shareable: true }]);
 }
 
-function purge(worth: ReplicaWorth, numbers: readonly number[], at = START + 1) {
-  for (const n of numbers) worth.warming.purged(key(n), at);
-  return worth.warming.choose('purge', new Map(numbers.map((n) => [key(n), 0])), at);
+function purge(utility: ReplicaUtility, numbers: readonly number[], at = START + 1) {
+  for (const n of numbers) utility.warming.purged(key(n), at);
+  return utility.warming.choose('purge', new Map(numbers.map((n) => [key(n), 0])), at);
 }
 
 const forecastOf = (n: number) => [{ key16: key(n), site: SITE, size: 1_000, rate: 1 }];
 
 describe('Warming after a purge', () => {
   it('takes the likely resources, the most valuable first', () => {
-    const worth = createWorth();
-    request(worth, 1, 1, START - 48 * HOUR_MS);
-    request(worth, 2, 3);
-    request(worth, 3, 30);
-    expect(purge(worth, [1, 2, 3, 4]).map(({ key16 }) => key16)).toEqual([key(3), key(2)]);
+    const utility = createUtility();
+    request(utility, 1, 1, START - 48 * HOUR_MS);
+    request(utility, 2, 3);
+    request(utility, 3, 30);
+    expect(purge(utility, [1, 2, 3, 4]).map(({ key16 }) => key16)).toEqual([key(3), key(2)]);
   });
 
   it('leaves a fifth of the storage to the clients', () => {
-    const worth = createWorth();
+    const utility = createUtility();
     const numbers = [1, 2, 3, 4, 5, 6, 7, 8, 9];
-    for (const n of numbers) request(worth, n, 50, START, 110_000);
-    expect(purge(worth, numbers)).toHaveLength(7);
+    for (const n of numbers) request(utility, n, 50, START, 110_000);
+    expect(purge(utility, numbers)).toHaveLength(7);
   });
 
   it('obeys the price of the origin', () => {
     let price = 0;
-    const worth = createWorth([], () => price);
-    request(worth, 1, 1, START, 100_000);
-    expect(purge(worth, [1])).toHaveLength(1);
+    const utility = createUtility([], () => price);
+    request(utility, 1, 1, START, 100_000);
+    expect(purge(utility, [1])).toHaveLength(1);
     price = 60_000;
-    expect(purge(worth, [1])).toEqual([]);
+    expect(purge(utility, [1])).toEqual([]);
   });
 
   it('gives up after three copies in vain until the next request, and changes no trust', () => {
-    const worth = createWorth();
-    request(worth, 1, 30);
-    const trust = () => worth.copies.map((account) => account.trust);
+    const utility = createUtility();
+    request(utility, 1, 30);
+    const trust = () => utility.copies.map((account) => account.trust);
     const before = trust();
     const warm = () =>
-      purge(worth, [1]).map((order) => {
-        worth.warm(order, START + 1);
-        return worth.copied(key(1), 1_000, START + 1);
+      purge(utility, [1]).map((order) => {
+        utility.warm(order, START + 1);
+        return utility.copied(key(1), 1_000, START + 1);
       }).length;
     expect([warm(), warm(), warm(), warm(), warm()]).toEqual([1, 1, 1, 0, 0]);
-    request(worth, 1, 1);
+    request(utility, 1, 1);
     expect(warm()).toBe(1);
     expect(trust()).toEqual(before);
   });
 
   it('is the only way from the origin: a forecast brings a purged resource back only from a peer', () => {
     const [alone, withHolder] = [[], [{ pop: 'other' as PopId }]].map((holders) => {
-      const worth = createWorth(holders);
-      request(worth, 1, 30);
-      purge(worth, [1]);
-      return worth.expect(forecastOf(1), START + 1_000);
+      const utility = createUtility(holders);
+      request(utility, 1, 30);
+      purge(utility, [1]);
+      return utility.expect(forecastOf(1), START + 1_000);
     });
     expect(alone).toEqual([]);
     expect(withHolder).toMatchObject([{ kind: 'demand' }]);
   });
 
   it('keeps demand from before a wide purge away from the origin for a while', () => {
-    const worth = createWorth();
-    worth.warming.purgedMany(SITE, START);
-    expect(worth.expect(forecastOf(1), START + 1_000)).toEqual([]);
-    expect(worth.expect(forecastOf(1), START + HOUR_MS)).toHaveLength(1);
+    const utility = createUtility();
+    utility.warming.purgedMany(SITE, START);
+    expect(utility.expect(forecastOf(1), START + 1_000)).toEqual([]);
+    expect(utility.expect(forecastOf(1), START + HOUR_MS)).toHaveLength(1);
   });
 });
 
@@ -153,12 +153,12 @@ describe('The demand for a new PoP', () => {
   });
 
   it('crosses the wire, except for sites that do not allow the PoP', () => {
-    const old = createWorth();
+    const old = createUtility();
     request(old, 1, 3);
     request(old, 2, 30);
     expect(old.warming.demand(() => false, START).resources).toEqual([]);
     const { encode, decode } = DEMAND_PROTOCOL.reply;
-    const fresh = createWorth([{ pop: 'old' as PopId }]);
+    const fresh = createUtility([{ pop: 'old' as PopId }]);
     fresh.warming.learn(decode(encode(old.warming.demand(() => true, START))), 2, START);
     const orders = fresh.warming.choose('join', new Map([1, 2].map((n) => [key(n), 0])), START);
     expect(orders).toMatchObject([2, 1].map((n) => ({ key16: key(n), size: 1_000 })));

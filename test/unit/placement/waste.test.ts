@@ -6,7 +6,7 @@ import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.
 import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/core/slices.ts';
 import { KINDS } from '../../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { WasteLimit } from '../../../protocol/placement/waste-limit.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { FLEETING_LOADS, spread } from '../../bench/fleeting-loads.ts';
@@ -17,7 +17,7 @@ const VIDEO = KINDS.indexOf('video');
 /** A PoP with much room, which gets the summaries of one other. */
 function createPop() {
   const stored = { budgetBytes: 1e10, has: () => false, random: () => undefined };
-  const worth = new ReplicaWorth('here' as PopId, stored, new PeerHoldings(), 4_096);
+  const utility = new ReplicaUtility('here' as PopId, stored, new PeerHoldings(), 4_096);
   let at = Date.UTC(2026, 0, 5);
   let files = 0;
   const window = new DemandWindow('other' as PopId, at, 1);
@@ -32,8 +32,8 @@ function createPop() {
     );
     for (const request of requests) window.observe(request);
     at += 30_000;
-    const copies = worth.fold(window.close(at, CAPACITIES), 2).length;
-    return { copies, follow: () => worth.request(requests.map((request) => ({ ...request, at }))) };
+    const copies = utility.fold(window.close(at, CAPACITIES), 2).length;
+    return { copies, follow: () => utility.request(requests.map((request) => ({ ...request, at }))) };
   };
 }
 

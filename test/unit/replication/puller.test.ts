@@ -83,7 +83,7 @@ afterEach(async () => {
 /** Pulls the blob from these holders, the nearest first. */
 async function pull(holders: ReadonlyMap<PopId, Holder>, more: Partial<Pull> = {}, clock = new StepClock()) {
   const puller = new Puller({
-    patienceMs: 200,
+    maxWaitMs: 200,
     index: new MemoryIndex(),
     blobs,
     clock,

@@ -1,19 +1,24 @@
 import { describe, expect, it } from 'vitest';
-import { CopyQueue, type CopyQueueDeps } from '../../../actors/placement/replication-queue.ts';
+import { ReplicationQueue, type ReplicationQueueDeps } from '../../../actors/placement/replication-queue.ts';
 import type { Key16, ResourceKey, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import type { CopyRequest } from '../../../protocol/placement/replica-utility.ts';
+import type { ReplicationRequest } from '../../../protocol/placement/replica-utility.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
 
 const BYTES_PER_SECOND = 2 ** 20;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
-const request = (n: number, value = n): CopyRequest => ({ key16: key(n), kind: 'demand', size: 10, value });
+const request = (n: number, value = n): ReplicationRequest => ({
+  key16: key(n),
+  kind: 'demand',
+  size: 10,
+  value,
+});
 
-function createQueue(deps: Partial<CopyQueueDeps> = {}) {
+function createQueue(deps: Partial<ReplicationQueueDeps> = {}) {
   const clock = new StepClock();
   const fetched: Key16[] = [];
   const copied: [Key16, boolean][] = [];
-  const queue = new CopyQueue({
+  const queue = new ReplicationQueue({
     clock,
     pipe: (work, handle) => void work.then(handle),
     metrics: new CountingMetrics(),

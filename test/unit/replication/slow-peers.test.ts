@@ -36,7 +36,7 @@ let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
 
 beforeEach(() => start(200));
 
-function start(patienceMs: number) {
+function start(maxWaitMs: number) {
   fetcher = SELF;
   [clock, holders, called, delays] = [new StepClock(), [], [], { offers: NEVER, fetches: NEVER }];
   const streams = typedStreams({
@@ -77,7 +77,7 @@ function start(patienceMs: number) {
     ...shared,
     streams,
     log: silentLog,
-    patienceMs,
+    maxWaitMs,
     offers: { begin: () => undefined },
   } as unknown as PullerDeps);
   const sources = new PeerSources({

@@ -136,7 +136,7 @@ beforeEach(async () => {
     isFetcher: () => false,
     fetchSlice: async () => undefined,
     fetched: async () => undefined,
-    isDoubted: () => false,
+    isLocalOnly: () => false,
     isUncacheable: () => false,
     refresh: async (_site, { key }) => {
       obtained.push(key);

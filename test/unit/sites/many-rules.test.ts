@@ -7,7 +7,7 @@ import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/do
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { actionOf, locationOf } from '../../../protocol/sites/actions.ts';
-import { type RuledSite, rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf, type RuledSite } from '../../../protocol/sites/effective-rules.ts';
 import { covers, listed, patternOf } from '../../../protocol/sites/patterns.ts';
 import { RuleIndex } from '../../../protocol/sites/rule-index.ts';
 
@@ -16,7 +16,12 @@ const times = <T>(length: number, make: (at: number) => T) => Array.from({ lengt
 
 function answer(site: RuledSite, target: string, address = '192.0.2.1') {
   const [path = '', query = ''] = target.split('?');
-  const action = actionOf(rulingOf(site, 'a.example', path), { method: 'GET', query, address, raw: [] });
+  const action = actionOf(effectiveRulesOf(site, 'a.example', path), {
+    method: 'GET',
+    query,
+    address,
+    raw: [],
+  });
   return action?.kind === 'respond' ? (locationOf(action.rule, path, '') ?? action.status) : undefined;
 }
 
@@ -107,9 +112,11 @@ describe('A condition matches its own text', () => {
   );
 
   it.each(['utf8', 'latin1'] as const)('in a header in %s', (encoding) => {
-    const ruling = rulingOf(blocking({ header: ['x-name=Müller'] }), 'a.example', '/');
+    const effectiveRules = effectiveRulesOf(blocking({ header: ['x-name=Müller'] }), 'a.example', '/');
     const raw = ['X-Name', Buffer.from('Müller', encoding).toString('latin1')];
-    expect(actionOf(ruling, { method: 'GET', query: '', address: '', raw })).toMatchObject({ status: 403 });
+    expect(actionOf(effectiveRules, { method: 'GET', query: '', address: '', raw })).toMatchObject({
+      status: 403,
+    });
   });
 
   it.each(['a+b', 'a%20b', 'a%2Bb'])('with a plus sign, for %s', (value) =>

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { secretWarnings } from '../../../node/cluster/origin-toml.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 
 const site = (toml: string) =>
   readSite({ id: 'a', hosts: ['*'], origin: 'https://a.example', ...parse(toml) });
@@ -41,7 +41,7 @@ describe('Origin settings', () => {
     ['originAuth.kind = "s3"', true],
     ['follow = ["*"]', true],
   ])('%s changes the recipe: %s', (toml, changes) => {
-    expect(rulingOf(site(toml), 'a.test', '/').recipe !== '').toBe(changes);
+    expect(effectiveRulesOf(site(toml), 'a.test', '/').configHash !== '').toBe(changes);
   });
 
   it.each([

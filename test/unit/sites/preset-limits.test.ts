@@ -3,18 +3,18 @@ import { presetProblems } from '../../../node/cluster/outdated-presets.ts';
 import { presetNames } from '../../../node/cluster/presets.ts';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import { ruleOf } from '../../../node/http/cache/stored-response.ts';
-import { termsOf } from '../../../node/http/semantics/cache-policy.ts';
+import { cachePolicyOf } from '../../../node/http/semantics/cache-policy.ts';
 import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
 import { featureRows, withFeatures } from '../../../protocol/cluster/charter/features.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 
 const DAY_MS = 86_400_000;
 const siteWith = (keys: object) =>
   readSite({ id: 'www', hosts: ['h'], origin: 'http://o', ...keys }) as unknown as Site;
 
 function judge(site: Site, path: string, headers: Record<string, string>, status = 200) {
-  const rule = ruleOf(site, rulingOf(site, 'h', path), `h${path}`, undefined);
-  return termsOf({ status, headers: Object.entries({ etag: '"1"', ...headers }) }, rule, 0);
+  const rule = ruleOf(site, effectiveRulesOf(site, 'h', path), `h${path}`, undefined);
+  return cachePolicyOf({ status, headers: Object.entries({ etag: '"1"', ...headers }) }, rule, 0);
 }
 
 describe.each(presetNames())('The preset %s', (preset) => {
@@ -41,8 +41,8 @@ describe.each(presetNames())('The preset %s', (preset) => {
 
   it.each([false, true])(
     'survives the charter (trial: %s), and needs no newer release than before',
-    (trial) => {
-      const charter = { sites: [siteWith({ preset, trial })] } as unknown as Charter;
+    (shadow) => {
+      const charter = { sites: [siteWith({ preset, trial: shadow })] } as unknown as Charter;
       const rows = featureRows(charter);
       const [read] = withFeatures({ ...charter, sites: [{ id: 'www' } as Site] }, rows).sites;
       expect(read?.preset ?? read?.trial?.preset).toEqual(site.preset);

@@ -6,21 +6,21 @@ import { printDuration } from '../../../node/config/units.ts';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { printProblem } from '../../../protocol/core/problems.ts';
 import { actionOf, queryOf } from '../../../protocol/sites/actions.ts';
-import { rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
 import { isWatched } from '../../../protocol/sites/watching.ts';
 
 const siteWith = (preset: string) => readSite({ id: 'www', hosts: ['h'], origin: 'http://o', preset });
 
 /** Returns `bypass`, or the lifetime of a 200. */
 function treatmentOf(preset: string, target: string, cookie?: string): string {
-  const ruling = rulingOf(siteWith(preset), 'h', target);
+  const effectiveRules = effectiveRulesOf(siteWith(preset), 'h', target);
   const request = {
     method: 'GET',
     query: queryOf(target),
     address: '',
     raw: cookie ? ['Cookie', cookie] : [],
   };
-  return actionOf(ruling, request)?.kind ?? printDuration(ruling.settings.lifetime![200]!);
+  return actionOf(effectiveRules, request)?.kind ?? printDuration(effectiveRules.settings.lifetime![200]!);
 }
 
 describe('Presets', () => {
@@ -123,7 +123,7 @@ describe('Presets', () => {
   });
 
   it.each(['/account', '/live/chat', '/live.html'])('hls leaves the page %s alone', (path) => {
-    expect(rulingOf(siteWith('hls'), 'h', path).settings).toEqual({});
+    expect(effectiveRulesOf(siteWith('hls'), 'h', path).settings).toEqual({});
   });
 
   it('are named if a charter has other rules for them than this release', () => {

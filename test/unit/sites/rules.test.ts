@@ -8,14 +8,14 @@ import { genesisOf } from '../../../protocol/cluster/membership/genesis.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { actionOf, alwaysActs, locationOf, mayAct } from '../../../protocol/sites/actions.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
-import { NO_RULING, type RuledSite, rulingOf } from '../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf, NO_RULES, type RuledSite } from '../../../protocol/sites/effective-rules.ts';
 import { canonicalPrefix, canonicalTarget, isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 
 const HEAD = 'id = "blog"\nhosts = ["*"]\norigin = "http://o"\n';
 const site = (toml: string) => readSite(parse(HEAD + toml));
 const withRules = (...rules: string[]) => site(`rules = [${rules.map((rule) => `{ ${rule} }`).join(', ')}]`);
-const ruling = (ruled: RuledSite, path = '/') => rulingOf(ruled, 'www.example:8080', path);
+const effectiveRules = (ruled: RuledSite, path = '/') => effectiveRulesOf(ruled, 'www.example:8080', path);
 const GET: RuledRequest = { method: 'GET', query: '', address: '192.0.2.1', raw: [] };
 
 describe('URL conditions', () => {
@@ -38,7 +38,7 @@ describe('URL conditions', () => {
     ['host = ["*.example"], path = ["/a"]', '/', false],
     ['host = ["!www.*"]', '/', false],
   ])('%s on %s: %s', (conditions, path, expected) => {
-    expect(ruling(withRules(`${conditions}, compress = true`), path).settings.compress ?? false).toBe(
+    expect(effectiveRules(withRules(`${conditions}, compress = true`), path).settings.compress ?? false).toBe(
       expected,
     );
   });
@@ -65,7 +65,10 @@ describe('Request conditions', () => {
     ['from = ["!10.0.0.0/8"]', { address: '' }, true],
     ['from = ["0.0.0.0/0"], cookie = ["a"]', {}, false],
   ])('%s for %o: %s', (conditions, request, expected) => {
-    const action = actionOf(ruling(withRules(`${conditions}, bypass = true`)), { ...GET, ...request });
+    const action = actionOf(effectiveRules(withRules(`${conditions}, bypass = true`)), {
+      ...GET,
+      ...request,
+    });
     expect(action?.kind === 'bypass').toBe(expected);
   });
 });
@@ -86,45 +89,44 @@ describe('Settings', () => {
 
   it('come from the first rule that has them: own rules, the site, the preset', () => {
     const own = 'compress = false\nclientAddress = false\nrules = [{ path = ["/a"], compress = true }]';
-    expect(ruling(shop(own), '/a').settings).toMatchObject({ compress: true, clientAddress: false });
-    expect(ruling(shop(own), '/b').settings.compress).toBe(false);
-    expect(ruling(shop(), '/b').sources.map(({ setting, rule }) => `${setting} ${rule.name}`)).toEqual([
-      'lifetime shop/rule-4',
-      'key shop/rule-4',
-      'compress shop',
-      'clientAddress shop',
-    ]);
+    expect(effectiveRules(shop(own), '/a').settings).toMatchObject({ compress: true, clientAddress: false });
+    expect(effectiveRules(shop(own), '/b').settings.compress).toBe(false);
+    expect(
+      effectiveRules(shop(), '/b').sources.map(({ setting, rule }) => `${setting} ${rule.name}`),
+    ).toEqual(['lifetime shop/rule-4', 'key shop/rule-4', 'compress shop', 'clientAddress shop']);
   });
 
   it('count for each entry of a table', () => {
-    const { lifetime, key } = ruling(shop('key.cookies = ["lang"]'), '/files/a').settings;
+    const { lifetime, key } = effectiveRules(shop('key.cookies = ["lang"]'), '/files/a').settings;
     expect(lifetime).toMatchObject({ 200: 86_400_000, 301: 86_400_000, 404: 10_000 });
     expect(key).toEqual({ cookies: ['lang'], query: ['page'] });
   });
 
   it('leave no request conditions after a rule that always decides', () => {
-    expect(mayAct(ruling(shop(), '/files/a'))).toBe(false);
-    expect(actionOf(ruling(shop()), { ...GET, raw: ['cookie', 'user=1'] })?.rule.name).toBe('shop/session');
+    expect(mayAct(effectiveRules(shop(), '/files/a'))).toBe(false);
+    expect(actionOf(effectiveRules(shop()), { ...GET, raw: ['cookie', 'user=1'] })?.rule.name).toBe(
+      'shop/session',
+    );
   });
 
   it('pass on a request with credentials if they overrule the origin', () => {
     const request = { ...GET, raw: ['Authorization', 'Bearer a'] };
-    const kind = (toml: string) => actionOf(ruling(site(toml)), request)?.kind;
+    const kind = (toml: string) => actionOf(effectiveRules(site(toml)), request)?.kind;
     expect(['lifetime = "1m"', 'ignore = ["no-store"]'].map(kind)).toEqual(['bypass', 'bypass']);
     expect(kind('ignore = ["reload"]')).toBeUndefined();
     expect(kind('lifetime = "1m"\nrequestHeaders.Authorization = false')).toBeUndefined();
   });
 
   it('tell which URLs never use the cache', () => {
-    expect(alwaysActs(ruling(shop()), '/?s=x')).toBe(true);
-    expect(alwaysActs(ruling(shop()), '/?page=2')).toBe(false);
-    expect(alwaysActs(ruling(withRules('from = ["!10.0.0.0/8"], respond = 403')), '/')).toBe(false);
-    expect(alwaysActs(ruling(withRules('from = ["::1"], respond = false', 'respond = 403')), '/')).toBe(
-      false,
-    );
+    expect(alwaysActs(effectiveRules(shop()), '/?s=x')).toBe(true);
+    expect(alwaysActs(effectiveRules(shop()), '/?page=2')).toBe(false);
+    expect(alwaysActs(effectiveRules(withRules('from = ["!10.0.0.0/8"], respond = 403')), '/')).toBe(false);
+    expect(
+      alwaysActs(effectiveRules(withRules('from = ["::1"], respond = false', 'respond = 403')), '/'),
+    ).toBe(false);
   });
 
-  it('cost a site without rules nothing', () => expect(ruling(site(''))).toBe(NO_RULING));
+  it('cost a site without rules nothing', () => expect(effectiveRules(site(''))).toBe(NO_RULES));
 });
 
 describe('Stars', () => {
@@ -135,11 +137,13 @@ describe('Stars', () => {
     ['/*/*', '/$2/$1', '/a/b/c', '/b/c/a'],
     ['/a/*', '/v2/$1', '//a//%40s%2Fn%20x', '/v2/%40s%2Fn%20x'],
   ])('of %s in %s rewrite %s to %s', (pattern, rewrite, path, expected) => {
-    expect(ruling(withRules(`path = ["${pattern}"], rewrite = "${rewrite}"`), path).rewritten).toBe(expected);
+    expect(effectiveRules(withRules(`path = ["${pattern}"], rewrite = "${rewrite}"`), path).rewritten).toBe(
+      expected,
+    );
   });
 
   it.each(['/img../secret', '/img..%2Fsecret', '/img.'])('cannot make a dot segment from %s', (path) => {
-    const rewriting = ruling(withRules('path = ["/img*"], rewrite = "/files/$1"'), path);
+    const rewriting = effectiveRules(withRules('path = ["/img*"], rewrite = "/files/$1"'), path);
     expect(actionOf(rewriting, GET)).toMatchObject({ kind: 'respond', status: 400 });
   });
 
@@ -149,7 +153,7 @@ describe('Stars', () => {
     ['/new?from=$1#top', '/old1', 'x=1', '/new?from=1&x=1#top'],
   ])('fill the location %s for %s', (location, path, query, expected) => {
     const action = actionOf(
-      ruling(withRules(`path = ["/old*"], respond = 301, location = "${location}"`), path),
+      effectiveRules(withRules(`path = ["/old*"], respond = 301, location = "${location}"`), path),
       GET,
     );
     expect(locationOf(action!.rule, path, query)).toBe(expected);
@@ -175,7 +179,7 @@ describe('key.query', () => {
 });
 
 describe('Recipe', () => {
-  const recipe = (toml: string) => ruling(site(toml)).recipe;
+  const configHash = (toml: string) => effectiveRules(site(toml)).configHash;
 
   it.each([
     'compress = true',
@@ -183,10 +187,10 @@ describe('Recipe', () => {
     'ignore = ["reload"]',
     'responseHeaders.a = "b"',
     'key.headers = []',
-  ])('is empty with %s', (toml) => expect(recipe(toml)).toBe(''));
+  ])('is empty with %s', (toml) => expect(configHash(toml)).toBe(''));
 
   it('differs for all settings that shape a response', () => {
-    const recipes = [
+    const configHashes = [
       '',
       'lifetime = "1m"',
       'lifetime = "1m"\nignore = ["no-store"]',
@@ -199,13 +203,13 @@ describe('Recipe', () => {
       'requestHeaders.a = false',
       'rewrite = "/a"',
       'rewrite = "/b"',
-    ].map(recipe);
-    expect(new Set(recipes).size).toBe(recipes.length);
+    ].map(configHash);
+    expect(new Set(configHashes).size).toBe(configHashes.length);
   });
 
   it('stays the same for another lifetime, another order, and in later releases', () => {
-    expect(recipe('lifetime = "1m"\nkey.cookies = ["a", "b"]')).toBe('1c0237d131545a9e');
-    expect(recipe('key.cookies = ["b", "a"]\nlifetime = { 404 = "1h" }')).toBe('1c0237d131545a9e');
+    expect(configHash('lifetime = "1m"\nkey.cookies = ["a", "b"]')).toBe('1c0237d131545a9e');
+    expect(configHash('key.cookies = ["b", "a"]\nlifetime = { 404 = "1h" }')).toBe('1c0237d131545a9e');
   });
 });
 

@@ -16,10 +16,10 @@ describe('MemoryTier', () => {
 });
 
 it('A full memory tier takes a blob from disk only in place of a less valuable one', () => {
-  const blob = (worth: number) => String(worth) as BlobHash;
+  const blob = (utility: number) => String(utility) as BlobHash;
   const bytes = Buffer.alloc(1_000);
   const tier = new MemoryTier(13_000, seededRandom(1), Number);
-  for (let worth = 10; worth < 20; worth += 1) tier.offer(blob(worth), bytes);
+  for (let utility = 10; utility < 20; utility += 1) tier.offer(blob(utility), bytes);
   tier.offer(blob(1), bytes);
   tier.offer(blob(99), bytes);
   // The worth of a new blob is not known yet.

@@ -279,8 +279,8 @@ describe('SegmentStore', () => {
 
   it('stops cleaning and turns to the owner if only marked entries are left', async () => {
     const requested: number[] = [];
-    const evictElsewhere = async (worth: number) => {
-      requested.push(worth);
+    const evictElsewhere = async (utility: number) => {
+      requested.push(utility);
       return false;
     };
     const store = await open({ budgetBytes: 1 << 20, policy: { ...usePolicy, evictElsewhere } });

@@ -1,14 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { WorthArchive } from '../../../actors/storage/utility-archive.ts';
+import { UtilityArchive } from '../../../actors/storage/utility-archive.ts';
 import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
-import { ReplicaWorth } from '../../../protocol/placement/replica-utility.ts';
+import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { CountingMetrics, settled, silentLog } from '../../support/step-clock.ts';
 
 const KEY16 = 'a'.repeat(32) as Key16;
 const storage = { budgetBytes: 1_000, has: () => false, random: () => undefined };
-const createWorth = () => new ReplicaWorth('self' as PopId, storage, new PeerHoldings(), 100);
+const createUtility = () => new ReplicaUtility('self' as PopId, storage, new PeerHoldings(), 100);
 
 function createArchive(rows: Map<string, unknown>) {
   const metrics = new CountingMetrics();
@@ -16,16 +16,16 @@ function createArchive(rows: Map<string, unknown>) {
     get: async (key: string) => rows.get(key),
     put: async (key: string, value: unknown) => void rows.set(key, value),
   } as unknown as Table<unknown>;
-  return { metrics, archive: new WorthArchive({ learned, metrics, log: silentLog, yieldTurn: settled }) };
+  return { metrics, archive: new UtilityArchive({ learned, metrics, log: silentLog, yieldTurn: settled }) };
 }
 
 describe('WorthArchive', () => {
   it('restores a saved snapshot', async () => {
     const { archive, metrics } = createArchive(new Map());
-    const worth = createWorth();
-    worth.announce([{ key16: KEY16, size: 10, reporter: 'other' as PopId, requests: 9, start: 0 }], 0);
-    await archive.save(worth, 0);
-    const restored = createWorth();
+    const utility = createUtility();
+    utility.announce([{ key16: KEY16, size: 10, reporter: 'other' as PopId, requests: 9, start: 0 }], 0);
+    await archive.save(utility, 0);
+    const restored = createUtility();
     await archive.restore(restored);
     expect(restored.explain(KEY16, 0)?.bytes).toBe(10);
     expect(metrics.counts.size).toBe(0);
@@ -33,9 +33,9 @@ describe('WorthArchive', () => {
 
   it('ignores and counts a damaged snapshot', async () => {
     const { archive, metrics } = createArchive(new Map([['worth', { keys: 'damaged' }]]));
-    const worth = createWorth();
-    await archive.restore(worth);
-    expect(worth.explain(KEY16, 0)).toBeUndefined();
+    const utility = createUtility();
+    await archive.restore(utility);
+    expect(utility.explain(KEY16, 0)).toBeUndefined();
     expect(metrics.counts.get('errors_total STORE_CORRUPT')).toBe(1);
   });
 });

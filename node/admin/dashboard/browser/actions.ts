@@ -1,11 +1,11 @@
 import type { Overview, PopRow } from '../api.ts';
-import type { Action } from './dialog.ts';
+import type { DialogAction } from './dialog.ts';
 import { counted, dateAndTime, duration, HOUR, MINUTE, number, percent, size } from './format.ts';
 import { html } from './markup.ts';
 import { call } from './rpc.ts';
 
 /** `subject` is the PoP or the key of the resource that the page shows; empty without one. */
-type CreateAction = (subject: string, overview: Overview) => Action;
+type CreateAction = (subject: string, overview: Overview) => DialogAction;
 
 const purge: CreateAction = (subject) => ({
   form: {

@@ -3,7 +3,7 @@ import { display } from './display.ts';
 import { bitRate, DAY, HOUR, MINUTE, number, percent, withUnit } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { note, section } from './parts.ts';
-import { type Marker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
+import { type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
 import { query, whenLoaded } from './query.ts';
 import { topOf, type Values } from './shapes.ts';
 
@@ -79,7 +79,7 @@ function priceOf({ steps }: History, { unusedShare }: Overview): string {
   return `Its price: PoPs send each other ${rate}, and ${percent(unusedShare)} of the copied bytes are unused so far.`;
 }
 
-function charts({ start, stepMs, steps }: History, markers: readonly Marker[]): Markup {
+function charts({ start, stepMs, steps }: History, markers: readonly PlotMarker[]): Markup {
   const axis = {
     start,
     stepMs,
@@ -93,7 +93,7 @@ function charts({ start, stepMs, steps }: History, markers: readonly Marker[]): 
       PoP or the origin. The third chart compares with caches that share nothing.</p>`;
 }
 
-const markersOf = ({ pops, begun }: Overview): Marker[] =>
+const markersOf = ({ pops, begun }: Overview): PlotMarker[] =>
   [
     ...pops
       .filter(({ state }) => state !== 'up')
@@ -103,7 +103,12 @@ const markersOf = ({ pops, begun }: Overview): Marker[] =>
     .sort((a, b) => b.at - a.at)
     .slice(0, MARKERS_MAX);
 
-function chart(comparison: Comparison, steps: History['steps'], axis: TimeAxis, markers: readonly Marker[]) {
+function chart(
+  comparison: Comparison,
+  steps: History['steps'],
+  axis: TimeAxis,
+  markers: readonly PlotMarker[],
+) {
   const { title, total, format } = comparison;
   const valuesOf = (measure: Measure) =>
     steps.map((rates) => (rates && Number.isFinite(measure(rates)) ? Math.max(0, measure(rates)) : null));

@@ -1,6 +1,6 @@
 import type { Checks } from '../api.ts';
 import { counted, duration, number } from './format.ts';
-import { type Content, html } from './markup.ts';
+import { html, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, prose, type Row, section, siteLink, table } from './parts.ts';
 import { query } from './query.ts';
 
@@ -10,7 +10,7 @@ type Finding = Checks['trials'][number]['findings'][number];
 const ROWS_MAX = 20;
 const FINDINGS_MAX = 3;
 
-const TRIAL_COLUMNS: readonly Column[] = [
+const SHADOW_COLUMNS: readonly Column[] = [
   ['Rule'],
   ['Would have saved', 'named'],
   ['Would have differed', 'named'],
@@ -24,7 +24,7 @@ const SPOT_COLUMNS: readonly Column[] = [
 ];
 
 /** The rules in trial and the spot checks of a site. Without one, those of all sites that need a look. */
-export function checkSections(site?: string): Content {
+export function checkSections(site?: string): MarkupContent {
   const { result } = query('checks', site === undefined ? {} : { site });
   if (!result) return false;
   const { trials, spotChecks, unreachable } = result;
@@ -35,12 +35,12 @@ export function checkSections(site?: string): Content {
   const shown = (title: string, columns: readonly Column[], rows: readonly Row[]) =>
     rows.length > 0 && section(title, extent, table('checks', columns, rows.slice(0, ROWS_MAX)));
   return [
-    shown('Rules in trial', TRIAL_COLUMNS, trials.map(trialRow)),
+    shown('Rules in trial', SHADOW_COLUMNS, trials.map(shadowRow)),
     shown('Spot checks', SPOT_COLUMNS, spots.map(spotRow)),
   ];
 }
 
-function trialRow(row: Checks['trials'][number]): Row {
+function shadowRow(row: Checks['trials'][number]): Row {
   const { site, rule, verdict, requests, savedHits, savedMs, compared, different, findings, advice } = row;
   const result = verdict.replace('-', ' ');
   return {
@@ -84,7 +84,7 @@ function spotRow({
   };
 }
 
-const findingNotes = (findings: readonly Finding[]): Content =>
+const findingNotes = (findings: readonly Finding[]): MarkupContent =>
   findings.slice(0, FINDINGS_MAX).map(({ pattern, what, examples, remedy }) =>
     note(html`Responses for <code>${pattern}</code> ${what}, such as <code>${examples[0]}</code>.
       ${remedy !== null && html`Rule to add: <code>${remedy}</code>`}`),

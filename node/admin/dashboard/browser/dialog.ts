@@ -1,10 +1,10 @@
 import { byId, valuesOf } from './dom.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import { RpcError } from './rpc.ts';
 
 /** A change to the cluster: an optional form, then a question. Only the answer to the question acts. */
-export interface Action {
-  readonly form?: { readonly title: string; readonly fields: Content };
+export interface DialogAction {
+  readonly form?: { readonly title: string; readonly fields: MarkupContent };
   ask(values: Readonly<Record<string, string>>): Question | Promise<Question>;
   /** Address of the view that shows the result. */
   readonly next: string;
@@ -23,7 +23,7 @@ export interface Question {
 const dialog = byId('dialog', HTMLDialogElement);
 
 /** Leads the operator through an action. Returns whether it was performed. */
-export async function confirmAction({ form, ask }: Action): Promise<boolean> {
+export async function confirmAction({ form, ask }: DialogAction): Promise<boolean> {
   dialog.showModal();
   const asked = await (form ? step(form.title, form.fields, html`<button>Continue</button>`, ask) : ask({}));
   if (!asked) return false;
@@ -37,7 +37,7 @@ export async function confirmAction({ form, ask }: Action): Promise<boolean> {
 /** Shows a form until `submit` succeeds. Returns its result, or undefined if the operator cancels. */
 function step<T>(
   heading: string,
-  content: Content,
+  content: MarkupContent,
   button: Markup,
   submit: (values: Record<string, string>) => T | Promise<T>,
 ): Promise<T | undefined> {

@@ -2,7 +2,7 @@ import type { Overview } from '../api.ts';
 import { clusterView } from './cluster-view.ts';
 import { display } from './display.ts';
 import { byId, render } from './dom.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import { time } from './parts.ts';
 import { popView } from './pop-view.ts';
 import { purgesView } from './purges-view.ts';
@@ -11,7 +11,7 @@ import { resourceView } from './resource-view.ts';
 import { hasToken, RpcError } from './rpc.ts';
 import { sitesView, siteView } from './sites-view.ts';
 
-const VIEWS = new Map<string, (overview: Overview, subject: string) => Content>([
+const VIEWS = new Map<string, (overview: Overview, subject: string) => MarkupContent>([
   ['sites', sitesView],
   ['site', siteView],
   ['pop', popView],

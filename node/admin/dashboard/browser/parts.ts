@@ -1,17 +1,22 @@
 import { display, now } from './display.ts';
 import { dateAndTime, exact, relative } from './format.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 
-export const section = (title: string, answer: Content, content: Content, control?: Content): Markup =>
+export const section = (
+  title: string,
+  answer: MarkupContent,
+  content: MarkupContent,
+  control?: MarkupContent,
+): Markup =>
   html`<section><header><h2>${title} <span>${answer}</span></h2>${control}</header>${content}</section>`;
 
-export const note = (text: Content): Markup => html`<p class="soft">${text}</p>`;
+export const note = (text: MarkupContent): Markup => html`<p class="soft">${text}</p>`;
 
-export const properties = (values: Readonly<Record<string, Content>>): Markup =>
+export const properties = (values: Readonly<Record<string, MarkupContent>>): Markup =>
   html`<dl>${Object.entries(values).map(([name, value]) => value && html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>`;
 
 /** Shows the parts of a sentence that are in backticks as code, and keeps numbers with their units. */
-export const prose = (text: string): Content =>
+export const prose = (text: string): MarkupContent =>
   text
     .split('`')
     .map((part, index) =>
@@ -29,7 +34,7 @@ export function time(at: number): Markup {
 export const popLink = (name: string): Markup =>
   html`<a href="#/pop/${encodeURIComponent(name)}">${name}</a>`;
 
-export const siteLink = (id: string, text: Content = id): Markup =>
+export const siteLink = (id: string, text: MarkupContent = id): Markup =>
   html`<a href="#/site/${encodeURIComponent(id)}">${text}</a>`;
 
 export function resourceLink({ key, key16 }: { readonly key: string; readonly key16: string }): Markup {
@@ -50,15 +55,15 @@ const SHAPES: Readonly<Record<string, string>> = {
 };
 
 /** Puts a mark before a text, so that color is never the only sign. */
-export const marked = (kind: string, text: Content): Markup => html`<span class="marked ${kind}">
+export const marked = (kind: string, text: MarkupContent): Markup => html`<span class="marked ${kind}">
   <svg viewBox="0 0 10 10" aria-hidden="true"><path d="${SHAPES[kind] ?? CIRCLE}"/></svg>${text}</span>`;
 
 /** On phones, the cells of a column with the class `named` repeat its name. */
-export type Column = readonly [name: Content, classes?: string];
+export type Column = readonly [name: MarkupContent, classes?: string];
 
 export interface Row {
   /** The first cell is the heading of the row. */
-  readonly cells: readonly Content[];
+  readonly cells: readonly MarkupContent[];
   readonly isLost?: boolean;
 }
 
@@ -71,7 +76,7 @@ export function table(kind: string, columns: readonly Column[], rows: readonly R
   </table>`;
 }
 
-const cell = ([name, classes]: Column, content: Content): Markup =>
+const cell = ([name, classes]: Column, content: MarkupContent): Markup =>
   html`<td class="${classes}" data-name="${typeof name === 'string' && name}">${content}</td>`;
 
 export const notFound = (pop: string, subject: string): Markup => html`<section>

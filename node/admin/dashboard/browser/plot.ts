@@ -22,7 +22,7 @@ export interface Layer {
   readonly lower?: Values;
 }
 
-export interface Marker {
+export interface PlotMarker {
   readonly at: number;
   /** End of a bar along the time axis. */
   readonly until?: number;
@@ -39,7 +39,7 @@ interface Plot {
   readonly height: number;
   readonly top: number;
   readonly layers: readonly Layer[];
-  readonly markers: readonly Marker[];
+  readonly markers: readonly PlotMarker[];
   readonly showsTimes: boolean;
 }
 
@@ -91,7 +91,7 @@ export function plot(chart: Plot): Markup {
 }
 
 function marker(
-  { at, until = at, text, kind }: Marker,
+  { at, until = at, text, kind }: PlotMarker,
   row: number,
   share: (at: number) => number,
   height: number,

@@ -1,7 +1,7 @@
 import type { Overview, PopRow } from '../api.ts';
 import { benefitSection } from './benefit.ts';
 import { duration, names, number, percent, SECOND, size } from './format.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import { note, notFound, properties, resourceLink, section, time } from './parts.ts';
 import { problemTable } from './problems.ts';
 import { recentPurges } from './purges-view.ts';
@@ -47,7 +47,7 @@ const checklist = (name: string): Markup =>
     'Is it gone for good?': html`<code>presage keys retire ${name}</code>`,
   });
 
-function transferList({ report }: PopRow): Content {
+function transferList({ report }: PopRow): MarkupContent {
   if (!report?.transfers.length) return note('No large file is on its way from other PoPs.');
   return report.transfers.map((transfer) => {
     const { missingBytes, bytesPerSecond, sources } = transfer;

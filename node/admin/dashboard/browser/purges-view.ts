@@ -1,13 +1,13 @@
-import type { Purge } from '../api.ts';
+import type { PurgeRow } from '../api.ts';
 import { names } from './format.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import { note, section } from './parts.ts';
 import { purgeTable } from './purges.ts';
 import { query, whenLoaded } from './query.ts';
 
 export const recentPurges = () => query('purges', { limit: 100 });
 
-export const purgesView = (): Content =>
+export const purgesView = (): MarkupContent =>
   whenLoaded(recentPurges(), ({ purges, unreachable }) => [
     html`<section>${answerOf(purges)}</section>`,
     section('Purges', 'with the time until each PoP acknowledged, and the slowest by name', [
@@ -16,7 +16,7 @@ export const purgesView = (): Content =>
     ]),
   ]);
 
-function answerOf(purges: readonly Purge[]): Markup {
+function answerOf(purges: readonly PurgeRow[]): Markup {
   if (purges.length === 0) return html`<h1>Nothing has been purged lately.</h1>`;
   const open = purges.find(({ missing, drained }) => missing.length + drained.length > 0);
   if (!open) return html`<h1>All PoPs have acknowledged every purge below.</h1>`;

@@ -1,4 +1,4 @@
-import type { Purge } from '../api.ts';
+import type { PurgeRow } from '../api.ts';
 import { duration, names, SECOND } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { type Column, marked, note, type Row, table, time } from './parts.ts';
@@ -18,13 +18,13 @@ const COLUMNS: readonly Column[] = [
   ['Acknowledged', 'number'],
 ];
 
-export const purgeTable = (purges: readonly Purge[]): Markup =>
+export const purgeTable = (purges: readonly PurgeRow[]): Markup =>
   purges.length > 0 ? table('purges', COLUMNS, purges.map(purgeRow)) : note('None in the last seven days.');
 
 /** Lets a long URL wrap after a slash instead of within a name. */
 const breakable = (url: string): Markup[] => url.split(/(?<=\/)/).map((part) => html`${part}<wbr>`);
 
-function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: Purge): Row {
+function purgeRow({ kind, target, soft, at, acknowledged, missing, drained }: PurgeRow): Row {
   const timed = acknowledged
     .flatMap(({ name, afterMs }) => (afterMs === null ? [] : [{ name, afterMs }]))
     .sort((a, b) => a.afterMs - b.afterMs);

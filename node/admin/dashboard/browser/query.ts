@@ -1,5 +1,5 @@
 import type { Api } from '../api.ts';
-import { type Content, html } from './markup.ts';
+import { html, type MarkupContent } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
@@ -15,7 +15,7 @@ const INTERVALS_MS = {
 type Readable = keyof typeof INTERVALS_MS;
 
 /** A call that is repeated while a view reads it. */
-export interface Query<Result> {
+export interface RpcQuery<Result> {
   /** The last result, which stays if later calls fail. */
   result?: Result;
   /** When the result arrived, on the browser's clock. */
@@ -25,7 +25,7 @@ export interface Query<Result> {
   dueAt: number;
 }
 
-const queries: { [M in Readable]: Map<string, Query<Api[M]['result']>> } = {
+const queries: { [M in Readable]: Map<string, RpcQuery<Api[M]['result']>> } = {
   overview: new Map(),
   history: new Map(),
   sites: new Map(),
@@ -38,9 +38,9 @@ const queries: { [M in Readable]: Map<string, Query<Api[M]['result']>> } = {
 export const updates = new EventTarget();
 
 /** Returns the latest state of a call, and repeats the call in the background if it is due. */
-export function query<M extends Readable>(method: M, params: Api[M]['params']): Query<Api[M]['result']> {
+export function query<M extends Readable>(method: M, params: Api[M]['params']): RpcQuery<Api[M]['result']> {
   const key = JSON.stringify(params);
-  const state: Query<Api[M]['result']> = queries[method].get(key) ?? { dueAt: 0 };
+  const state: RpcQuery<Api[M]['result']> = queries[method].get(key) ?? { dueAt: 0 };
   queries[method].set(key, state);
   // A hidden tab shows only its title.
   if (performance.now() < state.dueAt || (document.hidden && method !== 'overview')) return state;
@@ -64,9 +64,9 @@ export function invalidate(): void {
 
 /** Shows the result of a query, or why there is none. One slow or failing call thus delays only its own section. */
 export function whenLoaded<Result>(
-  { result, error }: Query<Result>,
-  show: (result: Result) => Content,
-): Content {
+  { result, error }: RpcQuery<Result>,
+  show: (result: Result) => MarkupContent,
+): MarkupContent {
   if (error instanceof RpcError)
     return html`<p class="warning">This part is not available: ${error.message}</p>`;
   return result === undefined ? html`<div aria-busy="true">${note('Loading…')}</div>` : show(result);

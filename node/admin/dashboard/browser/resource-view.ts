@@ -1,6 +1,6 @@
 import type { Overview, Spread } from '../api.ts';
 import { duration, estimate, number, SECOND, size } from './format.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import {
   type Column,
   marked,
@@ -23,7 +23,7 @@ import { topOf } from './shapes.ts';
 /** Error codes for a text that is not a valid URL of any site. */
 const UNKNOWN = /^(RPC_PARAMS|HTTP_)/;
 
-export function resourceView(overview: Overview, subject: string): Content {
+export function resourceView(overview: Overview, subject: string): MarkupContent {
   const found = query('spread', { resource: subject });
   if (found.error instanceof RpcError && UNKNOWN.test(found.error.code))
     return notFound(overview.name, subject);
@@ -53,7 +53,7 @@ function details(resource: Spread, overview: Overview): Markup {
       ${demandSection(resource)}${section('How it came', '', html`<ol class="list">${events}</ol>`)}
     </div>
     <div class="columns wide">
-      ${section('Where it is', 'and what it is worth there', worthTable(resource, overview))}
+      ${section('Where it is', 'and what it is worth there', utilityTable(resource, overview))}
       ${section('Properties', '', metadata ?? note(`${overview.name} does not store it.`))}
     </div>`;
 }
@@ -100,7 +100,7 @@ function regionChart(demand: Spread['regions'][number], axis: TimeAxis, top: num
   </figure>`;
 }
 
-function worthTable(resource: Spread, { pops }: Overview): Markup {
+function utilityTable(resource: Spread, { pops }: Overview): Markup {
   const columns: Column[] = [
     ['PoP'],
     ['Copy'],
@@ -110,15 +110,15 @@ function worthTable(resource: Spread, { pops }: Overview): Markup {
     ['Evicts below', 'number'],
   ];
   const perMiB = (ms: number | null) => (ms === null ? '–' : `${estimate(ms / SECOND)} s/MiB`);
-  const rows = resource.pops.map(({ name, copy, worth }): Row => {
+  const rows = resource.pops.map(({ name, copy, worth: utility }): Row => {
     const lost = pops.find((pop) => pop.name === name && pop.state === 'lost');
     if (lost) return { isLost: true, cells: [popLink(name), html`lost ${time(lost.since)}`] };
-    const figures = worth
+    const figures = utility
       ? [
-          `${estimate(worth.requestsPerHour)}/h`,
-          duration(worth.savedMs),
-          perMiB(worth.value),
-          perMiB(worth.lastEvicted),
+          `${estimate(utility.requestsPerHour)}/h`,
+          duration(utility.savedMs),
+          perMiB(utility.value),
+          perMiB(utility.lastEvicted),
         ]
       : [];
     return { cells: [popLink(name), marked(copy.state, copy.label), ...figures] };

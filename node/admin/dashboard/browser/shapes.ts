@@ -1,4 +1,4 @@
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 
 /** Values at equal distances; null where they are unknown. */
 export type Values = readonly (number | null)[];
@@ -10,7 +10,7 @@ export const topOf = (values: Values): number =>
   1.15 * Math.max(0, ...values.map((value) => value ?? 0)) || 1;
 
 /** A drawing that fills its box, with one unit per value and a height of 100. */
-export const stretched = (points: number, attributes: Markup, content: Content): Markup =>
+export const stretched = (points: number, attributes: Markup, content: MarkupContent): Markup =>
   html`<svg viewBox="0 0 ${Math.max(1, points - 1)} 100" preserveAspectRatio="none" ${attributes}>${content}</svg>`;
 
 /** Returns the indices of each run of known values. */

@@ -3,7 +3,7 @@ import { display } from './display.ts';
 import { bitRate, DAY, duration, HOUR, MINUTE, number, percent } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { note, section } from './parts.ts';
-import { type Marker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
+import { type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
 import { topOf } from './shapes.ts';
 
 export type Rates = Sites['sites'][number]['rates'];
@@ -68,7 +68,7 @@ function chart(
   curves: readonly Curve[],
   steps: Sites['history']['steps'],
   axis: TimeAxis,
-  markers: readonly Marker[],
+  markers: readonly PlotMarker[],
 ): Markup {
   const index = selectedIndex(axis);
   const layers = curves.map(({ kind, name, value, format }) => {

@@ -2,7 +2,7 @@ import type { Overview, Sites } from '../api.ts';
 import { checkSections } from './checks.ts';
 import { display } from './display.ts';
 import { bitRate, counted, duration, names, number, size } from './format.ts';
-import { type Content, html, type Markup } from './markup.ts';
+import { html, type Markup, type MarkupContent } from './markup.ts';
 import { type Column, marked, note, properties, type Row, section, siteLink, table, time } from './parts.ts';
 import { headline, problemTable } from './problems.ts';
 import { query, whenLoaded } from './query.ts';
@@ -30,7 +30,7 @@ export function siteSection(): Markup {
   return section('Sites', link, whenLoaded(found, siteTable));
 }
 
-export function sitesView(overview: Overview): Content {
+export function sitesView(overview: Overview): MarkupContent {
   const { siteFilter: match, siteSpanMs: spanMs } = display;
   const all = query('sites', { limit: LISTED_MAX, spanMs });
   const found = match === '' ? all : query('sites', { match, limit: LISTED_MAX, spanMs });
@@ -50,12 +50,12 @@ function extentOf({ sites, total, failing, unknownHosts }: Sites): string {
   return unknownHosts > 0 ? `${shown} Hosts in no site got ${counted(unknownHosts, 'request')}.` : shown;
 }
 
-function siteTable({ sites, unreachable }: Sites): Content {
+function siteTable({ sites, unreachable }: Sites): MarkupContent {
   if (sites.length === 0) return note('There is no such site.');
   return [table('sites', COLUMNS, sites.map(siteRow)), missing(unreachable)];
 }
 
-const missing = (pops: readonly string[]): Content =>
+const missing = (pops: readonly string[]): MarkupContent =>
   pops.length > 0 && note(`Without the figures of ${popNames(pops)}.`);
 
 function siteRow(row: Site): Row {
@@ -76,10 +76,10 @@ function siteRow(row: Site): Row {
   };
 }
 
-const originOf = ({ originFailsAt: pops }: Site): Content =>
+const originOf = ({ originFailsAt: pops }: Site): MarkupContent =>
   pops.length > 0 ? marked('warning', `fails at ${popNames(pops)}`) : 'no failure';
 
-export function siteView({ problems }: Overview, id: string): Content {
+export function siteView({ problems }: Overview, id: string): MarkupContent {
   return whenLoaded(query('sites', { site: id, spanMs: display.siteSpanMs }), (result) => {
     const [row] = result.sites;
     if (!row) return false;

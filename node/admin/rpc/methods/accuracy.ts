@@ -119,7 +119,7 @@ const result = v.object({
 type Accuracy = v.InferOutput<typeof result>;
 
 interface Needs extends Pick<Naming, 'nameOf'> {
-  readonly store: Pick<Store, 'worth'>;
+  readonly store: Pick<Store, 'utility'>;
   readonly actors: Pick<Actors, 'forecaster'>;
   readonly identity: Identity;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
@@ -141,7 +141,7 @@ export const accuracy = method({
     );
     const members = status.agreement?.members ?? [];
     const own = members.find(({ pop }) => pop === daemon.identity.self);
-    const { worth } = daemon.store;
+    const { utility } = daemon.store;
     return {
       proposers: members.map(({ pop, weight, missed }) => ({
         pop,
@@ -157,19 +157,19 @@ export const accuracy = method({
           proposer: daemon.identity.name,
           weight: own ? own.weight / MILLI : 1,
         })),
-      copies: worth.copies.map(({ evictions: _, ...one }) => ({
+      copies: utility.copies.map(({ evictions: _, ...one }) => ({
         ...one,
         savedMs: Math.round(one.savedMs),
         waitingBytes: one.bytes - one.usedBytes - one.evictedBytes,
       })),
-      forecastWeight: worth.forecastWeight,
-      families: worth.families
+      forecastWeight: utility.forecastWeight,
+      families: utility.families
         .records()
         .map(({ forecast, ...one }) => ({ ...one, expectedPerHour: perHour(forecast) }))
         .sort((a, b) => b.files - a.files),
       signals: [...status.signals],
       network: networkOf(daemon),
-      ...(await accuracyValues(worth, daemon.metrics)),
+      ...(await accuracyValues(utility, daemon.metrics)),
     };
   },
 

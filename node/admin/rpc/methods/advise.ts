@@ -1,8 +1,8 @@
 import * as v from 'valibot';
 import {
   costOf,
-  type Proposal,
   propose,
+  type RuleProposal,
   whyLittleIsStored,
 } from '../../../../protocol/admin/advice/advice.ts';
 import type { Cost, SiteRecord, WaitLedger } from '../../../../protocol/admin/advice/ledger.ts';
@@ -144,7 +144,7 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
 type Description = Pick<SiteAdvice['proposals'][number], 'preset' | 'toml' | 'notes'>;
 
 /** The requests under a trial still wait, so they would lead to the same proposal again. */
-function isTried(proposal: Proposal, { trial }: Site): boolean {
+function isTried(proposal: RuleProposal, { trial }: Site): boolean {
   if (!trial || !('path' in proposal)) return false;
   const tried = trial.rules.flatMap(({ path = [] }) => path);
   return trial.preset !== undefined || proposal.path.every((path) => tried.includes(path));
@@ -171,7 +171,7 @@ const appendable = (description: Description, { rules = [] }: Site): Description
     ? { ...description, toml: description.toml.replaceAll('[[sites.rules]]', '[[sites.moreRules]]') }
     : description;
 
-function describe(proposal: Proposal, site: Site): Description {
+function describe(proposal: RuleProposal, site: Site): Description {
   if (proposal.kind === 'preset') return describePreset(proposal, site);
   if (proposal.kind === 'headers') {
     const notes = ['These headers are no credentials. Their clients can share responses with all others.'];
@@ -215,7 +215,7 @@ function describe(proposal: Proposal, site: Site): Description {
   return { preset: null, toml: rules.join('\n'), notes };
 }
 
-function describePreset({ preset, cookies }: Proposal & { kind: 'preset' }, site: Site): Description {
+function describePreset({ preset, cookies }: RuleProposal & { kind: 'preset' }, site: Site): Description {
   const lines = [`preset = "${preset}"`];
   const notes = [
     `\`presage rules --preset ${preset}\` prints its rules. With --origin, add --preset ${preset} --trial on.`,

@@ -1,13 +1,13 @@
 import * as v from 'valibot';
 import {
+  CANARY_MAX_MS,
+  CANARY_MIN_MS,
+  CANARY_REPORT,
   PREVIEW,
-  TRIAL_MAX_MS,
-  TRIAL_MIN_MS,
-  TRIAL_REPORT,
 } from '../../../../protocol/admin/canary/reports.ts';
 import { RUN_ID } from '../../../../protocol/admin/operator/change-calls.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
-import type { Trials } from '../../canary/canary.ts';
+import type { Canary } from '../../canary/canary.ts';
 import type { SiteFile } from '../../canary/site-file.ts';
 import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
 import { method } from './method.ts';
@@ -15,7 +15,7 @@ import { method } from './method.ts';
 /** The steps of `presage apply` on a standalone PoP. A cluster takes them over the operator's connection. */
 
 interface Needs {
-  readonly trials: Trials;
+  readonly canary: Canary;
   /** Undefined in a cluster. */
   readonly siteFile: SiteFile | undefined;
 }
@@ -70,10 +70,10 @@ export const applyPlan = method({
 export const applyHold = method({
   summary: 'Reserve the PoP for one change, for ten seconds',
   params: v.strictObject({ run }),
-  result: v.object({ trial: nullable(v.pipe(TRIAL_REPORT, v.description('The trial of this change'))) }),
+  result: v.object({ trial: nullable(v.pipe(CANARY_REPORT, v.description('The trial of this change'))) }),
   run(params, daemon: Needs) {
     fileOf(daemon);
-    return { trial: daemon.trials.hold(params.run) };
+    return { trial: daemon.canary.hold(params.run) };
   },
 });
 
@@ -82,7 +82,7 @@ export const applyTry = method({
   params: v.strictObject({
     run,
     content,
-    durationMs: integer(TRIAL_MIN_MS, TRIAL_MAX_MS, 'Time after which the trial has passed, ms'),
+    durationMs: integer(CANARY_MIN_MS, CANARY_MAX_MS, 'Time after which the trial has passed, ms'),
   }),
   result: done,
   async run(params, daemon: Needs) {
@@ -106,8 +106,8 @@ export const applyRelease = method({
   summary: 'End a hold, and a trial that was not confirmed',
   params: v.strictObject({ run }),
   result: done,
-  run(params, { trials }: Needs) {
-    trials.release(params.run);
+  run(params, { canary }: Needs) {
+    canary.release(params.run);
     return { run: params.run };
   },
 });

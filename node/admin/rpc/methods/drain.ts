@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { CopierStatus } from '../../../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
@@ -28,7 +28,7 @@ const ACKNOWLEDGE_MS = 10_000;
 const POLL_MS = 200;
 
 interface Needs extends DeliveryNeeds {
-  readonly actors: Pick<Actors, 'notices' | 'copier'>;
+  readonly actors: Pick<Actors, 'notices' | 'replicator'>;
   readonly edge: Pick<Edge, 'retireConnections' | 'unfinished'>;
   readonly network: Network | undefined;
   readonly sites: Sites;
@@ -178,11 +178,11 @@ async function finish(
   if (target !== identity.self) return { ...UNFINISHED, finished: true };
   edge.retireConnections();
   for (;;) {
-    const copier = await actors.copier.ask<CopierStatus>(
+    const replicator = await actors.replicator.ask<ReplicatorStatus>(
       (reply) => ({ type: 'status', key16: undefined, reply }),
       ASK_MS,
     );
-    const transfers = copier.active + (await daemon.transfers.receivers());
+    const transfers = replicator.active + (await daemon.transfers.receivers());
     const responses = await edge.unfinished();
     const finished = responses + transfers === 0;
     if (finished || !(await keepWaiting())) return { finished, responses, transfers };

@@ -1,19 +1,19 @@
 import * as v from 'valibot';
 import type { ForecastExplanation, PlanState } from '../../../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
 import { isKey16, type PopId } from '../../../../protocol/core/ids.ts';
 import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';
-import type { CopyKind } from '../../../../protocol/placement/copies.ts';
+import type { ReplicationKind } from '../../../../protocol/placement/copies.ts';
 import type { NewFileExplanation } from '../../../../protocol/placement/families.ts';
-import type { WorthExplanation } from '../../../../protocol/placement/replica-utility.ts';
-import type { CopyRefusal } from '../../../../protocol/placement/utility.ts';
+import type { UtilityExplanation } from '../../../../protocol/placement/replica-utility.ts';
+import type { ReplicationRefusal } from '../../../../protocol/placement/utility.ts';
 import type { HeldReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
 import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { Cacheability } from '../../../http/fills/cacheability.ts';
-import type { ReleaseCommands } from '../../../http/preload/commands.ts';
+import type { PreloadCommands } from '../../../http/preload/commands.ts';
 import { unkeyedIn } from '../../../http/semantics/unkeyed.ts';
 import {
   counted,
@@ -62,10 +62,10 @@ interface State {
 }
 
 interface Needs extends Naming {
-  readonly store: Pick<Store, 'replicas' | 'worth'>;
-  readonly actors: Pick<Actors, 'forecaster' | 'copier'>;
+  readonly store: Pick<Store, 'replicas' | 'utility'>;
+  readonly actors: Pick<Actors, 'forecaster' | 'replicator'>;
   readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
-  readonly releases: Pick<ReleaseCommands, 'keeping'>;
+  readonly releases: Pick<PreloadCommands, 'keeping'>;
   readonly identity: Identity;
   readonly demand: DemandClock;
 }
@@ -91,7 +91,7 @@ export const explain = method({
     if (key !== undefined && site !== undefined) names.learn(key16, { key, site });
     const [explanation, { result }] = await Promise.all([
       actors.forecaster.ask<ForecastExplanation>((reply) => ({ type: 'explain', key16, reply }), ASK_MS),
-      actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
+      actors.replicator.ask<ReplicatorStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
     ]);
     const nameOf = (pop: PopId) => popName(daemon, pop);
     const replicas = await store.replicas.load(key16);
@@ -99,12 +99,13 @@ export const explain = method({
     const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
     const [release] = keeping.sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
-    const newFile = store.worth.families.explain(key16);
+    const newFile = store.utility.families.explain(key16);
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     const uncacheable = daemon.edge.fills.cacheability.whyUncacheable(key16);
     const state = { isHeld: held !== undefined, isAlone: !identity.membership };
     // What cannot be stored has no worth, and is never copied.
-    const worth = held || !(uncacheable || rules?.action) ? store.replicas.explainWorth(key16) : undefined;
+    const utility =
+      held || !(uncacheable || rules?.action) ? store.replicas.explainUtility(key16) : undefined;
     return {
       ...keysOf(daemon, key16),
       here: standing !== 'gone',
@@ -129,7 +130,7 @@ export const explain = method({
         ...forecastSteps(explanation.forecasts),
         ...decisionSteps(explanation, state, nameOf),
         ...targetSteps(explanation.targets, identity.self, nameOf),
-        ...worthSteps(worth, state),
+        ...utilitySteps(utility, state),
         ...transferSteps(result),
         ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
       ],
@@ -298,7 +299,7 @@ const targetSteps = (
     };
   });
 
-export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
+export const COPY_REASONS: Readonly<Record<ReplicationKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   dependencies: 'a package that needs it',
@@ -311,7 +312,7 @@ export const COPY_REASONS: Readonly<Record<CopyKind, string>> = {
   purge: 'a purge, and the demand before it',
   join: 'demand in the cluster when the PoP joined',
 };
-const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
+const REFUSALS: Readonly<Record<ReplicationRefusal, string>> = {
   stored: 'it is already stored',
   unlikely: 'a request is too unlikely',
   'too-large': 'it would take more than a fifth of the storage',
@@ -319,15 +320,15 @@ const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
 };
 
 /** The worth, compared with the last evicted response, and whether a copy is worth its space. */
-function worthSteps(explanation: WorthExplanation | undefined, { isHeld, isAlone }: State): Step[] {
+function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isAlone }: State): Step[] {
   if (!explanation) return [];
-  const { requestsPerHour, savedMs, bytes, worth, lastEvicted, copy } = explanation;
+  const { requestsPerHour, savedMs, bytes, utility, lastEvicted, copy } = explanation;
   const product = `${figure(requestsPerHour)} requests per hour × ${Math.round(savedMs)} ms saved`;
   const evicted =
     lastEvicted === undefined
       ? 'nothing has been evicted yet'
       : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
-  const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(worth)} ms per MiB and hour; ${evicted}`;
+  const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(utility)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
   const steps: Step[] = [
     { step: 'plan', verdict, code: null, at: null, facts },
@@ -352,7 +353,7 @@ function worthSteps(explanation: WorthExplanation | undefined, { isHeld, isAlone
   ];
 }
 
-function missStep({ originMs, peerMs, source }: WorthExplanation['miss'], isAlone: boolean): Step {
+function missStep({ originMs, peerMs, source }: UtilityExplanation['miss'], isAlone: boolean): Step {
   const fromOrigin = `a miss would take ${Math.round(originMs)} ms from the origin`;
   const winner = source === 'peer' ? 'that PoP' : 'the origin';
   const verdict =
@@ -364,11 +365,11 @@ function missStep({ originMs, peerMs, source }: WorthExplanation['miss'], isAlon
 }
 
 /** Converts ms per byte and second. */
-const perMiBHour = (worth: number): number => figure(worth * 3_600 * 2 ** 20);
+const perMiBHour = (utility: number): number => figure(utility * 3_600 * 2 ** 20);
 /** Rounds an estimate to two digits. */
 const figure = (value: number): number => Number(value.toPrecision(2));
 
-function transferSteps(result: CopierStatus['result']): Step[] {
+function transferSteps(result: ReplicatorStatus['result']): Step[] {
   if (result === undefined) return [];
   const stored = result === 'mirrored';
   return [

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { SURVEY_CALL } from '../../../../protocol/admin/operator/calls.ts';
-import type { OperatorDesk } from '../../../../protocol/admin/operator/handler.ts';
+import type { OperatorHandler } from '../../../../protocol/admin/operator/handler.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import { writePrivate } from '../../../cluster/files.ts';
@@ -13,7 +13,7 @@ import { method } from './method.ts';
 
 interface Needs {
   readonly config: Pick<Config, 'dataDir'>;
-  readonly desk: OperatorDesk;
+  readonly operatorHandler: OperatorHandler;
   readonly identity: Identity;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
@@ -28,11 +28,13 @@ export const exportDocuments = method({
   }),
   command: {},
 
-  async run(_params, { config, desk, identity: { membership }, operator }: Needs) {
+  async run(_params, { config, operatorHandler, identity: { membership }, operator }: Needs) {
     const charter = operator.charters.signed();
     if (!membership || !charter)
       throw new PresageError('RPC_PARAMS', 'a standalone PoP has no signed documents');
-    const survey = await desk.answer(SURVEY_CALL.name, new Uint8Array(), { delegation: undefined });
+    const survey = await operatorHandler.answer(SURVEY_CALL.name, new Uint8Array(), {
+      delegation: undefined,
+    });
     const path = join(config.dataDir, 'export.pem');
     await writePrivate(path, encodeExport(membership.cluster, charter.encoded, survey));
     return { path, version: charter.terms.version };

@@ -42,7 +42,7 @@ type RegionForecast = v.InferOutput<typeof regionForecast>;
 type Forecasts = ForecastExplanation['forecasts'];
 
 interface Needs extends Naming {
-  readonly store: Pick<Store, 'replicas' | 'worth'>;
+  readonly store: Pick<Store, 'replicas' | 'utility'>;
   readonly actors: Pick<Actors, 'forecaster'>;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
@@ -101,7 +101,7 @@ function estimate(model: string, { region, expected }: VectorRegion): Forecasts[
 
 /** The forecasts for a new file that nobody has requested: its share in those of its family. */
 async function familyForecasts(daemon: Needs, key16: Key16): Promise<Forecasts> {
-  const file = daemon.store.worth.families.explain(key16);
+  const file = daemon.store.utility.families.explain(key16);
   if (!file) return [];
   const { forecasts, borrowed } = await explanationOf(daemon, file.family);
   const { regions, horizonMs } = daemon.operator.charters.current();

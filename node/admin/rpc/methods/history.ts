@@ -23,10 +23,10 @@ const result = v.object({
   stepMs: count('Length of a step, ms'),
   steps: list(nullable(rates), 'Mean rates per second in each step; null if unknown'),
 });
-export type History = v.InferOutput<typeof result>;
+export type HistoryResult = v.InferOutput<typeof result>;
 
 interface Needs {
-  readonly monitor: { history(pop: string | undefined, spanMs: number): Promise<History> };
+  readonly monitor: { history(pop: string | undefined, spanMs: number): Promise<HistoryResult> };
 }
 
 export const history = method({

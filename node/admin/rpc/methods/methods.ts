@@ -20,12 +20,12 @@ import { overview } from './overview.ts';
 import { peers } from './peers.ts';
 import { plan } from './plan.ts';
 import {
-  releaseCancel,
-  releaseFiles,
-  releaseList,
-  releaseShow,
-  releaseStart,
-  releaseUpload,
+  preloadCancel,
+  preloadFiles,
+  preloadList,
+  preloadShow,
+  preloadStart,
+  preloadUpload,
 } from './preload.ts';
 import { purge } from './purge.ts';
 import { purges } from './purges.ts';
@@ -71,12 +71,12 @@ export const METHODS = {
   history,
   spread,
   export: exportDocuments,
-  'release.start': releaseStart,
-  'release.upload': releaseUpload,
-  'release.list': releaseList,
-  'release.show': releaseShow,
-  'release.files': releaseFiles,
-  'release.cancel': releaseCancel,
+  'release.start': preloadStart,
+  'release.upload': preloadUpload,
+  'release.list': preloadList,
+  'release.show': preloadShow,
+  'release.files': preloadFiles,
+  'release.cancel': preloadCancel,
   'store.check': storeCheck,
   'dns.set': dnsSet,
   'certificate.list': certificateList,

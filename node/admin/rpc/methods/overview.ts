@@ -98,7 +98,7 @@ const result = v.object({
 });
 
 export type Overview = v.InferOutput<typeof result>;
-export type Problem = v.InferOutput<typeof problem>;
+export type OverviewProblem = v.InferOutput<typeof problem>;
 export type PopRow = v.InferOutput<typeof pop>;
 
 export const overview = method({

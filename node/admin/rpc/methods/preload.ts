@@ -6,10 +6,10 @@ import {
   HASH,
   isActive,
   PAGE_FILES,
+  PRELOAD_ID,
+  type Preload,
   pageCount,
-  RELEASE_ID,
-  type Release,
-  releaseId,
+  preloadId,
   SPAN_MAX_MS,
   urlOf,
 } from '../../../../protocol/replication/preload/preload.ts';
@@ -17,21 +17,21 @@ import { EXAMPLES_MAX } from '../../../../protocol/replication/preload/progress.
 import { STORED_KEY_MAX } from '../../../../protocol/sites/key.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
-import type { Draft, Drafts, Located } from '../../../http/preload/drafts.ts';
+import type { Drafts, LocatedFile, PreloadDraft } from '../../../http/preload/drafts.ts';
 import { addIndex } from '../../../http/preload/indexes.ts';
 import { survey } from '../../../http/preload/survey.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
 import { boolean, choice, count, instant, integer, list, nullable, text } from '../results/fields.ts';
 import { regionOf, siteOfHost, splitUrl } from '../results/names.ts';
 import {
-  describeRelease,
+  describePreload,
   failureFields,
   failureText,
+  type PreloadNeeds,
+  preloadFields,
   progress,
   progressOf,
   progressText,
-  type ReleaseNeeds,
-  releaseFields,
   targetsOf,
 } from '../results/preload.ts';
 import { outlooks, outlooksOf, outlookTable } from '../results/preload-estimate.ts';
@@ -42,7 +42,7 @@ const BATCH_MAX = 10_000;
 /** Number of pages in one result of `release.files`. */
 const PAGES_PER_CALL = 16;
 
-interface Needs extends ReleaseNeeds {
+interface Needs extends PreloadNeeds {
   readonly drafts: Drafts;
   readonly sites: Sites;
   readonly operator: Pick<ClusterDocuments, 'charters'>;
@@ -68,7 +68,7 @@ const files = v.pipe(
   v.description('Files'),
 );
 
-export const releaseUpload = method({
+export const preloadUpload = method({
   summary: 'Send a part of a long list for release.start',
   params: v.strictObject({ draft: v.optional(draft), files }),
   result: v.object({ draft, files: count('Number of different files so far') }),
@@ -79,7 +79,7 @@ export const releaseUpload = method({
   },
 });
 
-export const releaseStart = method({
+export const preloadStart = method({
   summary: 'Copy a list of files to the PoPs, and keep them there',
   params: v.strictObject({
     files: v.optional(files),
@@ -95,7 +95,7 @@ export const releaseStart = method({
     force: v.optional(boolean('Whether to start even if a PoP has no room'), false),
   }),
   result: v.object({
-    ...releaseFields,
+    ...preloadFields,
     started: boolean('Whether the release has started, and survives a restart'),
     estimated: count('Files whose size is estimated from that of the others'),
     pops: outlooks,
@@ -107,22 +107,22 @@ export const releaseStart = method({
   }),
 
   async run(params, daemon: Needs, { signal }) {
-    const { releases, operator } = daemon;
-    const { clock, self } = releases.parts;
+    const { releases: preloads, operator } = daemon;
+    const { clock, self } = preloads.parts;
     const region = regionOf(daemon, params.region);
     const { at, keepMs } = params;
     if (at !== undefined && Math.abs(at - clock.now()) > SPAN_MAX_MS)
       throw new PresageError('RPC_PARAMS', `at: ${formatInstant(at)} is more than a year from now`);
     const drafted = addFiles(daemon.drafts.take(params.draft), params.files ?? [], daemon);
-    const indexing = { files: releases.parts.files, locate: (url: string) => locate(daemon, url) };
+    const indexing = { files: preloads.parts.files, locate: (url: string) => locate(daemon, url) };
     const {
       foreign = 0,
       tooLong = 0,
       lacking = 0,
     } = params.index === undefined ? {} : await addIndex(drafted, params.index, indexing, signal);
     const listed = drafted.files();
-    const { sizeOf, estimated, failures } = await survey(releases.parts, listed);
-    const common = { id: releaseId(listed, region), region, at, isCancelled: false, issuer: self.pop };
+    const { sizeOf, estimated, failures } = await survey(preloads.parts, listed);
+    const common = { id: preloadId(listed, region), region, at, isCancelled: false, issuer: self.pop };
     const until = Math.max(clock.now(), at ?? 0) + keepMs;
     const parts = [...Map.groupBy(listed, ({ site }) => site.id).values()].map((ofSite) => {
       const { site } = ofSite[0] as (typeof listed)[number];
@@ -146,18 +146,18 @@ export const releaseStart = method({
             ? 'The index names only other hosts. Use the URL by which clients request it.'
             : 'Check the list.',
       });
-    const pops = outlooksOf(daemon, parts, await releases.collect(first.id), operator.charters.current());
+    const pops = outlooksOf(daemon, parts, await preloads.collect(first.id), operator.charters.current());
     const started = !params.dryRun && (params.force || pops.every(({ verdict }) => verdict !== 'no-room'));
     if (signal.aborted) throw new PresageError('CANCELLED');
-    if (started) await releases.start(parts);
-    if (started) await releases.collect(first.id);
+    if (started) await preloads.start(parts);
+    if (started) await preloads.collect(first.id);
     const failing = listed.flatMap((file) => {
       const failure = failures.get(file);
       return failure ? [{ url: urlOf(file), ...failure }] : [];
     });
     const problems = failing.slice(0, EXAMPLES_MAX);
     return {
-      ...describeRelease(daemon, [first, ...others]),
+      ...describePreload(daemon, [first, ...others]),
       started,
       estimated,
       pops,
@@ -192,12 +192,12 @@ export const releaseStart = method({
   },
 });
 
-export const releaseList = method({
+export const preloadList = method({
   summary: 'List the releases that this PoP knows',
   params: v.strictObject({}),
   result: v.object({
     releases: list(
-      v.object({ ...releaseFields, state: choice(['active', 'cancelled', 'ended'], 'State') }),
+      v.object({ ...preloadFields, state: choice(['active', 'cancelled', 'ended'], 'State') }),
       'Releases, the one that was changed last first. Those that have ended stay for a day.',
     ),
   }),
@@ -205,17 +205,17 @@ export const releaseList = method({
   async run(_, daemon: Needs) {
     const now = daemon.releases.parts.clock.now();
     const newest = (await daemon.releases.all()).sort((a, b) => b.revision - a.revision);
-    const releases = [...new Set(newest.map((release) => release.id))].map((one) => {
+    const preloads = [...new Set(newest.map((preload) => preload.id))].map((one) => {
       const parts = partsOf(newest, one);
       const state = isActive(parts[0], now) ? 'active' : parts[0].isCancelled ? 'cancelled' : 'ended';
-      return { ...describeRelease(daemon, parts), state } as const;
+      return { ...describePreload(daemon, parts), state } as const;
     });
-    return { releases };
+    return { releases: preloads };
   },
 
-  print({ releases }) {
-    if (releases.length === 0) return 'no releases';
-    const rows = releases.map((one) => [
+  print({ releases: preloads }) {
+    if (preloads.length === 0) return 'no releases';
+    const rows = preloads.map((one) => [
       one.id,
       one.state,
       one.sites.join(', '),
@@ -230,7 +230,7 @@ export const releaseList = method({
   },
 });
 
-export const releaseShow = method({
+export const preloadShow = method({
   summary: 'Show which PoPs hold the files of a release',
   params: v.strictObject({ id }),
   result: progress,
@@ -244,7 +244,7 @@ export const releaseShow = method({
   print: progressText,
 });
 
-export const releaseCancel = method({
+export const preloadCancel = method({
   summary: 'Stop copying and keeping the files of a release',
   params: v.strictObject({ id }),
   result: progress,
@@ -259,7 +259,7 @@ export const releaseCancel = method({
   print: progressText,
 });
 
-export const releaseFiles = method({
+export const preloadFiles = method({
   summary: 'List the hashes that this PoP holds for a release',
   params: v.strictObject({ id, cursor: v.optional(count('`next` of the previous call'), 0) }),
   result: v.object({
@@ -275,12 +275,12 @@ export const releaseFiles = method({
   }),
 
   async run({ id: given, cursor }, daemon: Needs) {
-    const pages = partsOf(await daemon.releases.all(), given).flatMap((release) =>
-      Array.from({ length: pageCount(release) }, (_, page) => ({ release, page })),
+    const pages = partsOf(await daemon.releases.all(), given).flatMap((preload) =>
+      Array.from({ length: pageCount(preload) }, (_, page) => ({ release: preload, page })),
     );
     const next = cursor + PAGES_PER_CALL;
     const found = await Promise.all(
-      pages.slice(cursor, next).map(({ release, page }) => daemon.releases.findings(release, page)),
+      pages.slice(cursor, next).map(({ release: preload, page }) => daemon.releases.findings(preload, page)),
     );
     const rows = found.flat().map(({ file, finding }) => ({
       url: urlOf(file),
@@ -300,7 +300,7 @@ export const releaseFiles = method({
       .join('\n'),
 });
 
-function locate({ sites }: Needs, url: string): Located {
+function locate({ sites }: Needs, url: string): LocatedFile {
   const { host, target } = splitUrl(url);
   return {
     site: siteOfHost(sites, host),
@@ -310,7 +310,7 @@ function locate({ sites }: Needs, url: string): Located {
   };
 }
 
-function addFiles(drafted: Draft, named: readonly NamedFile[], daemon: Needs): Draft {
+function addFiles(drafted: PreloadDraft, named: readonly NamedFile[], daemon: Needs): PreloadDraft {
   for (const file of named) {
     try {
       drafted.add(drafted.describe(locate(daemon, file.url), file));
@@ -331,13 +331,13 @@ const unknown = (given: string) => new PresageError('RELEASE_UNKNOWN', `this PoP
 
 /** A peer would refuse a malformed id as a faulty message. */
 function wellFormed(given: string): string {
-  if (!RELEASE_ID.test(given)) throw unknown(given);
+  if (!PRELOAD_ID.test(given)) throw unknown(given);
   return given;
 }
 
 /** Returns the releases with an id, one for each site. Throws `RELEASE_UNKNOWN`. */
-function partsOf(releases: readonly Release[], given: string): [Release, ...Release[]] {
-  const parts = releases.filter((release) => release.id === given);
+function partsOf(preloads: readonly Preload[], given: string): [Preload, ...Preload[]] {
+  const parts = preloads.filter((preload) => preload.id === given);
   const [first, ...others] = parts.sort((a, b) => (a.site < b.site ? -1 : 1));
   if (!first) throw unknown(given);
   return [first, ...others];

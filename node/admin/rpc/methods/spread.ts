@@ -12,7 +12,7 @@ const copy = v.object({
   usedAt: nullable(instant('When a client first requested the copy')),
 });
 
-const worth = v.object({
+const utility = v.object({
   requestsPerHour: number('Expected requests per hour'),
   savedMs: number('Time that a hit saves, ms'),
   value: number('Time saved per stored MiB and hour, ms'),
@@ -39,7 +39,10 @@ const spreadOfResource = v.object({
   at: instant('Time of the last value of `past`'),
   stepMs: number('Length of a minute of demand time, real ms'),
   regions: list(region, 'Demand and copies in each region of the charter'),
-  pops: list(v.object({ name: text('Name of the PoP'), copy, worth: nullable(worth) }), 'State at each PoP'),
+  pops: list(
+    v.object({ name: text('Name of the PoP'), copy, worth: nullable(utility) }),
+    'State at each PoP',
+  ),
   story: list(v.object({ at: instant('When it happened'), text: text('The event') }), 'Events, oldest first'),
   stored: v.pipe(
     nullable(

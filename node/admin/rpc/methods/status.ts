@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
-import type { CopierStatus } from '../../../../actors/placement/replicator.ts';
+import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
 import type { WarmerStatus } from '../../../../actors/placement/warmer.ts';
 import type { NoticesStatus } from '../../../../actors/storage/notices.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
@@ -16,7 +16,6 @@ import type { Network } from '../../../p2p/network/network.ts';
 import type { MetricsRegistry } from '../../../platform/metrics.ts';
 import {
   bytes,
-  type Cell,
   counted,
   decimal,
   fields,
@@ -24,6 +23,7 @@ import {
   percent,
   printable,
   span,
+  type TableCell,
   table,
 } from '../../../platform/terminal.ts';
 import { VERSION } from '../../../platform/version.ts';
@@ -195,7 +195,7 @@ const result = v.object({
 type Status = v.InferOutput<typeof result>;
 
 /** Health of the daemon process. */
-export interface Health {
+export interface StatusHealth {
   readonly ready: boolean;
   /** Unix ms. */
   readonly startedAt: number;
@@ -207,7 +207,7 @@ export interface Health {
 }
 
 interface Needs extends DrainNeeds, UnsharedNeeds {
-  readonly actors: Pick<Actors, 'forecaster' | 'copier' | 'warmer' | 'notices'>;
+  readonly actors: Pick<Actors, 'forecaster' | 'replicator' | 'warmer' | 'notices'>;
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
@@ -225,7 +225,7 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
     rate(nowMs: number): number;
   };
   readonly trainer: Pick<NetworkTrainer, 'status'>;
-  health(): Health;
+  health(): StatusHealth;
   problems(forecaster: ForecasterStatus): Problem[];
 }
 
@@ -237,9 +237,12 @@ export const status = method({
 
   async run(_params, daemon: Needs): Promise<Status> {
     const { actors, network, metrics, clock, demand, store, trainer } = daemon;
-    const [forecaster, copier, warmer, notices, errors, threads = []] = await Promise.all([
+    const [forecaster, replicator, warmer, notices, errors, threads = []] = await Promise.all([
       actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
-      actors.copier.ask<CopierStatus>((reply) => ({ type: 'status', key16: undefined, reply }), ASK_MS),
+      actors.replicator.ask<ReplicatorStatus>(
+        (reply) => ({ type: 'status', key16: undefined, reply }),
+        ASK_MS,
+      ),
       actors.warmer.ask<WarmerStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       actors.notices.ask<NoticesStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
       metrics.errors(),
@@ -275,7 +278,7 @@ export const status = method({
       unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
       outages: daemon.outages?.list() ?? [],
       httpThreads: threads,
-      ...storageOf(daemon, copier),
+      ...storageOf(daemon, replicator),
       warming: warmingOf(warmer),
       prefetchUnset: prefetchUnsetOf(daemon.operator.charters.current().sites),
       demand: {
@@ -283,7 +286,7 @@ export const status = method({
         historyBytes: forecaster.historyBytes,
         historyBudget: daemon.config.memory.history,
       },
-      agreement: agreementOf(daemon, forecaster),
+      agreement: consensusOf(daemon, forecaster),
       // The planner forecasts in one thread, which has just replied, and never uses the fallback method.
       forecasting: {
         workers: 1,
@@ -372,8 +375,11 @@ function requestsOf({ edge, traffic, clock }: Needs): Status['requests'] {
   return { total, hits, peerFills, originFills, mirroredHits, perSecond, bytes: sent };
 }
 
-function storageOf({ config, store }: Needs, { active }: CopierStatus): Pick<Status, 'storage' | 'mirror'> {
-  const { worth } = store;
+function storageOf(
+  { config, store }: Needs,
+  { active }: ReplicatorStatus,
+): Pick<Status, 'storage' | 'mirror'> {
+  const { utility } = store;
   const { replicas, diskBytes, memoryBytes } = store.replicas.usage();
   return {
     storage: {
@@ -385,9 +391,9 @@ function storageOf({ config, store }: Needs, { active }: CopierStatus): Pick<Sta
       memoryBudget: config.storage.memory,
     },
     mirror: {
-      pulledBytes: worth.copies.reduce((sum, { bytes: copied }) => sum + copied, 0),
-      unusedBytes: worth.copies.reduce((sum, { evictedBytes }) => sum + evictedBytes, 0),
-      speculativeBytes: worth.copies.find(({ kind }) => kind === 'burst')?.bytes ?? 0,
+      pulledBytes: utility.copies.reduce((sum, { bytes: copied }) => sum + copied, 0),
+      unusedBytes: utility.copies.reduce((sum, { evictedBytes }) => sum + evictedBytes, 0),
+      speculativeBytes: utility.copies.find(({ kind }) => kind === 'burst')?.bytes ?? 0,
       inFlight: active,
       budget: config.mirror.bandwidth,
     },
@@ -401,7 +407,7 @@ const signalsOf = ({ signals }: Needs): Status['signals'] =>
     lastAt: row.lastAt === undefined ? null : Math.floor(row.lastAt),
   }));
 
-function agreementOf(
+function consensusOf(
   { identity }: Needs,
   { agreement: state, planned }: ForecasterStatus,
 ): Status['agreement'] {
@@ -435,7 +441,7 @@ const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'h
 /** Rows that say nothing about a standalone PoP. */
 const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers', 'prefetch']);
 
-type Row = [name: string, value: Cell];
+type Row = [name: string, value: TableCell];
 
 const isBeforeFirstDecision = ({ agreement: state }: Status): boolean =>
   state?.height === 0 && !state.degraded;
@@ -444,7 +450,7 @@ function identityRows(found: Status): Row[] {
   const { addresses: opened, epoch, peers } = found;
   const row =
     (name: string) =>
-    (value: Cell): Row => [name, value];
+    (value: TableCell): Row => [name, value];
   return [
     ['PoP', `${found.name} (${found.pop})`],
     ['region', found.region],
@@ -464,7 +470,7 @@ function identityRows(found: Status): Row[] {
     ...opened.p2p.map(row('p2p')),
     ...opened.rpc.map(row('rpc')),
     ['epoch', `${epoch.number}, ${span(epoch.lengthMs)} each`],
-    ...agreementRows(found),
+    ...consensusRows(found),
     ['peers', `${peers.connected} of ${peers.known} connected`],
     ...(found.homeWaitMs ? [`"home" adds about ${found.homeWaitMs} ms to a miss`] : []).map(row('shield')),
     ...prefetchRows(found.prefetchUnset ?? []),
@@ -480,7 +486,7 @@ function homeWaitOf({ operator, network }: Needs): number | null {
   return Math.round(totalMs / (others.length + 1));
 }
 
-function agreementRows({ agreement: state }: Status): Row[] {
+function consensusRows({ agreement: state }: Status): Row[] {
   if (!state) return [];
   const short = (hash: string | null) => hash?.slice(0, 16) ?? '-';
   const proposals = `${state.included} of ${counted(state.members, 'proposal')}`;

@@ -33,7 +33,7 @@ const result = v.object({
 });
 
 interface Needs extends Naming {
-  readonly store: Pick<Store, 'replicas' | 'blobs' | 'worth'>;
+  readonly store: Pick<Store, 'replicas' | 'blobs' | 'utility'>;
 }
 
 export const tag = method({
@@ -43,13 +43,13 @@ export const tag = method({
   command: { usage: '<RESOURCE>' },
 
   async run({ resource: wanted }, daemon: Needs): Promise<v.InferOutput<typeof result>> {
-    const { replicas, blobs, worth } = daemon.store;
+    const { replicas, blobs, utility } = daemon.store;
     const { key16, key, site } = resourceOf(daemon, wanted);
     const [held] = await replicas.load(key16);
     const stored = replicas.catalogue.metadataOf(key16);
     const { status, content, size, updatedAt } = stored;
     const file = held && fileOfHead(held);
-    const isOrdered = worth.isOrdered(key16);
+    const isOrdered = utility.isOrdered(key16);
     const version = stored.version ? stampText(stored.version) : null;
     const holders = new Map(
       replicas.catalogue.peers.holders(key16).map((holder) => [holder.pop, holder.content]),
@@ -60,7 +60,7 @@ export const tag = method({
       site: stored.site ?? site ?? null,
       replication:
         status === 'none' ? (isOrdered ? 'pulling' : 'none') : status === 'speculative' ? status : 'held',
-      priority: (replicas.explainWorth(key16)?.worth ?? 0) * 3_600 * 2 ** 20,
+      priority: (replicas.explainUtility(key16)?.utility ?? 0) * 3_600 * 2 ** 20,
       tier: status === 'none' || !content ? null : held?.body || blobs.peek(content) ? 'memory' : 'disk',
       version,
       content: content ?? null,

@@ -25,7 +25,7 @@ const comparisons = {
   findings: list(finding, 'The differences, the worst first'),
 };
 
-const ruleTrial = v.object({
+const shadowRule = v.object({
   site: text('Id of the site'),
   rule: text('Name of the rule or preset'),
   verdict: choice([...VERDICTS], 'Result so far'),
@@ -63,7 +63,7 @@ const spotChecks = v.object({
 
 /** The results of all PoPs, since each has started or the site has changed. */
 export const checkResults = v.object({
-  trials: list(ruleTrial, 'Rules and presets with `trial = true`, at all PoPs'),
+  trials: list(shadowRule, 'Rules and presets with `trial = true`, at all PoPs'),
   spotChecks: list(spotChecks, 'Spot checks of live rules, at all PoPs'),
   unreachable: list(
     v.string(),
@@ -72,7 +72,7 @@ export const checkResults = v.object({
 });
 
 export type CheckResults = v.InferOutput<typeof checkResults>;
-export type RuleTrialRow = v.InferOutput<typeof ruleTrial>;
+export type ShadowRuleRow = v.InferOutput<typeof shadowRule>;
 export type SpotCheckRow = v.InferOutput<typeof spotChecks>;
 export type FindingRow = v.InferOutput<typeof finding>;
 
@@ -89,7 +89,7 @@ function findingLines({ pattern, responses, what, parts, examples, remedy }: Fin
 }
 
 /** Returns what a trial has compared, and what not. A daemon of an older release sends none of it. */
-function extentLines(row: RuleTrialRow): string[] {
+function extentLines(row: ShadowRuleRow): string[] {
   if (!row.paths) return [];
   const {
     urls,
@@ -122,7 +122,7 @@ function extentLines(row: RuleTrialRow): string[] {
   ].filter((line) => line !== false);
 }
 
-function trialLines(row: RuleTrialRow, findings: number): string[] {
+function trialLines(row: ShadowRuleRow, findings: number): string[] {
   const { site, rule, verdict, requests, savedHits, savedMs, savedBytes, lostHits, compared, different } =
     row;
   const lost = lostHits > 0 ? `, and lost ${counted(lostHits, 'hit')}` : '';

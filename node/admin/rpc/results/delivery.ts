@@ -56,7 +56,7 @@ export const delivery = {
   tookMs: number('Duration of the call, real ms'),
 };
 const deliveryObject = v.object(delivery);
-export type Delivery = v.InferOutput<typeof deliveryObject>;
+export type PurgeDelivery = v.InferOutput<typeof deliveryObject>;
 
 export interface DeliveryNeeds extends DrainNeeds {
   readonly actors: Pick<Actors, 'notices'>;
@@ -74,7 +74,7 @@ export async function deliver(
   daemon: DeliveryNeeds,
   requests: Iterable<Request>,
   { wait, timeoutMs }: { readonly wait: boolean; readonly timeoutMs: number },
-): Promise<{ seqs: number[]; delivery: Delivery }> {
+): Promise<{ seqs: number[]; delivery: PurgeDelivery }> {
   const { actors, clock, peers } = daemon;
   const startedAt = clock.monotonic();
   const issue = (request: Request, isLast: boolean) => {
@@ -109,7 +109,7 @@ function summarize(
   everywhere: readonly PopId[],
   hearsay: Hearsay,
   wait: boolean,
-): Omit<Delivery, 'tookMs'> {
+): Omit<PurgeDelivery, 'tookMs'> {
   const connected = new Set(daemon.peers.connected());
   const { census, identity } = daemon;
   const row = (id: PopId) => ({ pop: id, name: daemon.nameOf(id) ?? hearsay.pops.get(id) ?? id });
@@ -151,11 +151,11 @@ function summarize(
 }
 
 export const exitCode = (
-  { complete }: Delivery,
+  { complete }: PurgeDelivery,
   { wait }: { readonly wait?: boolean | undefined },
 ): number => (wait && !complete ? 1 : 0);
 
-export function deliveryTable({ acknowledged, missing, drained, complete }: Delivery): string {
+export function deliveryTable({ acknowledged, missing, drained, complete }: PurgeDelivery): string {
   const absent = missing.filter(({ code }) => code !== 'not-awaited');
   const rows = [
     ...byName(acknowledged).map((one) => [one.name, 'acknowledged', `${decimal(one.afterMs)} ms`, one.pop]),

@@ -3,7 +3,7 @@ import type { PopId } from '../../../../protocol/core/ids.ts';
 import { FRONT_STATES } from '../../../../protocol/purge/invalidation/fronts.ts';
 import type { ClusterFronts } from '../../../http/front/cluster-fronts.ts';
 import { decimal, table } from '../../../platform/terminal.ts';
-import { type Delivery, type DeliveryNeeds, popFields } from './delivery.ts';
+import { type DeliveryNeeds, type PurgeDelivery, popFields } from './delivery.ts';
 import { choice, list, nullable, number, text } from './fields.ts';
 
 export const fronts = list(
@@ -28,9 +28,9 @@ export interface FrontDeliveryNeeds extends DeliveryNeeds {
 /** Waits for the fronts of the PoPs that have applied a purge. A PoP whose front is not cleared counts as missing. */
 export async function awaitFronts(
   daemon: FrontDeliveryNeeds,
-  delivered: Delivery,
+  delivered: PurgeDelivery,
   timeoutMs: number,
-): Promise<Delivery & { fronts: Fronts }> {
+): Promise<PurgeDelivery & { fronts: Fronts }> {
   const startedAt = daemon.clock.monotonic() - delivered.tookMs;
   const elapsed = () => daemon.clock.monotonic() - startedAt;
   const waitMs = Math.max(0, Math.floor(timeoutMs - delivered.tookMs));

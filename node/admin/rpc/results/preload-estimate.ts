@@ -1,15 +1,15 @@
 import * as v from 'valibot';
-import type { Member } from '../../../../actors/preload/parts.ts';
+import type { PreloadPop } from '../../../../actors/preload/parts.ts';
 import type { Charter, Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { RegionHours } from '../../../../protocol/cluster/charter/hours.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
-import type { PopReport } from '../../../../protocol/replication/preload/messages.ts';
-import type { Terms } from '../../../../protocol/replication/preload/preload.ts';
+import type { PreloadPopReport } from '../../../../protocol/replication/preload/messages.ts';
+import type { PreloadTerms } from '../../../../protocol/replication/preload/preload.ts';
 import { copyingMs } from '../../../../protocol/replication/preload/schedule.ts';
 import { bytes, span, table } from '../../../platform/terminal.ts';
 import { popFields } from './delivery.ts';
 import { choice, count, list, nullable } from './fields.ts';
-import { absenceOf, type ReleaseNeeds, targetsOf } from './preload.ts';
+import { absenceOf, type PreloadNeeds, targetsOf } from './preload.ts';
 
 const VERDICTS = {
   'in-time': 'ok',
@@ -40,12 +40,12 @@ type Outlooks = v.InferOutput<typeof outlooks>;
 
 /** Compares a release that is about to start with the storage and bandwidth of each target PoP. */
 export function outlooksOf(
-  daemon: ReleaseNeeds,
-  parts: readonly { readonly terms: Terms; readonly site: Site }[],
-  reports: ReadonlyMap<PopId, PopReport>,
+  daemon: PreloadNeeds,
+  parts: readonly { readonly terms: PreloadTerms; readonly site: Site }[],
+  reports: ReadonlyMap<PopId, PreloadPopReport>,
   { hours = [] }: Pick<Charter, 'hours'>,
 ): Outlooks {
-  const duties = new Map<PopId, { member: Member; terms: Terms[] }>();
+  const duties = new Map<PopId, { member: PreloadPop; terms: PreloadTerms[] }>();
   for (const { terms, site } of parts)
     for (const member of targetsOf(daemon, terms, site))
       duties.set(member.pop, { member, terms: [...(duties.get(member.pop)?.terms ?? []), terms] });
@@ -66,9 +66,9 @@ export function outlooksOf(
 }
 
 function outlookOf(
-  { region }: Member,
-  terms: readonly Terms[],
-  report: PopReport,
+  { region }: PreloadPop,
+  terms: readonly PreloadTerms[],
+  report: PreloadPopReport,
   hours: readonly RegionHours[],
   now: number,
 ) {

@@ -1,28 +1,31 @@
 import * as v from 'valibot';
-import type { Member } from '../../../../actors/preload/parts.ts';
+import type { PreloadPop } from '../../../../actors/preload/parts.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
-import { type PopReport, RELEASES_PROTOCOL } from '../../../../protocol/replication/preload/messages.ts';
+import {
+  PRELOADS_PROTOCOL,
+  type PreloadPopReport,
+} from '../../../../protocol/replication/preload/messages.ts';
 import {
   isActive,
   isTarget,
-  type Release,
-  type Terms,
+  type Preload,
+  type PreloadTerms,
   urlOf,
 } from '../../../../protocol/replication/preload/preload.ts';
 import {
   FAILURES,
   type FailureReason,
   POP_STATES,
-  type PopState,
+  type PreloadPopState,
   proofsDiffer,
   STATES,
-  stateOfRelease,
+  stateOfPreload,
   stateOfReport,
 } from '../../../../protocol/replication/preload/progress.ts';
 import type { Drains } from '../../../../protocol/routing/drains.ts';
-import type { ReleaseCommands } from '../../../http/preload/commands.ts';
+import type { PreloadCommands } from '../../../http/preload/commands.ts';
 import type { Census } from '../../../p2p/network/census.ts';
 import type { Network } from '../../../p2p/network/network.ts';
 import { bytes, counted, instant as formatInstant, printable, table } from '../../../platform/terminal.ts';
@@ -30,8 +33,8 @@ import { popFields } from './delivery.ts';
 import { choice, count, instant, list, nullable, text } from './fields.ts';
 import { byName, popName } from './names.ts';
 
-export interface ReleaseNeeds {
-  readonly releases: ReleaseCommands;
+export interface PreloadNeeds {
+  readonly releases: PreloadCommands;
   readonly census: Pick<Census, 'others' | 'certificateOf'>;
   readonly network: Pick<Network, 'profileOf'> | undefined;
   readonly streams: Pick<Streams, 'speaks'>;
@@ -46,7 +49,7 @@ export const failureFields = {
   detail: text('Such as the status of the origin, or the hash that the file has; may be empty'),
 };
 
-export const releaseFields = {
+export const preloadFields = {
   id: text('Id of the release, which follows from its files and its region'),
   sites: list(v.string(), 'Sites of the files'),
   files: count('Number of files'),
@@ -58,7 +61,7 @@ export const releaseFields = {
 };
 
 export const progress = v.object({
-  ...releaseFields,
+  ...preloadFields,
   state: choice(
     STATES,
     '`confirmed` if all target PoPs hold the same files; `failed` if that needs the operator',
@@ -84,10 +87,10 @@ export const progress = v.object({
     'The first ten files that each PoP does not hold',
   ),
 });
-export type Progress = v.InferOutput<typeof progress>;
+export type PreloadProgress = v.InferOutput<typeof progress>;
 
-/** Returns the `releaseFields` of the releases that have one id. */
-export function describeRelease(daemon: ReleaseNeeds, parts: readonly [Terms, ...Terms[]]) {
+/** Returns the `preloadFields` of the releases that have one id. */
+export function describePreload(daemon: PreloadNeeds, parts: readonly [PreloadTerms, ...PreloadTerms[]]) {
   const [{ id, region, at, until, issuer }] = parts;
   return {
     id,
@@ -103,36 +106,36 @@ export function describeRelease(daemon: ReleaseNeeds, parts: readonly [Terms, ..
 
 /** Returns the PoPs that must hold files of a site, connected or not. */
 export function targetsOf(
-  { releases, census }: ReleaseNeeds,
-  release: Pick<Release, 'region'>,
+  { releases: preloads, census }: PreloadNeeds,
+  preload: Pick<Preload, 'region'>,
   site: Site,
-): Member[] {
-  const members = [releases.parts.self, ...census.others().flatMap((pop) => census.certificateOf(pop) ?? [])];
-  return byName(members.filter((one) => isTarget(release, site, one)));
+): PreloadPop[] {
+  const members = [preloads.parts.self, ...census.others().flatMap((pop) => census.certificateOf(pop) ?? [])];
+  return byName(members.filter((one) => isTarget(preload, site, one)));
 }
 
 /** Returns why a PoP has sent no report. */
-export function absenceOf({ network, streams, drains }: ReleaseNeeds, pop: PopId) {
+export function absenceOf({ network, streams, drains }: PreloadNeeds, pop: PopId) {
   if (drains.of(pop)) return 'drained';
-  return network?.profileOf(pop) && !streams.speaks(pop, RELEASES_PROTOCOL) ? 'incompatible' : 'unreachable';
+  return network?.profileOf(pop) && !streams.speaks(pop, PRELOADS_PROTOCOL) ? 'incompatible' : 'unreachable';
 }
 
 /** Joins the reports of the PoPs. A report on another revision proves nothing. */
 export async function progressOf(
-  daemon: ReleaseNeeds,
-  parts: readonly [Release, ...Release[]],
-  reports: ReadonlyMap<PopId, PopReport>,
-): Promise<Progress> {
+  daemon: PreloadNeeds,
+  parts: readonly [Preload, ...Preload[]],
+  reports: ReadonlyMap<PopId, PreloadPopReport>,
+): Promise<PreloadProgress> {
   const { sites, clock } = daemon.releases.parts;
-  const pops: Progress['pops'] = [];
-  const problems = new Map<string, Progress['problems'][number]>();
-  for (const release of parts.filter((part) => isActive(part, clock.now()))) {
-    const site = sites.ofId(release.site);
-    for (const { pop, name } of site ? targetsOf(daemon, release, site) : []) {
-      const isSame = ({ release: other }: PopReport['releases'][number]) =>
-        other.site === release.site && other.revision === release.revision;
+  const pops: PreloadProgress['pops'] = [];
+  const problems = new Map<string, PreloadProgress['problems'][number]>();
+  for (const preload of parts.filter((part) => isActive(part, clock.now()))) {
+    const site = sites.ofId(preload.site);
+    for (const { pop, name } of site ? targetsOf(daemon, preload, site) : []) {
+      const isSame = ({ release: other }: PreloadPopReport['releases'][number]) =>
+        other.site === preload.site && other.revision === preload.revision;
       const report = reports.get(pop)?.releases.find(isSame)?.report;
-      const withoutReport: PopState = reports.has(pop) ? 'copying' : absenceOf(daemon, pop);
+      const withoutReport: PreloadPopState = reports.has(pop) ? 'copying' : absenceOf(daemon, pop);
       const {
         held = 0,
         failed = 0,
@@ -141,13 +144,13 @@ export async function progressOf(
         proof = null,
         examples = [],
       } = report ?? {};
-      const state = report ? stateOfReport(release, report) : withoutReport;
+      const state = report ? stateOfReport(preload, report) : withoutReport;
       pops.push({
         pop,
         name,
-        site: release.site,
+        site: preload.site,
         state,
-        files: release.files,
+        files: preload.files,
         held,
         failed,
         expiring,
@@ -155,15 +158,15 @@ export async function progressOf(
         proof,
       });
       for (const { index, reason, detail } of examples) {
-        const file = await daemon.releases.file(release, index);
+        const file = await daemon.releases.file(preload, index);
         const url = file ? urlOf(file) : `file ${index + 1}`;
         const problem = problems.get(url + reason) ?? { url, reason, detail, pops: [] };
         problems.set(url + reason, { ...problem, pops: [...problem.pops, name] });
       }
     }
   }
-  const state = stateOfRelease(parts[0], pops, clock.now());
-  return { ...describeRelease(daemon, parts), state, pops, problems: [...problems.values()] };
+  const state = stateOfPreload(parts[0], pops, clock.now());
+  return { ...describePreload(daemon, parts), state, pops, problems: [...problems.values()] };
 }
 
 export const failureText = ({ reason, detail }: { reason: FailureReason; detail: string }): string =>
@@ -172,7 +175,7 @@ export const failureText = ({ reason, detail }: { reason: FailureReason; detail:
 export const namesText = (pops: readonly { readonly name: string }[]): string =>
   printable([...new Set(pops.map(({ name }) => name))].join(', '));
 
-export function progressText(shown: Progress): string {
+export function progressText(shown: PreloadProgress): string {
   const { id, files, sites, pops, problems } = shown;
   const withSite = <T>(cell: T) => (sites.length > 1 ? [cell] : []);
   const rows = pops.map((pop) => {
@@ -192,7 +195,7 @@ export function progressText(shown: Progress): string {
   ].join('\n');
 }
 
-function remarks({ id, pops, problems }: Progress): string[] {
+function remarks({ id, pops, problems }: PreloadProgress): string[] {
   const most = (name: 'failed' | 'expiring') => Math.max(0, ...pops.map((pop) => pop[name]));
   const incompatible = pops.filter(({ state }) => state === 'incompatible');
   return [
@@ -206,7 +209,7 @@ function remarks({ id, pops, problems }: Progress): string[] {
   ].filter((line) => line !== false);
 }
 
-function verdict({ id, state, pops, at, until }: Progress): string {
+function verdict({ id, state, pops, at, until }: PreloadProgress): string {
   if (state === 'confirmed')
     return `all target PoPs hold the files, and keep them until ${formatInstant(until)}`;
   if (state === 'cancelled' || state === 'ended')

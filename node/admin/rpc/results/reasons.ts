@@ -1,5 +1,5 @@
 import type { ForecastExplanation } from '../../../../actors/demand/forecaster.ts';
-import type { CopyResult } from '../../../../actors/placement/replication-queue.ts';
+import type { ReplicationResult } from '../../../../actors/placement/replication-queue.ts';
 import type { ReplicaSource } from '../../../../protocol/core/replica.ts';
 import { QUERY_PREFIXES_MIN } from '../../../../protocol/demand/window.ts';
 import type { Exclusion } from '../../../../protocol/placement/targets.ts';
@@ -46,7 +46,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   /** Undefined if the resource is not stored. */
   readonly source: ReplicaSource | undefined;
   readonly uncacheable: Uncacheable | undefined;
-  readonly result: CopyResult | undefined;
+  readonly result: ReplicationResult | undefined;
   readonly hasQuery: boolean;
   /** Whether this PoP is in no cluster, so that nothing is mirrored. */
   readonly isAlone?: boolean;

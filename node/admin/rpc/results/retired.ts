@@ -1,5 +1,5 @@
 import * as v from 'valibot';
-import type { ReplicaWorth } from '../../../../protocol/placement/replica-utility.ts';
+import type { ReplicaUtility } from '../../../../protocol/placement/replica-utility.ts';
 import type { MetricsRegistry } from '../../../platform/metrics.ts';
 import { choice, count, list, nullable, number, text } from './fields.ts';
 
@@ -39,7 +39,7 @@ export const accuracyFields = {
 };
 
 export async function accuracyValues(
-  { copies }: Pick<ReplicaWorth, 'copies'>,
+  { copies }: Pick<ReplicaUtility, 'copies'>,
   metrics: Pick<MetricsRegistry, 'value'>,
 ): Promise<v.InferOutput<v.ObjectSchema<typeof accuracyFields, undefined>>> {
   const sum = (field: 'bytes' | 'usedBytes' | 'evictedBytes' | 'uses' | 'evictions'): number =>

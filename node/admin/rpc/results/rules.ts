@@ -13,9 +13,9 @@ import {
 import { type RuledRequest, reasonOf } from '../../../../protocol/sites/conditions.ts';
 import {
   type CompiledRule,
-  type Ruling,
-  rulingOf,
-  type Source,
+  type EffectiveRules,
+  effectiveRulesOf,
+  type SettingSource,
 } from '../../../../protocol/sites/effective-rules.ts';
 import { canonicalTarget } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
@@ -72,7 +72,7 @@ export function explainRules(
   described: DescribedRequest,
 ): RulesFinding {
   const { path, verbatim, signed } = canonicalTarget(host, target, keyingOf(site));
-  const ruling = rulingOf(site, host, path);
+  const effectiveRules = effectiveRulesOf(site, host, path);
   const request: RuledRequest = {
     method: described.method?.toUpperCase() ?? 'GET',
     query: queryOf(verbatim),
@@ -82,22 +82,23 @@ export function explainRules(
       return [line.slice(0, colon), line.slice(colon + 1).trim()];
     }),
   };
-  const action = actionOf(ruling, request);
+  const action = actionOf(effectiveRules, request);
   const isRead = request.method === 'GET' || request.method === 'HEAD';
-  const sources = ruling.sources.filter(({ setting }) => {
+  const sources = effectiveRules.sources.filter(({ setting }) => {
     if (action?.kind === 'respond') return setting === 'responseHeaders';
     return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
   });
-  const limiter = action?.kind === 'respond' ? undefined : limiterOf(ruling, request);
+  const limiter = action?.kind === 'respond' ? undefined : limiterOf(effectiveRules, request);
   const facts = { ...actionFacts(action, path, request), ...(limiter && rateFacts(limiter, request)) };
   for (const source of sources) Object.assign(facts, settingFacts(source));
-  if (ruling.rewritten !== undefined && facts.rewrite) facts['path at the origin'] = ruling.rewritten;
+  if (effectiveRules.rewritten !== undefined && facts.rewrite)
+    facts['path at the origin'] = effectiveRules.rewritten;
   const above = limiter ? '; answered with 429 above its rate' : '';
-  return { verdict: verdictOf(ruling, action, isRead, signed) + above, action, facts };
+  return { verdict: verdictOf(effectiveRules, action, isRead, signed) + above, action, facts };
 }
 
 function verdictOf(
-  { overruledBy, settings }: Ruling,
+  { overruledBy, settings }: EffectiveRules,
   action: Action | undefined,
   isRead: boolean,
   isSigned: boolean,
@@ -146,7 +147,7 @@ function whyApplied({ name, tests }: CompiledRule, request: RuledRequest): strin
   return `(${name}${reasons.length > 0 ? `: ${reasons.join(', ')}` : ''})`;
 }
 
-function settingFacts({ setting, entries, rule }: Source): Record<string, string> {
+function settingFacts({ setting, entries, rule }: SettingSource): Record<string, string> {
   const written = rule.written[setting];
   const shown = (value: unknown) => `${typeof value === 'string' ? value : inlineToml(value)} (${rule.name})`;
   if (!entries) return { [setting]: shown(written) };

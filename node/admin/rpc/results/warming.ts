@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import type { WarmerStatus } from '../../../../actors/placement/warmer.ts';
-import type { Progress } from '../../../../actors/placement/warming.ts';
+import type { WarmingProgress } from '../../../../actors/placement/warming.ts';
 import { bytes, counted, span } from '../../../platform/terminal.ts';
 import { choice, count, instant, list, nullable, text } from './fields.ts';
 
@@ -42,7 +42,7 @@ export const warmingOf = ({ join, purges }: WarmerStatus): Warming => ({
   purges: [...purges],
 });
 
-const done = (one: Progress): string =>
+const done = (one: WarmingProgress): string =>
   `${one.doneFiles} of ${counted(one.files, 'file')}, ${bytes(one.doneBytes)} of ${bytes(one.bytes)}`;
 
 /** Returns a row for each warming in progress. */

@@ -5,7 +5,7 @@ import { codeOf } from '../../../../protocol/core/errors.ts';
 import { versionOfEtag } from '../load/content.ts';
 import { DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
 import { clientAddress, LOOPBACK } from '../load/places.ts';
-import type { Resolver } from './resolver.ts';
+import type { DemoResolver } from './resolver.ts';
 
 /** The result of one request, as the client saw it. */
 export interface ClientResult {
@@ -42,13 +42,13 @@ const REGION_CONCURRENCY = 64;
 export const isHit = (cacheStatus: string): boolean => parseList(cacheStatus).at(-1)?.[1].get('hit') === true;
 
 interface Region {
-  readonly resolver: Resolver;
+  readonly resolver: DemoResolver;
   inFlight: number;
   readonly waiting: (() => void)[];
 }
 
 /** The demo's HTTP clients. They use the resolver of their region and keep connections alive. */
-export class Clients {
+export class DemoClients {
   readonly #regions: readonly Region[];
   readonly #ports: ReadonlyMap<string, number>;
   readonly #agent = new Agent({ keepAlive: true, timeout: IDLE_MS, maxFreeSockets: 4 });
@@ -56,7 +56,7 @@ export class Clients {
   /** `ports` has the HTTP port for each address that DNS returns. `resolvers` has one resolver per region. */
   constructor(
     options: { readonly ports: ReadonlyMap<string, number> },
-    dependencies: { readonly resolvers: readonly Resolver[] },
+    dependencies: { readonly resolvers: readonly DemoResolver[] },
   ) {
     this.#ports = options.ports;
     this.#regions = dependencies.resolvers.map((resolver) => ({ resolver, inFlight: 0, waiting: [] }));
@@ -91,7 +91,7 @@ export class Clients {
     this.#agent.destroy();
   }
 
-  async #try(request: LoadRequest, address: string, resolver: Resolver): Promise<ClientResult> {
+  async #try(request: LoadRequest, address: string, resolver: DemoResolver): Promise<ClientResult> {
     let pop: string | undefined;
     try {
       pop = (await resolver.resolve(DEMO_HOST, address))[0];

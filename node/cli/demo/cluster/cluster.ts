@@ -10,7 +10,7 @@ import { LOOPBACK, placeAt, places, popAddress } from '../load/places.ts';
 import type { FeedEvent } from './event-feed.ts';
 import { layOut } from './layout.ts';
 import type { DemandTime } from './player.ts';
-import { Pop, type PopOptions } from './pop.ts';
+import { DemoPop, type PopOptions } from './pop.ts';
 
 export interface ClusterOptions {
   readonly pops: number;
@@ -27,16 +27,16 @@ const MESH_MS = 60_000;
 const POLL_MS = 200;
 
 /** The demo's PoPs, with their files in a temporary directory. */
-export class Cluster {
+export class DemoCluster {
   readonly directory: string;
-  readonly pops: readonly Pop[];
+  readonly pops: readonly DemoPop[];
   /** One message for each daemon that exited unexpectedly. */
   readonly crashes: string[] = [];
 
   private constructor(directory: string, pops: readonly PopOptions[], onEvent: EventHandler) {
     this.directory = directory;
     this.pops = pops.map(
-      (place) => new Pop(place, { crashed: (reason) => this.crashes.push(reason), onEvent }),
+      (place) => new DemoPop(place, { crashed: (reason) => this.crashes.push(reason), onEvent }),
     );
   }
 
@@ -44,7 +44,7 @@ export class Cluster {
   static async prepare(
     options: ClusterOptions,
     dependencies: { readonly onEvent: EventHandler },
-  ): Promise<Cluster> {
+  ): Promise<DemoCluster> {
     const directory = await mkdtemp(join(tmpdir(), 'presage-demo-'));
     const regions = places(options.pops);
     const free = await freePorts(4 * options.pops);
@@ -57,7 +57,7 @@ export class Cluster {
       return { name, region, address: popAddress(index), ports, directory: join(directory, name) };
     });
     await layOut(directory, { ...options, founders: options.agree, pops });
-    return new Cluster(directory, pops, dependencies.onEvent);
+    return new DemoCluster(directory, pops, dependencies.onEvent);
   }
 
   /** Starts the daemons and waits until each is connected to all others. Throws `PEER_TIMEOUT` or `CANCELLED`. */
@@ -91,7 +91,7 @@ export class Cluster {
   }
 }
 
-type EventHandler = (pop: Pop, event: FeedEvent) => void;
+type EventHandler = (pop: DemoPop, event: FeedEvent) => void;
 const rejectOn = (signal: AbortSignal): Promise<never> =>
   new Promise((_, reject) => {
     const cancelled = () => reject(new PresageError('CANCELLED'));

@@ -4,7 +4,7 @@ import { extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 
-export interface DaemonOptions {
+export interface DemoDaemonOptions {
   readonly name: string;
   /** Directory with its configuration file `presage.toml`, its data and its log. */
   readonly directory: string;
@@ -16,14 +16,14 @@ const READY_MS = 60_000;
 const STOP_MS = 30_000;
 
 /** The daemon of one PoP as a child process. */
-export class Daemon {
-  readonly options: DaemonOptions;
+export class DemoDaemon {
+  readonly options: DemoDaemonOptions;
   readonly #crashed: (reason: string) => void;
   #child: ChildProcess | undefined;
   #expected = false;
 
   /** `crashed` is called when the daemon exits unexpectedly. */
-  constructor(options: DaemonOptions, dependencies: { readonly crashed: (reason: string) => void }) {
+  constructor(options: DemoDaemonOptions, dependencies: { readonly crashed: (reason: string) => void }) {
     this.options = options;
     this.#crashed = dependencies.crashed;
   }

@@ -5,7 +5,7 @@ export type DecidedPart = 'header' | 'state' | 'plan';
 const PARTS = ['header', 'state', 'plan'] as const satisfies readonly DecidedPart[];
 
 /** A height for which different hashes were reported, by two PoPs or by the same one. */
-export interface Difference {
+export interface DecisionDifference {
   readonly height: number;
   readonly part: DecidedPart;
   /** The reported hashes, by PoP name. */
@@ -18,7 +18,7 @@ export interface DecisionComparison {
   readonly sharedHeights: number;
   /** Number of heights with a plan from at least two PoPs. A PoP skips the plan if the next height is decided first. */
   readonly sharedPlans: number;
-  readonly differing: readonly Difference[];
+  readonly differing: readonly DecisionDifference[];
 }
 
 /** Maximum number of differences listed. */
@@ -44,7 +44,7 @@ export class DecisionLog {
   }
 
   compare(): DecisionComparison {
-    const differing: Difference[] = [];
+    const differing: DecisionDifference[] = [];
     let sharedHeights = 0;
     let sharedPlans = 0;
     for (const [height, parts] of [...this.#heights].sort(([a], [b]) => a - b)) {

@@ -10,14 +10,14 @@ import { type Random, seededRandom } from '../../../../protocol/core/ports/rando
 import { bodyOf, type DemoFile, etagOf, SEGMENT_MS } from '../load/content.ts';
 
 /** Simulated latency and bandwidth of the origin, in real time. */
-export interface OriginPace {
+export interface DemoOriginPace {
   /** Range of the uniformly distributed time to first byte, ms. */
   readonly latencyMs: readonly [min: number, max: number];
   /** Bytes per second, for each response. */
   readonly bandwidth: number;
 }
 
-export const ORIGIN_PACE: OriginPace = { latencyMs: [80, 150], bandwidth: 12_500_000 };
+export const ORIGIN_PACE: DemoOriginPace = { latencyMs: [80, 150], bandwidth: 12_500_000 };
 
 /** A request to the origin. `from` and `to` are real Unix ms. */
 export interface OriginFetch {
@@ -28,8 +28,8 @@ export interface OriginFetch {
   readonly bytes: number;
 }
 
-export interface OriginOptions {
-  readonly pace: OriginPace;
+export interface DemoOriginOptions {
+  readonly pace: DemoOriginPace;
   readonly files: readonly DemoFile[];
   readonly seed: number;
 }
@@ -38,7 +38,7 @@ export interface OriginOptions {
 const HEAP_MB = 512;
 
 /** Starts an origin in a thread of its own, so that it does not delay the clients. */
-export const startOrigin = (options: OriginOptions): Thread<Origin> =>
+export const startOrigin = (options: DemoOriginOptions): Thread<Origin> =>
   startThread<Origin>(import.meta.url, './origin', { heapMb: HEAP_MB, data: options });
 
 /**
@@ -48,13 +48,13 @@ export const startOrigin = (options: OriginOptions): Thread<Origin> =>
 export class Origin {
   readonly #files = new Map<string, { file: DemoFile; version: number }>();
   readonly #server: Server;
-  readonly #pace: OriginPace;
+  readonly #pace: DemoOriginPace;
   readonly #random: Random;
   readonly #fetches: OriginFetch[] = [];
   /** Returns the demand time since the load began, ms. */
   #elapsedMs = () => 0;
 
-  constructor({ pace, files, seed }: OriginOptions) {
+  constructor({ pace, files, seed }: DemoOriginOptions) {
     this.#pace = pace;
     this.#random = seededRandom(seed);
     for (const file of files) {
@@ -129,4 +129,5 @@ export class Origin {
   }
 }
 
-if (parentPort !== null) Comlink.expose(new Origin(workerData as OriginOptions), nodeEndpoint(parentPort));
+if (parentPort !== null)
+  Comlink.expose(new Origin(workerData as DemoOriginOptions), nodeEndpoint(parentPort));

@@ -1,5 +1,5 @@
 import type { LoadRequest } from '../load/load.ts';
-import type { ClientResult, Clients } from './clients.ts';
+import type { ClientResult, DemoClients } from './clients.ts';
 
 /** The demand clock of a run: demand time = `offset` + `speed` × real time, both in Unix ms. */
 export interface DemandTime {
@@ -29,7 +29,7 @@ export interface Lateness {
 export async function play(
   requests: readonly LoadRequest[],
   time: DemandTime,
-  clients: Pick<Clients, 'send'>,
+  clients: Pick<DemoClients, 'send'>,
   options: { readonly onResult: (result: ClientResult) => void; readonly signal?: AbortSignal },
 ): Promise<Lateness> {
   const pending = new Set<Promise<void>>();

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { type RpcClient, rpcClient } from '../../../admin/rpc/client.ts';
 import { dashboardLink } from '../../../admin/rpc/dashboard-link.ts';
-import { Daemon } from './daemon.ts';
+import { DemoDaemon } from './daemon.ts';
 import { EventFeed, type FeedEvent } from './event-feed.ts';
 
 export interface PopOptions {
@@ -17,7 +17,7 @@ export interface PopOptions {
 }
 
 /** The parts of a PoP's status that the demo needs. */
-export interface PopState {
+export interface DemoPopState {
   readonly peersConnected: number;
   /** Whether it is connected to peers and its purge digest equals that of every one of them. */
   readonly purgesInStep: boolean;
@@ -29,7 +29,7 @@ export interface PopState {
 }
 
 /** Bytes that a PoP copied for one reason, and the part that its clients requested. */
-export interface CopyTotals {
+export interface ReplicationTotals {
   readonly kind: string;
   readonly bytes: number;
   readonly usedBytes: number;
@@ -41,9 +41,9 @@ const PURGE_MS = 10_000;
 const CALL_MS = 10_000;
 
 /** A PoP of the demo: its daemon, its RPC and its events. */
-export class Pop {
+export class DemoPop {
   readonly options: PopOptions;
-  readonly #daemon: Daemon;
+  readonly #daemon: DemoDaemon;
   readonly #rpc: RpcClient;
   readonly #feed: EventFeed;
 
@@ -51,12 +51,12 @@ export class Pop {
     options: PopOptions,
     dependencies: {
       readonly crashed: (reason: string) => void;
-      readonly onEvent: (pop: Pop, event: FeedEvent) => void;
+      readonly onEvent: (pop: DemoPop, event: FeedEvent) => void;
     },
   ) {
     this.options = options;
     const dataDir = join(options.directory, 'data');
-    this.#daemon = new Daemon(options, { crashed: dependencies.crashed });
+    this.#daemon = new DemoDaemon(options, { crashed: dependencies.crashed });
     this.#rpc = rpcClient(dataDir);
     this.#feed = new EventFeed(
       { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision'] },
@@ -98,7 +98,7 @@ export class Pop {
     return dashboardLink(join(this.options.directory, 'data'));
   }
 
-  async state(): Promise<PopState> {
+  async state(): Promise<DemoPopState> {
     const [status, { peers }] = await Promise.all([
       this.#rpc.call('status', {}, { timeoutMs: CALL_MS }),
       this.#rpc.call('peers', {}, { timeoutMs: CALL_MS }),
@@ -127,7 +127,7 @@ export class Pop {
     return result.missing.map(({ name, code }) => `${name} (${code})`);
   }
 
-  async copies(): Promise<readonly CopyTotals[]> {
+  async copies(): Promise<readonly ReplicationTotals[]> {
     return (await this.#rpc.call('accuracy', {}, { timeoutMs: CALL_MS })).copies;
   }
 

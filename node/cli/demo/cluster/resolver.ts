@@ -24,7 +24,7 @@ interface Pending {
  * The recursive resolver of one region. Queries the cluster's name servers with EDNS Client Subnet (RFC 7871), and
  * caches each response for the network that its scope covers.
  */
-export class Resolver {
+export class DemoResolver {
   readonly #servers: readonly NameServer[];
   readonly #backoffUntil = new Map<NameServer, number>();
   readonly #cache = new Map<string, { addresses: readonly string[]; until: number }>();

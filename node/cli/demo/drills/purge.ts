@@ -1,11 +1,11 @@
 import { codeOf } from '../../../../protocol/core/errors.ts';
-import type { Clients } from '../cluster/clients.ts';
-import type { Pop } from '../cluster/pop.ts';
+import type { DemoClients } from '../cluster/clients.ts';
+import type { DemoPop } from '../cluster/pop.ts';
 import type { ExpectedContent } from '../load/content.ts';
 import { DEMO_HOST, itemAt } from '../load/load.ts';
 
 /** The outcome of a purge and of the requests after it. */
-export interface PurgeTrial {
+export interface PurgeDrill {
   readonly kind: 'url' | 'tag';
   /** The purged path or surrogate key. */
   readonly target: string;
@@ -19,21 +19,21 @@ export interface PurgeTrial {
   readonly fresh: number;
 }
 
-export interface TrialContext {
-  readonly pops: readonly Pop[];
-  readonly clients: Pick<Clients, 'sendTo' | 'send'>;
+export interface DrillContext {
+  readonly pops: readonly DemoPop[];
+  readonly clients: Pick<DemoClients, 'sendTo' | 'send'>;
   readonly expected: ExpectedContent;
   /** Changes a file at the origin and returns its new version. */
   readonly change: (path: string) => Promise<number>;
 }
 
 /** Caches `paths` on every PoP, changes them at the origin, purges them through one PoP and requests them again. */
-export async function purgeTrial(
-  kind: PurgeTrial['kind'],
+export async function purgeDrill(
+  kind: PurgeDrill['kind'],
   target: string,
   paths: readonly string[],
-  context: TrialContext,
-): Promise<PurgeTrial> {
+  context: DrillContext,
+): Promise<PurgeDrill> {
   await requestFromAll(paths, context);
   const versions = new Map<string, number>();
   for (const path of paths) versions.set(path, await context.change(path));
@@ -52,8 +52,8 @@ export async function purgeTrial(
 
 /** Purges by RPC and waits for the acknowledgments. Never throws. */
 async function purge(
-  pop: Pop,
-  kind: PurgeTrial['kind'],
+  pop: DemoPop,
+  kind: PurgeDrill['kind'],
   target: string,
 ): Promise<{ acknowledged: boolean; missing: readonly string[] }> {
   try {
@@ -69,7 +69,7 @@ async function purge(
 /** Requests every path from every PoP. */
 export async function requestFromAll(
   paths: readonly string[],
-  { pops, clients }: Pick<TrialContext, 'pops' | 'clients'>,
+  { pops, clients }: Pick<DrillContext, 'pops' | 'clients'>,
 ) {
   return Promise.all(
     pops.flatMap((pop) =>

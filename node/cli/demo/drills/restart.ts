@@ -1,12 +1,12 @@
 import type { Random } from '../../../../protocol/core/ports/random.ts';
 import type { ClientResult } from '../cluster/clients.ts';
 import { pause } from '../cluster/player.ts';
-import type { Pop, PopState } from '../cluster/pop.ts';
+import type { DemoPop, DemoPopState } from '../cluster/pop.ts';
 import { below, DEMO_HOST, itemAt, type LoadRequest } from '../load/load.ts';
-import { requestFromAll, type TrialContext } from './purge.ts';
+import { type DrillContext, requestFromAll } from './purge.ts';
 
 /** The outcome for a PoP that was killed, missed a purge and restarted. */
-export interface RestartTrial {
+export interface RestartDrill {
   readonly pop: string;
   /** Real ms from the restart until the PoP was ready, and from then until its purges were in sync. */
   readonly readyMs: number;
@@ -26,7 +26,7 @@ export interface RestartTrial {
   readonly restored: boolean;
 }
 
-interface RestartContext extends TrialContext {
+interface RestartContext extends DrillContext {
   readonly random: Random;
   /** Requests to sample from while the PoP is down. */
   readonly traffic: readonly LoadRequest[];
@@ -42,11 +42,11 @@ const TRAFFIC_GAP_MS = 25;
 const RESTORED_SHARE = 0.9;
 
 /** Kills a PoP, purges `path` while it is down, restarts it, and checks its responses and its state. */
-export async function restartTrial(
-  victim: Pop,
+export async function restartDrill(
+  victim: DemoPop,
   path: string,
   context: RestartContext,
-): Promise<RestartTrial> {
+): Promise<RestartDrill> {
   await requestFromAll([path], context);
   const before = await victim.state();
   await victim.kill();
@@ -65,7 +65,7 @@ export async function restartTrial(
   const fresh = context.expected.hash(path, version);
   let askedAfter = 0;
   let staleAnswers = 0;
-  let state: PopState | undefined;
+  let state: DemoPopState | undefined;
   let caughtUp = false;
   const ready = performance.now();
   while (!caughtUp && performance.now() - ready < CATCH_UP_MS) {

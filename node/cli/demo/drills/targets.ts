@@ -1,7 +1,7 @@
 import type { DemoFile } from '../load/content.ts';
 import { itemAt } from '../load/load.ts';
 
-export interface TrialTargets {
+export interface DrillTargets {
   /** The path to purge by URL. */
   readonly path: string;
   /** The surrogate key to purge, and paths that have it. */
@@ -15,10 +15,10 @@ export interface TrialTargets {
 const TAG_FILES = 4;
 
 /** Chooses popular files for the trials. If a load has few files, the trials share them. */
-export function trialTargets(
+export function drillTargets(
   files: ReadonlyMap<string, DemoFile>,
   requests: readonly { readonly path: string }[],
-): TrialTargets {
+): DrillTargets {
   const byPath = Map.groupBy(requests, ({ path }) => path);
   const count = ({ path }: DemoFile) => byPath.get(path)?.length ?? 0;
   const popular = [...files.values()].sort((a, b) => count(b) - count(a));

@@ -2,7 +2,7 @@ import type { RegionId } from '../../../../protocol/core/ids.ts';
 import { itemAt } from './load.ts';
 
 /** A region of the demo. */
-export interface Place {
+export interface DemoPlace {
   readonly region: RegionId;
   /** Top-level domains by which the clients of a replayed log are assigned to this region. */
   readonly domains: readonly string[];
@@ -12,7 +12,7 @@ export interface Place {
  * The regions, of which a cluster of n PoPs uses the first n. Clients in generic domains, such as com and edu, are
  * divided between the two US regions by a hash of their name.
  */
-export const PLACES: readonly Place[] = [
+export const PLACES: readonly DemoPlace[] = [
   { region: 'us-east' as RegionId, domains: ['ca', 'mx'] },
   { region: 'us-west' as RegionId, domains: [] },
   {
@@ -32,7 +32,7 @@ export const PLACES: readonly Place[] = [
   { region: 'india' as RegionId, domains: ['in', 'lk'] },
 ];
 
-export const placeAt = (index: number): Place => itemAt(PLACES, index);
+export const placeAt = (index: number): DemoPlace => itemAt(PLACES, index);
 
 /**
  * Round trips between the regions in ms, rows and columns in the order of `PLACES`: country means measured by RIPE
@@ -56,7 +56,7 @@ export function roundTripMs(from: number, to: number): number {
 }
 
 /** The first `count` regions, at least one, at most all. */
-export function places(count: number): readonly Place[] {
+export function places(count: number): readonly DemoPlace[] {
   return PLACES.slice(0, Math.max(1, Math.min(count, PLACES.length)));
 }
 

@@ -6,7 +6,7 @@ import type { ClientResult } from '../cluster/clients.ts';
 import { ORIGIN_PACE, type OriginFetch } from '../cluster/origin.ts';
 
 /** Cost of the requests of a run with one kind of cache. */
-export interface Cost {
+export interface DemoCost {
   /** Requests that waited for another PoP or the origin, and those of them that waited for the origin. */
   readonly waited: number;
   readonly waitedForOrigin: number;
@@ -15,7 +15,7 @@ export interface Cost {
 }
 
 /** Counts the cost of Presage. A miss waited for the origin if the origin was sending that file at the same time. */
-export function measuredCost(results: readonly ClientResult[], fetches: readonly OriginFetch[]): Cost {
+export function measuredCost(results: readonly ClientResult[], fetches: readonly OriginFetch[]): DemoCost {
   const byPath = Map.groupBy(fetches, ({ path }) => path);
   const misses = results.filter(({ hit }) => !hit);
   const overlaps = ({ path, sentAt, doneAt }: ClientResult) =>
@@ -32,7 +32,11 @@ export function measuredCost(results: readonly ClientResult[], fetches: readonly
  * Replays the same requests, at the same PoPs and times, on caches that evict the least recently used file. The model
  * favors them: peers have no distance, metadata takes no storage, and a file expires only when it has changed.
  */
-export function replayedCost(results: readonly ClientResult[], storage: number, usesPeers: boolean): Cost {
+export function replayedCost(
+  results: readonly ClientResult[],
+  storage: number,
+  usesPeers: boolean,
+): DemoCost {
   const trace = traceOf(results);
   const { latencyMs, bandwidth } = ORIGIN_PACE;
   const layout = localLayout(trace.pops, (latencyMs[0] + latencyMs[1]) / 2);

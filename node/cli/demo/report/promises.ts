@@ -1,5 +1,5 @@
 import { percent } from '../../../platform/terminal.ts';
-import type { Report } from './report.ts';
+import type { DemoReport } from './report.ts';
 
 /** One thing that the demo promises, and whether it held. */
 export interface HeldPromise {
@@ -14,7 +14,7 @@ const NULL_MIRRORED_SHARE = 0.1;
 /** Maximum unused share of the mirrored bytes. It is high, because a short run ends before many copies are used. */
 const UNUSED_SHARE = 0.75;
 
-type Check = (facts: Report) => HeldPromise;
+type Check = (facts: DemoReport) => HeldPromise;
 
 const ALWAYS: readonly Check[] = [
   ({ requests, failedRequests, wrongResponses }) => ({
@@ -91,7 +91,7 @@ const restraint: Check = ({ mirroredBytes, bytesServed }) => ({
 });
 
 /** Evaluates the promises that apply to this run. */
-export function promises(facts: Report): readonly HeldPromise[] {
+export function promises(facts: DemoReport): readonly HeldPromise[] {
   return [
     ...(facts.load === 'null' ? [restraint] : [mirrored, hitRatio, unused]),
     // Bursts are counted by the real second, so a faster crowd is over before it can be reported.

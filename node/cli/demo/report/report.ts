@@ -3,9 +3,9 @@ import type { ClientResult } from '../cluster/clients.ts';
 import type { DecisionComparison } from '../cluster/decision-log.ts';
 import type { OriginFetch } from '../cluster/origin.ts';
 import type { Lateness } from '../cluster/player.ts';
-import type { CopyTotals } from '../cluster/pop.ts';
-import type { PurgeTrial } from '../drills/purge.ts';
-import type { RestartTrial } from '../drills/restart.ts';
+import type { ReplicationTotals } from '../cluster/pop.ts';
+import type { PurgeDrill } from '../drills/purge.ts';
+import type { RestartDrill } from '../drills/restart.ts';
 import type { Load } from '../load/load.ts';
 import { measuredCost, replayedCost } from './comparison.ts';
 
@@ -30,10 +30,10 @@ export interface MirrorRecord extends Pick<EventData['mirror'], 'source'> {
 }
 
 /** The raw data of a run. Requests, copies and fetches are those of the load, without the trials. */
-export interface Findings extends RunOptions {
+export interface DemoFindings extends RunOptions {
   readonly results: readonly ClientResult[];
   readonly mirrors: readonly MirrorRecord[];
-  readonly copies: readonly CopyTotals[];
+  readonly copies: readonly ReplicationTotals[];
   readonly fetches: readonly OriginFetch[];
   readonly lateness: Lateness;
   /** Bytes that PoPs pulled from each other, for copies and misses. */
@@ -42,8 +42,8 @@ export interface Findings extends RunOptions {
   readonly storedBytes: number;
   readonly epochs: number;
   readonly decisions: DecisionComparison;
-  readonly purges: readonly PurgeTrial[];
-  readonly restart: RestartTrial;
+  readonly purges: readonly PurgeDrill[];
+  readonly restart: RestartDrill;
   /** One message for each response that differed from the origin's content for its version. */
   readonly wrongResponses: readonly string[];
   /** One message for each daemon that exited unexpectedly. */
@@ -54,9 +54,9 @@ export interface Findings extends RunOptions {
 }
 
 /** The figures that `presage demo --json` prints. Ratios are 0 … 1. A pair is a resource at a PoP. */
-export type Report = ReturnType<typeof report>;
+export type DemoReport = ReturnType<typeof report>;
 
-export function report({ load, results, mirrors, copies, fetches, ...run }: Findings) {
+export function report({ load, results, mirrors, copies, fetches, ...run }: DemoFindings) {
   const served = results
     .filter(({ status }) => status !== 0 && status < 500)
     .sort((a, b) => a.sentAt - b.sentAt);
@@ -106,7 +106,7 @@ const sum = (values: readonly number[]): number => values.reduce((total, value) 
 const pairOf = ({ pop, path }: Pick<MirrorRecord, 'pop' | 'path'>): string => `${pop} ${path}`;
 const countPairs = (mirrors: readonly MirrorRecord[]): number => new Set(mirrors.map(pairOf)).size;
 
-const usage = (copies: readonly CopyTotals[]) => ({
+const usage = (copies: readonly ReplicationTotals[]) => ({
   mirroredBytes: sum(copies.map(({ bytes }) => bytes)),
   unusedMirroredBytes: sum(copies.map(({ bytes, usedBytes }) => bytes - usedBytes)),
 });

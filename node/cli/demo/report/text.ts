@@ -1,7 +1,7 @@
 import { bytes, decimal, fields, percent, span, table } from '../../../platform/terminal.ts';
-import type { Cost } from './comparison.ts';
+import type { DemoCost } from './comparison.ts';
 import type { HeldPromise } from './promises.ts';
-import type { Report } from './report.ts';
+import type { DemoReport } from './report.ts';
 
 const count = (value: number): string => value.toLocaleString('en-US');
 
@@ -10,16 +10,16 @@ const change = (ours: number, theirs: number, lower: string): string =>
   `${Math.round((100 * Math.abs(ours - theirs)) / Math.max(1, theirs))} % ${ours <= theirs ? lower : 'more'}`;
 
 /** Formats the result of a run in a dozen lines, and one more for each broken promise. */
-export function summary(facts: Report, promises: readonly HeldPromise[]): string {
+export function summary(facts: DemoReport, promises: readonly HeldPromise[]): string {
   const { restart, purgeMs } = facts;
   const { reactive, cooperative } = facts.baselines;
-  const row = (name: string, cost: Cost) => [
+  const row = (name: string, cost: DemoCost) => [
     name,
     count(cost.waited),
     count(cost.waitedForOrigin),
     bytes(cost.originBytes),
   ];
-  const against = (cost: keyof Cost, lower: string, what: string) =>
+  const against = (cost: keyof DemoCost, lower: string, what: string) =>
     `${change(facts[cost], reactive[cost], lower)} ${what} than with reactive caches, ` +
     `${change(facts[cost], cooperative[cost], lower)} than if they ask each other`;
   const broken = promises.filter(({ held }) => !held);
@@ -69,7 +69,7 @@ export function summary(facts: Report, promises: readonly HeldPromise[]): string
 const verdict = ({ name, held, why }: HeldPromise): string => `${held ? 'kept' : 'BROKEN'}: ${name} (${why})`;
 
 /** Formats the additional figures of `--verbose`. */
-export function details(facts: Report, promises: readonly HeldPromise[]): string {
+export function details(facts: DemoReport, promises: readonly HeldPromise[]): string {
   const { baselines, lateness, restart } = facts;
   return [
     fields([

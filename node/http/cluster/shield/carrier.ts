@@ -77,7 +77,7 @@ class Carrier {
     return response.next();
   }
 
-  #start(from: PopId, { key, recipe, headers }: ShieldedRequest, closed: () => void): CarriedResponse {
+  #start(from: PopId, { key, configHash, headers }: ShieldedRequest, closed: () => void): CarriedResponse {
     const { sites, origin, fetchTimes, clock } = this.#deps;
     const site = sites.ofKey(key);
     if (
@@ -88,7 +88,7 @@ class Carrier {
     )
       throw new PresageError('CONTENT_FORBIDDEN', 'this PoP is no shield for the URL');
     const resolved = resolvedKey(site, { key, key16: key16Of(key, site.secret) });
-    if (resolved.ruling.recipe !== recipe || !mayBeShielded(resolved, headers))
+    if (resolved.effectiveRules.configHash !== configHash || !mayBeShielded(resolved, headers))
       throw new PresageError('CONTENT_FORBIDDEN', 'the request was made under other rules, or is personal');
     const fetch = async (signal: Signal): Promise<OriginResponse> => {
       const startedAt = clock.monotonic();

@@ -12,8 +12,8 @@ export const usesShields = ({ shield, verify = 'none', private: isPrivate }: Sit
   shield === 'auto' && verify === 'none' && !isPrivate;
 
 /** Whether a GET is for a whole response, and has no credentials that another PoP would see or add. */
-export function mayBeShielded({ key, signed, host, ruling }: Resolved, headers: Fields): boolean {
-  const { originAuth, authorize } = ruling.settings;
+export function mayBeShielded({ key, signed, host, effectiveRules }: Resolved, headers: Fields): boolean {
+  const { originAuth, authorize } = effectiveRules.settings;
   if (signed || key.length > KEY_MAX || originAuth !== undefined || authorize !== undefined) return false;
   return headers.every(([name, value]) => {
     if (ADDED.has(name)) return name !== 'x-forwarded-host' || value === host;

@@ -97,7 +97,7 @@ export class Shields implements ShieldFinder {
 
   #through(
     { pop, peer }: Shield & { readonly pop: PopId },
-    { key, ruling }: Resolved,
+    { key, effectiveRules }: Resolved,
     headers: Fields,
     failed: () => void,
   ): ShieldRoute {
@@ -115,7 +115,12 @@ export class Shields implements ShieldFinder {
       shield: { pop, name: nameOf(pop) ?? pop },
       fetch: async (signal) => {
         try {
-          const response = await fetchThrough(link, { key, recipe: ruling.recipe, headers }, signal, clock);
+          const response = await fetchThrough(
+            link,
+            { key, configHash: effectiveRules.configHash, headers },
+            signal,
+            clock,
+          );
           deadlineMs = BODY_DEADLINE_MS;
           metrics.count('shielded_requests_total', { outcome: 'answered' });
           return response;

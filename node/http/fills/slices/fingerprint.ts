@@ -5,7 +5,7 @@ import type { ByteRange } from '../../semantics/ranges.ts';
 const KEY = randomBytes(16);
 
 /** A checksum of the bytes that a client has got. GMAC is several times faster than SHA-256, and as safe while key and result stay here. */
-export class Fingerprint {
+export class BodyChecksum {
   readonly #mac = createCipheriv('aes-128-gcm', KEY, Buffer.alloc(12));
   /** The parts for which their SHA-256 was added, because it was known. */
   readonly #hashed: ByteRange[] = [];
@@ -47,7 +47,7 @@ export class Fingerprint {
 
   /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */
   comparison(): { add(piece: Uint8Array): void; isEqual(): boolean } {
-    const other = new Fingerprint();
+    const other = new BodyChecksum();
     let [at, next] = [0, 0];
     let hash: Hash | undefined;
     const add = (piece: Uint8Array): void => {

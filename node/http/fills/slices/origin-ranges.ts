@@ -10,7 +10,7 @@ import { type ByteRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
 import { freshenedFields, ifRangeMatches, preferredValidator } from '../../semantics/validators.ts';
 
 /** Sends the request of a fill to the origin, with additional fields. */
-export type Send = (fields: Fields) => Promise<Fetched>;
+export type SendRange = (fields: Fields) => Promise<Fetched>;
 
 export const rangeField = ({ start, end }: ByteRange): Fields[number] => [
   'range',
@@ -31,7 +31,7 @@ export function refusalOf({ status, headers, receivedAt }: OriginResponse): Pres
  * Fetches a whole file. If its start or end is known, requests only the rest. That needs a strong validator, without
  * which the two might belong to different versions (RFC 9111 §3.4). `now` is real Unix ms.
  */
-export async function fetchRest(known: Fragment, send: Send, now: number): Promise<Fetched> {
+export async function fetchRest(known: Fragment, send: SendRange, now: number): Promise<Fetched> {
   const { range, headers } = known;
   const { size } = range;
   const validator = preferredValidator(headers) ?? '';

@@ -14,7 +14,7 @@ import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { ByteRange } from '../../semantics/ranges.ts';
-import type { FillRequest, Outcome } from '../fill.ts';
+import type { FillOutcome, FillRequest } from '../fill.ts';
 import type { Fills } from '../fills.ts';
 import { PURPOSES } from '../purposes.ts';
 import { StreamingBody } from '../streaming-body.ts';
@@ -274,7 +274,7 @@ export class SliceReader {
     return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
   }
 
-  async #contentOf(outcome: Outcome, isLeader: boolean): Promise<OpenSlice['content']> {
+  async #contentOf(outcome: FillOutcome, isLeader: boolean): Promise<OpenSlice['content']> {
     if (outcome.kind === 'stored') return outcome.replica;
     if (outcome.kind === 'streaming') return outcome.body;
     if (outcome.kind === 'discarded') throw new PresageError('INTERNAL', 'a slice has no marker');

@@ -21,14 +21,14 @@ import {
 } from '../../../../protocol/core/slices.ts';
 import { statedDigest } from '../../../../protocol/replication/provenance/comparison.ts';
 import { needsClient } from '../../../../protocol/sites/origins.ts';
-import { type Claim, FairQueue } from '../../../platform/fair-queue.ts';
+import { FairQueue, type SlotClaim } from '../../../platform/fair-queue.ts';
 import type { Requester } from '../../admission/quotas.ts';
 import type { Resolved } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
-import { termsOf, whyNotStored } from '../../semantics/cache-policy.ts';
+import { cachePolicyOf, whyNotStored } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
 import { type ByteRange, contentRange, OF_MESSAGE, rangeIn } from '../../semantics/ranges.ts';
@@ -38,7 +38,7 @@ import type { Fill, FillRequest } from '../fill.ts';
 import { extentOf } from '../fill-request.ts';
 import { fieldsSelecting } from '../requests.ts';
 import { Download } from './download.ts';
-import { fetchRest, isVersion, rangeField, refusalOf, type Send, sized } from './origin-ranges.ts';
+import { fetchRest, isVersion, rangeField, refusalOf, type SendRange, sized } from './origin-ranges.ts';
 
 /** Maximum size of a file that stays in one piece if it is requested without a range, bytes. It includes most segments. */
 const WHOLE_BYTES_MAX = 8 * SLICE_BYTES;
@@ -97,14 +97,14 @@ export class Slicer {
   /** Whether the file of which a response is a part may be stored. */
   isStorable(request: FillRequest, response: OriginResponse): boolean {
     const whole = { ...response, status: 200 };
-    return !whyNotStored(request, this.#context.termsOf(request.resolved, whole, response.receivedAt));
+    return !whyNotStored(request, this.#context.cachePolicyOf(request.resolved, whole, response.receivedAt));
   }
 
   /**
    * Sends a client's range as it came. Further requests follow only if the file can be sliced, and the client does not
    * depend on them.
    */
-  async fetchOwnRange(request: FillRequest, fields: Fields, send: Send): Promise<Fetched> {
+  async fetchOwnRange(request: FillRequest, fields: Fields, send: SendRange): Promise<Fetched> {
     const fetched = await send(fields);
     const { response } = fetched;
     const range = response.status === 206 ? rangeIn(response) : undefined;
@@ -122,7 +122,7 @@ export class Slicer {
   }
 
   /** Requests the head for a response with another range. Returns the response, which is usable in any case. */
-  async #withHead(file: SlicedFile, part: OriginResponse, send: Send): Promise<OriginResponse> {
+  async #withHead(file: SlicedFile, part: OriginResponse, send: SendRange): Promise<OriginResponse> {
     // A short body must not keep the connection that the head may need.
     const body = (part.length ?? 0) <= SLICE_BYTES ? Readable.from([await bytesOf(part)]) : part.body;
     const requested = send([rangeField(HEAD_RANGE)]).then(async ({ response }) => {
@@ -166,7 +166,7 @@ export class Slicer {
   }
 
   /** Requests the start of a file. A small file is returned as a complete response. */
-  async fetchHead(request: FillRequest, send: Send): Promise<Fetched> {
+  async fetchHead(request: FillRequest, send: SendRange): Promise<Fetched> {
     const fetched = await send([rangeField(HEAD_RANGE)]);
     const { response } = fetched;
     const range = rangeIn(response);
@@ -217,14 +217,14 @@ export class Slicer {
   }
 
   /** Returns a slice as a complete response. Throws `ORIGIN_CHANGED`, or any other `ORIGIN_*`. */
-  async fetchSlice(slice: Slice, resolved: Resolved, fill: Fill, send: Send): Promise<Fetched> {
+  async fetchSlice(slice: Slice, resolved: Resolved, fill: Fill, send: SendRange): Promise<Fetched> {
     const { file } = slice;
     const wanted = rangeOfSlice(slice);
     const own = this.downloadOf(fill.waiters.leader, file);
     const open = own?.contains(wanted) ? own : this.#downloads.get(idOf(file));
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
-    const isAlike = open?.fetched.ticket.recipe === fill.ticket.recipe;
+    const isAlike = open?.fetched.ticket.configHash === fill.ticket.configHash;
     if (isAlike && open.reaches(wanted) && !this.#context.deps.index.purgedSince(open.fetched.ticket))
       return cutSlice(open, wanted, fill);
     const fetched = await send([rangeField(wanted), ['if-range', file.validator]]);
@@ -249,10 +249,14 @@ export class Slicer {
     const range = rangeIn(fetched.response) ?? HEAD_RANGE;
     const isClient = requester.hasQuotas !== undefined;
     const owner = isClient ? requester.signal : undefined;
-    const terms = termsOf(fetched.response, { heuristic: undefined, sharesCookies: false }, receivedAt);
+    const policy = cachePolicyOf(
+      fetched.response,
+      { heuristic: undefined, sharesCookies: false },
+      receivedAt,
+    );
     // Such a link may well work only once, so it keeps its connection like any response that is passed on.
-    const isPersonal = isClient && !(terms.isExplicit && terms.lifetimeMs > 0);
-    let place: Claim | undefined;
+    const isPersonal = isClient && !(policy.isExplicit && policy.lifetimeMs > 0);
+    let place: SlotClaim | undefined;
     const mayPause = (ms: number) => {
       // Another PoP reads slices for its client, and does not say when that has left.
       const isAwaited = isClient
@@ -305,7 +309,7 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
   }
   if (extent !== 'by-size' || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // A token for the origin may expire before a slow client needs the last slice.
-  if (resolved.signed || needsClient(resolved.ruling.settings)) return undefined;
+  if (resolved.signed || needsClient(resolved.effectiveRules.settings)) return undefined;
   // A digest proves a copy of the whole file, but not a slice.
   if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;

@@ -25,7 +25,7 @@ import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import type { Growth } from '../growth.ts';
 import { clientRequest } from '../requests.ts';
-import { Fingerprint } from './fingerprint.ts';
+import { BodyChecksum } from './fingerprint.ts';
 import { isVersion } from './origin-ranges.ts';
 import { Remainder } from './remainder.ts';
 import { SliceReader } from './slice-reader.ts';
@@ -92,7 +92,7 @@ export class Slices {
         return this.#passRange(exchange, head, file, 'small-range');
     }
     // A token for the origin may expire before a slow client needs the last slice.
-    const mayExpire = resolved.signed || needsClient(resolved.ruling.settings);
+    const mayExpire = resolved.signed || needsClient(resolved.effectiveRules.settings);
     let missing: number | undefined;
     for (const { start, end } of ranges)
       missing ??= await reader.firstMissing({
@@ -112,7 +112,7 @@ export class Slices {
     /** If a slice fails after the first byte, the rest comes in one piece. */
     async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
       const mayFail = !isFromStore || isPartial || file.size > CHECKED_BYTES;
-      const sent = end - start === file.size && mayFail ? new Fingerprint() : undefined;
+      const sent = end - start === file.size && mayFail ? new BodyChecksum() : undefined;
       let at = start;
       try {
         // Stored slices may be outdated. A download will need the missing ones, which reveal it while there is a choice.

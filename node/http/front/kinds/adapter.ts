@@ -17,7 +17,7 @@ export interface FrontSettings {
 }
 
 /** The values in the configuration of a front. */
-export interface Layout extends FrontSettings {
+export interface FrontLayout extends FrontSettings {
   readonly daemon: Endpoint;
   /** Daemons of other PoPs, nearest first. */
   readonly backups: readonly Endpoint[];
@@ -41,7 +41,7 @@ export interface Lease {
 }
 
 /** Removes responses from a front. Both methods throw unless the front has confirmed. */
-export interface Recaller {
+export interface DownstreamPurger {
   /** Removes the responses with any of the tokens. `names` lists them, if the adapter has `nameOf`. */
   remove(tokens: readonly string[], names: readonly string[]): Promise<void>;
   removeAll(): Promise<void>;
@@ -57,6 +57,6 @@ export interface Adapter {
   canCache?(status: number, fields: Fields): boolean;
   /** Returns the name under which the front stores the response, if it cannot search by token. */
   nameOf?(request: Pick<RequestHead, 'url' | 'rawHeaders'>): string;
-  recaller?(settings: FrontSettings): Recaller;
-  configure(layout: Layout): ConfigFile[];
+  purger?(settings: FrontSettings): DownstreamPurger;
+  configure(layout: FrontLayout): ConfigFile[];
 }

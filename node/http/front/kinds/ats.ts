@@ -1,7 +1,7 @@
 import { basename, dirname } from 'node:path';
 import { printEndpoint } from '../../../config/units.ts';
 import { hostOf } from '../../messages/messages.ts';
-import type { Adapter, Layout } from './adapter.ts';
+import type { Adapter, FrontLayout } from './adapter.ts';
 import { leaseOnly } from './lease.ts';
 import { forEachConcurrently, refusal, requestHead } from './request.ts';
 
@@ -15,7 +15,7 @@ export const ats: Adapter = {
   mark: (fields, lease) => leaseOnly.mark(lease ? [...fields, ['vary', 'x-forwarded-proto']] : fields, lease),
   nameOf: (request) => [hostOf(request), request.url].join(' '),
 
-  recaller({ address, secret }) {
+  purger({ address, secret }) {
     const remove = async (name: string) => {
       const [host = '', path] = name.split(' ');
       const { status } = await requestHead(address, { method: 'PURGE', path, headers: { host } });
@@ -42,7 +42,7 @@ export const ats: Adapter = {
     })),
 };
 
-const FILES: Readonly<Record<string, (layout: Layout) => string>> = {
+const FILES: Readonly<Record<string, (layout: FrontLayout) => string>> = {
   'records.config': ({ address, log }) => `\
 CONFIG proxy.config.http.server_ports STRING ${address.port}
 CONFIG proxy.config.url_remap.pristine_host_hdr INT 1

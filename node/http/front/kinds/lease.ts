@@ -2,7 +2,7 @@ import { printEndpoint } from '../../../config/units.ts';
 import { OTHER_CACHE_CONTROL } from '../../semantics/cache-control.ts';
 import { linesOf, membersOf } from '../../semantics/fields.ts';
 import { ageValue } from '../../semantics/freshness.ts';
-import type { Adapter, Layout } from './adapter.ts';
+import type { Adapter, FrontLayout } from './adapter.ts';
 
 /** Directives that could extend a lease. */
 const REPLACED = /^(?:public|s-maxage|stale-while-revalidate|stale-if-error)\b/i;
@@ -25,7 +25,7 @@ export const leaseOnly: Adapter = {
   configure: (layout) => [{ path: '/etc/haproxy/haproxy.cfg', content: haproxy(layout) }],
 };
 
-const haproxy = ({ address, daemon, backups, leaseSeconds }: Layout) => `\
+const haproxy = ({ address, daemon, backups, leaseSeconds }: FrontLayout) => `\
 cache presage
   total-max-size 256
   max-object-size 1100000

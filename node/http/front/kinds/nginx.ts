@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { printEndpoint } from '../../../config/units.ts';
 import { headerOf } from '../../messages/messages.ts';
 import { varyNames } from '../../semantics/vary.ts';
-import type { Adapter, Layout } from './adapter.ts';
+import type { Adapter, FrontLayout } from './adapter.ts';
 import { forEachConcurrently } from './request.ts';
 
 const CACHE_FILE = /^[\da-f]{32}$/;
@@ -22,7 +22,7 @@ export const nginx: Adapter = {
 
   nameOf: (request) => hash('md5', Buffer.from(headerOf(request, 'presage-key') ?? '', 'latin1')),
 
-  recaller({ cache }) {
+  purger({ cache }) {
     const remove = async (name: string) => {
       if (!CACHE_FILE.test(name)) return;
       await unlink(join(cache, name)).catch((error: NodeJS.ErrnoException) => {
@@ -40,7 +40,7 @@ export const nginx: Adapter = {
   ],
 };
 
-const definitions = ({ cache, daemon, backups }: Layout) => `\
+const definitions = ({ cache, daemon, backups }: FrontLayout) => `\
 # Presage deletes purged files from this directory, which must not have "levels".
 proxy_cache_path "${cache}" keys_zone=presage:16m max_size=1g inactive=10m use_temp_path=off;
 
@@ -64,7 +64,7 @@ ${backups.map((backup) => `  server ${printEndpoint(backup)} max_fails=0 backup;
 }
 `;
 
-const server = ({ name, address, hosts, log, servesStale }: Layout) => `\
+const server = ({ name, address, hosts, log, servesStale }: FrontLayout) => `\
 server {
   listen ${address.host.includes(':') ? '[::]:' : ''}${address.port};
   server_name ${hosts.map((host) => (host === '*' ? '~.' : host)).join(' ')};

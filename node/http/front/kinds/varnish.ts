@@ -1,5 +1,5 @@
 import type { Endpoint } from '../../../config/units.ts';
-import type { Adapter, Layout } from './adapter.ts';
+import type { Adapter, FrontLayout } from './adapter.ts';
 import { refusal, requestHead } from './request.ts';
 
 /** Varnish accepts header lines of 8 KiB. */
@@ -14,7 +14,7 @@ export const varnish: Adapter = {
     ['presage-tokens', lease?.tokens.join(' ') ?? ''],
   ],
 
-  recaller({ address, secret }) {
+  purger({ address, secret }) {
     const ban = async (pattern: string) => {
       const headers = { 'presage-recall': secret, 'presage-tokens': pattern };
       const { status } = await requestHead(address, { method: 'PURGE', headers });
@@ -40,7 +40,7 @@ export const varnish: Adapter = {
 const backend = ({ host, port }: Endpoint, index: number) =>
   `backend presage${index} { .host = "${host}"; .port = "${port}"; .connect_timeout = 2s; }`;
 
-const start = ({ log, daemon, backups }: Layout) => `\
+const start = ({ log, daemon, backups }: FrontLayout) => `\
 vcl 4.1;
 import std;
 
@@ -50,7 +50,7 @@ import std;
 ${[daemon, ...backups].map(backend).join('\n')}
 `;
 
-const clientSide = ({ name, secret }: Layout) => `\
+const clientSide = ({ name, secret }: FrontLayout) => `\
 sub vcl_recv {
   if (req.method == "PURGE" && req.http.Presage-Recall == "${secret}") {
     if (std.ban("obj.http.Presage-Tokens ~ " + req.http.Presage-Tokens)) { return (synth(204)); }
@@ -91,7 +91,7 @@ sub vcl_synth {
 }
 `;
 
-const backendSide = ({ backups, servesStale }: Layout) => `\
+const backendSide = ({ backups, servesStale }: FrontLayout) => `\
 sub vcl_backend_fetch {
 ${backups.map((_, at) => `  if (bereq.retries == ${at + 1}) { set bereq.backend = presage${at + 1}; }\n`).join('')}\
 }

@@ -5,7 +5,7 @@ import { hasConnectionToken, type SignIn } from '../../messages/sign-in.ts';
 import { mayRepeat, type PendingCall } from './pending-call.ts';
 import { type Serialized, writeBody } from './request-writer.ts';
 import { isReset, surviveFailedWrites } from './resets.ts';
-import type { ResponseHead } from './response-head.ts';
+import type { ParsedResponseHead } from './response-head.ts';
 import { ResponseParser, type ResponseSink } from './response-parser.ts';
 
 /** Codes with which a connection fails when the other side has closed it. */
@@ -111,7 +111,7 @@ export class OriginConnection implements ResponseSink {
     if (isWriting) this.#stopUpload = stop;
   }
 
-  head(head: ResponseHead): void {
+  head(head: ParsedResponseHead): void {
     const { protocol } = head;
     if (protocol !== undefined && this.#call) this.#call.tunnel = { socket: this.#socket, protocol };
     else if (head.status === 408 && this.#isFarewell(head)) this.destroy(undefined, true);
@@ -210,7 +210,7 @@ export class OriginConnection implements ResponseSink {
   }
 
   /** Whether a 408 may have ended an idle connection, while a request that can be repeated was on its way. */
-  #isFarewell({ persists, fields }: ResponseHead): boolean {
+  #isFarewell({ persists, fields }: ParsedResponseHead): boolean {
     const staysOpen = persists && fields.includes('connection');
     const mayCross = this.#requests > 1 && performance.now() - this.#sentAt < CROSSING_MS;
     return !staysOpen && mayCross && this.#call !== undefined && mayRepeat(this.#call.request);

@@ -5,7 +5,7 @@ import { WholeBody } from '../../messages/origin-body.ts';
 import type { OriginCall, RawResponse, Tunnel } from '../../messages/origin-call.ts';
 import { pooledCopy } from '../../messages/piece-pool.ts';
 import { forEachLine } from '../../semantics/fields.ts';
-import type { ResponseHead } from './response-head.ts';
+import type { ParsedResponseHead } from './response-head.ts';
 
 /** Shared reason for aborts, which saves a stack trace for each. */
 const UNWANTED = new PresageError('CANCELLED', 'nobody reads the response');
@@ -39,7 +39,7 @@ export class PendingCall {
   tunnel: Tunnel | undefined;
   readonly #result: CallResult;
   readonly #trailers: RawResponse['trailers'] = Object.create(null);
-  #head: ResponseHead | undefined;
+  #head: ParsedResponseHead | undefined;
   #isAnswered = false;
   /** The parts of the body in the current read, which the next one overwrites. */
   readonly #pieces: Buffer[] = [];
@@ -59,7 +59,7 @@ export class PendingCall {
     return this.#failure !== undefined;
   }
 
-  head(head: ResponseHead): void {
+  head(head: ParsedResponseHead): void {
     if (head.status >= 200 || this.tunnel) this.#head = head;
     else this.request.onInfo?.(head.status, head.fields);
   }

@@ -15,7 +15,7 @@ const CONTROL = /[^\0\t\n\r -~\x80-\xff]/g;
 /** No repair may decide where a body ends. */
 const FRAMING_LINE = /^[^:]*(?:content-length|transfer-encoding)/i;
 
-export interface ResponseHead {
+export interface ParsedResponseHead {
   readonly status: number;
   /** `[name, value, …]`, names in lower case. */
   readonly fields: string[];
@@ -33,7 +33,7 @@ export const malformed = (reason: string, proxyStatus = 'http_protocol_error'): 
   new PresageError('ORIGIN_PROTOCOL', `${proxyStatus}: ${reason}`, { proxyStatus });
 
 /** Parses a head without its empty line. Throws `ORIGIN_PROTOCOL`, also if the length of the body is ambiguous. */
-export function parseHead(text: string): ResponseHead {
+export function parseHead(text: string): ParsedResponseHead {
   const head = strictHead(text) ?? strictHead(repaired(text).replace(LOOSE_STATUS, plainStatus));
   if (!head) throw malformed('invalid response head');
   return head;
@@ -67,7 +67,7 @@ function repairedField(line: string): string[] {
   return [line.replace(CONTROL, (char) => (isDecoded ? encodeURIComponent(char) : ' '))];
 }
 
-function strictHead(text: string): ResponseHead | undefined {
+function strictHead(text: string): ParsedResponseHead | undefined {
   STATUS_LINE.lastIndex = 0;
   const fields = STATUS_LINE.test(text) && strictFields(text, STATUS_LINE.lastIndex);
   if (!fields) return undefined;

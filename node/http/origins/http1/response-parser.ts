@@ -1,6 +1,6 @@
 import { FIELDS_BYTES_MAX } from '../../../../protocol/core/wire/http-metadata.ts';
 import { bodiless } from '../../messages/messages.ts';
-import { malformed, parseHead, parseTrailers, type ResponseHead } from './response-head.ts';
+import { malformed, type ParsedResponseHead, parseHead, parseTrailers } from './response-head.ts';
 
 /** Maximum size of a head, bytes: its names and values, and room for the status line and the separators. */
 const TEXT_MAX = FIELDS_BYTES_MAX + 4_096;
@@ -12,7 +12,7 @@ const CHUNK_SIZE = /^0*([\da-f]{1,13})[ \t]*(?:;[\t\x20-\x7e\x80-\xff]*\r|;[\t !
 /** Receives the parts of one response, in this order. */
 export interface ResponseSink {
   /** Called for each interim head, and then for the final one. */
-  head(head: ResponseHead): void;
+  head(head: ParsedResponseHead): void;
   /** The piece is a view of the parser's input. */
   data(piece: Buffer): void;
   /** `trailers` are `[name, value, …]`. */
@@ -122,7 +122,7 @@ export class ResponseParser {
     }
   }
 
-  #beginBody(head: ResponseHead): void {
+  #beginBody(head: ParsedResponseHead): void {
     const { status, length = Number.POSITIVE_INFINITY, isChunked, protocol } = head;
     if (protocol !== undefined && !this.#offered.some((one) => one.toLowerCase() === protocol.toLowerCase()))
       throw malformed('the origin switched to a protocol that was not offered');

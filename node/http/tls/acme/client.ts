@@ -4,8 +4,8 @@ import * as v from 'valibot';
 import type {
   Advice,
   Authority,
-  Obtained,
-  Order,
+  CertificateOrder,
+  ObtainedCertificate,
   Placed,
 } from '../../../../actors/certificates/authority.ts';
 import { dnsChallengeName, httpChallengeName } from '../../../../protocol/certificates/challenges.ts';
@@ -98,7 +98,7 @@ export class AcmeClient implements Authority {
     this.#deps = deps;
   }
 
-  async order(order: Order): Promise<KeyPair> {
+  async order(order: CertificateOrder): Promise<KeyPair> {
     const account = await logIn(order.acme, this.#deps);
     if (order.open) {
       const { status } = await this.#poll(account, order.open.url, orderSchema);
@@ -113,7 +113,7 @@ export class AcmeClient implements Authority {
     return this.#complete(account, placed, order);
   }
 
-  async advise({ directory, certificate }: Obtained): Promise<Advice> {
+  async advise({ directory, certificate }: ObtainedCertificate): Promise<Advice> {
     const session = await AcmeSession.open(directory, this.#deps.signal);
     const { renewalInfo } = session.directory;
     const id = renewalInfo && renewalId(certificate);
@@ -123,7 +123,7 @@ export class AcmeClient implements Authority {
   }
 
   /** Signs with the key of the certificate, because the account that ordered it may be that of another PoP. */
-  async revoke({ directory, certificate, key }: Obtained): Promise<void> {
+  async revoke({ directory, certificate, key }: ObtainedCertificate): Promise<void> {
     const session = await AcmeSession.open(directory, this.#deps.signal);
     const payload = {
       certificate: new X509Certificate(certificate).raw.toString('base64url'),
@@ -137,7 +137,7 @@ export class AcmeClient implements Authority {
   }
 
   /** Has the certificate of an order issued unless it is, and fetches it. */
-  async #complete(account: Account, placed: Placed, order: Order): Promise<KeyPair> {
+  async #complete(account: Account, placed: Placed, order: CertificateOrder): Promise<KeyPair> {
     const { session, signer } = account;
     const { url, key, csr } = placed;
     let refusal: unknown;
@@ -169,7 +169,11 @@ export class AcmeClient implements Authority {
     return { certificate: body, key };
   }
 
-  async #authorize(account: Account, authorizations: readonly string[], order: Order): Promise<void> {
+  async #authorize(
+    account: Account,
+    authorizations: readonly string[],
+    order: CertificateOrder,
+  ): Promise<void> {
     const choices: Choice[] = [];
     for (const authorization of authorizations) {
       const choice = await this.#choose(account, authorization, order);
@@ -202,7 +206,7 @@ export class AcmeClient implements Authority {
   async #choose(
     { session, signer }: Account,
     authorization: string,
-    order: Order,
+    order: CertificateOrder,
   ): Promise<Choice | undefined> {
     const found = parsed(await session.post(authorization, signer), authorizationSchema);
     const { status, identifier, wildcard, challenges } = found;
@@ -259,7 +263,10 @@ export class AcmeClient implements Authority {
   }
 }
 
-async function createOrder({ session, signer }: Account, { names, replaces }: Order): Promise<AcmeResponse> {
+async function createOrder(
+  { session, signer }: Account,
+  { names, replaces }: CertificateOrder,
+): Promise<AcmeResponse> {
   const { newOrder, renewalInfo } = session.directory;
   const identifiers = names.map((value) => ({ type: 'dns', value }));
   const id = renewalInfo && replaces && renewalId(replaces);

@@ -35,7 +35,7 @@ const directorySchema = v.object({
   renewalInfo: v.optional(httpsUrl),
   meta: v.fallback(v.object({ externalAccountRequired: v.boolean() }), { externalAccountRequired: false }),
 });
-export type Directory = v.InferOutput<typeof directorySchema>;
+export type AcmeDirectory = v.InferOutput<typeof directorySchema>;
 
 export interface AcmeResponse {
   readonly url: string;
@@ -52,11 +52,11 @@ export interface Signer {
 
 /** The requests of one task to a certificate authority (RFC 8555 §6). Methods throw `ACME_*` or `CANCELLED`. */
 export class AcmeSession {
-  readonly directory: Directory;
+  readonly directory: AcmeDirectory;
   readonly #signal: AbortSignal;
   #nonce: string | undefined;
 
-  private constructor(directory: Directory, signal: AbortSignal) {
+  private constructor(directory: AcmeDirectory, signal: AbortSignal) {
     this.directory = directory;
     this.#signal = signal;
   }

@@ -1,5 +1,5 @@
 import type { LogEntry } from './entry.ts';
-import { entryOfRow, type Row } from './named-fields.ts';
+import { entryOfRow, type LogRow } from './named-fields.ts';
 
 /** Parses a line with one JSON object. If it is malformed, returns the reason as a string. */
 export function parseJsonLine(line: string, defaultHost: string): LogEntry | string {
@@ -13,7 +13,7 @@ export function parseJsonLine(line: string, defaultHost: string): LogEntry | str
     return 'not JSON';
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) return 'not a JSON object';
-  return entryOfRow(parsed as Row, defaultHost);
+  return entryOfRow(parsed as LogRow, defaultHost);
 }
 
 const jsonOfByte = (hex: string): string => (hex < '80' ? `\\u00${hex}` : `%${hex.toUpperCase()}`);

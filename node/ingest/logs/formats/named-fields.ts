@@ -2,7 +2,7 @@ import { isIP } from 'node:net';
 import { clientOf, countOf, isSiteName, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
 import { parseTime } from './time.ts';
 
-export type Row = Readonly<Record<string, unknown>>;
+export type LogRow = Readonly<Record<string, unknown>>;
 
 /** A name with dots stands for a field of that name, and for a path into nested objects. */
 const names = (list: string) =>
@@ -44,12 +44,12 @@ const NAMES = {
     request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)`),
 };
 
-export type Field = keyof typeof NAMES;
+export type LogField = keyof typeof NAMES;
 
 const folded = (name: string): string => name.toLowerCase().replace(/[^a-z\d]/g, '');
 const KNOWN = new Map(
   Object.entries(NAMES).flatMap(([field, list]) =>
-    list.map(({ name }) => [folded(name), { name, field: field as Field }] as const),
+    list.map(({ name }) => [folded(name), { name, field: field as LogField }] as const),
   ),
 );
 
@@ -57,7 +57,7 @@ const KNOWN = new Map(
 export const knownName = (title: string) => KNOWN.get(folded(title));
 
 /** Converts the fields of a JSON line or of a row. If they are malformed, returns the reason as a string. */
-export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
+export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string {
   const requestLine = pick(row, 'requestLine');
   const request = requestLine?.startsWith('/')
     ? { method: 'GET', target: requestLine }
@@ -86,14 +86,14 @@ export function entryOfRow(row: Row, defaultHost: string): LogEntry | string {
   );
 }
 
-function timeOf(row: Row): string {
+function timeOf(row: LogRow): string {
   const time = pick(row, 'at') ?? '';
   const date = row.date ?? row['date-local'];
   return time[2] === ':' && typeof date === 'string' ? `${date} ${time}` : time;
 }
 
 /** Returns a query under a name that `NAMES` lacks. Without it, different resources would count as one. */
-function otherQuery(row: Row): string | undefined {
+function otherQuery(row: LogRow): string | undefined {
   for (const name in row) {
     const value = row[name];
     if (typeof value === 'string' && /query|args$|params$|\bqs$/i.test(name) && /^\?|^[^\s=]+=/.test(value))
@@ -102,7 +102,7 @@ function otherQuery(row: Row): string | undefined {
   return undefined;
 }
 
-function pathAndQuery(row: Row): string | undefined {
+function pathAndQuery(row: LogRow): string | undefined {
   const path = pick(row, 'path');
   const query = (pick(row, 'query') ?? otherQuery(row))?.replace(/^\?/, '');
   const target = path && query && !path.includes('?') ? `${path}?${query}` : path;
@@ -111,7 +111,7 @@ function pathAndQuery(row: Row): string | undefined {
 }
 
 /** Returns the value under the most preferred name that has one. */
-function pick(row: Row, field: Field, accepts?: (text: string) => boolean): string | undefined {
+function pick(row: LogRow, field: LogField, accepts?: (text: string) => boolean): string | undefined {
   for (const { name, path } of NAMES[field]) {
     const value = row[name] ?? path.reduce(member, row);
     if (value === undefined || typeof value === 'object' || value === '' || value === '-') continue;
@@ -121,4 +121,4 @@ function pick(row: Row, field: Field, accepts?: (text: string) => boolean): stri
 }
 
 const member = (value: unknown, name: string): unknown =>
-  typeof value === 'object' && value !== null ? (value as Row)[name] : undefined;
+  typeof value === 'object' && value !== null ? (value as LogRow)[name] : undefined;

@@ -1,23 +1,23 @@
 import type { LogEntry } from './entry.ts';
-import { entryOfRow, type Field, knownName } from './named-fields.ts';
+import { entryOfRow, knownName, type LogField } from './named-fields.ts';
 
 const SEPARATORS = ['\t', ',', ';', '|'];
 /** The columns that a table needs: an example of a name, and the fields that can provide it. */
-const NEEDED: readonly (readonly [example: string, fields: readonly Field[]])[] = [
+const NEEDED: readonly (readonly [example: string, fields: readonly LogField[]])[] = [
   ['time', ['at']],
   ['client', ['client']],
   ['url', ['target', 'requestLine', 'path']],
 ];
 
 /** The layout of a table, such as a CSV file, from its header line. */
-export interface Table {
+export interface LogTable {
   readonly separator: string;
   /** The name of each column as `entryOfRow` knows it; undefined for the others. */
   readonly columns: readonly (string | undefined)[];
 }
 
 /** Returns undefined if the line is not a header, and a reason if the header lacks a column. */
-export function parseTableHeader(line: string): Table | string | undefined {
+export function parseTableHeader(line: string): LogTable | string | undefined {
   if (line.includes('{')) return undefined;
   for (const separator of SEPARATORS) {
     let known = cellsOf(line.replace(/^#/, ''), separator).map(knownName);
@@ -33,7 +33,7 @@ export function parseTableHeader(line: string): Table | string | undefined {
 }
 
 /** Parses one row. If it is malformed, returns the reason as a string. */
-export function parseTableRow(line: string, table: Table, defaultHost: string): LogEntry | string {
+export function parseTableRow(line: string, table: LogTable, defaultHost: string): LogEntry | string {
   const { separator, columns } = table;
   const cells = cellsOf(line, separator);
   // A separator in an unquoted cell shifts the later ones. Editors drop the tabs at the end of a line.

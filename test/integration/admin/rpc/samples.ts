@@ -151,7 +151,7 @@ const release = {
   by: 'fra1',
 };
 const notFound = { reason: 'not-found', detail: HOSTILE } as const;
-const releaseProgress: Result<'release.show'> = {
+const preloadProgress: Result<'release.show'> = {
   ...release,
   state: 'failed',
   pops: [
@@ -186,8 +186,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     lacking: 0,
   },
   'release.list': { releases: [{ ...release, state: 'active' }] },
-  'release.show': releaseProgress,
-  'release.cancel': { ...releaseProgress, state: 'cancelled', pops: [], problems: [] },
+  'release.show': preloadProgress,
+  'release.cancel': { ...preloadProgress, state: 'cancelled', pops: [], problems: [] },
   'release.files': {
     files: [
       { url: HOSTILE, sha256: HASH, failure: null },

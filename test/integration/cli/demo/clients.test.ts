@@ -3,10 +3,10 @@ import type { AddressInfo } from 'node:net';
 import * as dnsPacket from 'dns-packet';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Thread } from '../../../../forecasting/workers/thread.ts';
-import { type ClientResult, Clients } from '../../../../node/cli/demo/cluster/clients.ts';
+import { type ClientResult, DemoClients } from '../../../../node/cli/demo/cluster/clients.ts';
 import { type Origin, startOrigin } from '../../../../node/cli/demo/cluster/origin.ts';
 import { demandTime, play } from '../../../../node/cli/demo/cluster/player.ts';
-import { type NameServer, network, Resolver } from '../../../../node/cli/demo/cluster/resolver.ts';
+import { DemoResolver, type NameServer, network } from '../../../../node/cli/demo/cluster/resolver.ts';
 import { type DemoFile, ExpectedContent } from '../../../../node/cli/demo/load/content.ts';
 import { DEMO_HOST } from '../../../../node/cli/demo/load/load.ts';
 import { freePort } from '../../../support/ports.ts';
@@ -83,12 +83,12 @@ describe('Demo clients', () => {
   });
 
   const clientsFor = async (servers: readonly NameServer[]) => {
-    const resolvers = [new Resolver(servers), new Resolver(servers)];
+    const resolvers = [new DemoResolver(servers), new DemoResolver(servers)];
     for (const resolver of resolvers) {
       await resolver.open();
       closing.push(() => resolver.close());
     }
-    const clients = new Clients(
+    const clients = new DemoClients(
       {
         ports: new Map([
           ['127.0.0.1', port],

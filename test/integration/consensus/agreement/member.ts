@@ -1,7 +1,7 @@
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { type AgreementMessage, createAgreement } from '../../../../actors/demand/consensus.ts';
+import { type ConsensusActorMessage, createConsensus } from '../../../../actors/demand/consensus.ts';
 import type { ActorRef } from '../../../../actors/kernel/actor.ts';
 import { ActorSystem } from '../../../../actors/kernel/system.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
@@ -10,7 +10,7 @@ import { inspectCertificate } from '../../../../protocol/cluster/membership/cert
 import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
 import type { LocalForecast } from '../../../../protocol/consensus/decision/application.ts';
 import type { Decision } from '../../../../protocol/consensus/decision/decision.ts';
-import { type AgreementSetup, Participant } from '../../../../protocol/consensus/decision/participant.ts';
+import { type ConsensusSetup, Participant } from '../../../../protocol/consensus/decision/participant.ts';
 import type { DecidedState } from '../../../../protocol/consensus/decision/state.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import type { Database } from '../../../../protocol/core/ports/database.ts';
@@ -37,7 +37,7 @@ export interface MemberOptions {
 }
 
 /** Converts a signed certificate to an entry of the founders list. */
-export function founderOf(operator: Operator, signed: Uint8Array): AgreementSetup['founders'][number] {
+export function founderOf(operator: Operator, signed: Uint8Array): ConsensusSetup['founders'][number] {
   return { certificate: inspectCertificate(signed, operator.cluster.operatorKey, operator.genesis), signed };
 }
 
@@ -50,7 +50,7 @@ export class Member {
   #network: TestPop | undefined;
   #database: Database | undefined;
   #system: ActorSystem | undefined;
-  #agreement: ActorRef<AgreementMessage> | undefined;
+  #agreement: ActorRef<ConsensusActorMessage> | undefined;
 
   /** `signed` is its certificate, if there is one already. */
   constructor(options: MemberOptions, signed = certify(options.operator, options.key)) {
@@ -83,7 +83,7 @@ export class Member {
     return this.#network;
   }
 
-  async start(founders: AgreementSetup['founders'], bootstrap: readonly string[] = []): Promise<void> {
+  async start(founders: ConsensusSetup['founders'], bootstrap: readonly string[] = []): Promise<void> {
     const { operator, key, directory, epochMs, view, heard } = this.#options;
     const { gossip, streams, peers, metrics } = this.#network ?? (await this.connect(bootstrap));
     const { genesis, cluster } = operator;
@@ -93,8 +93,8 @@ export class Member {
     this.#system = new ActorSystem({ clock: systemClock, log, metrics, yieldTurn: () => setImmediate() });
     let forecast: Participant | undefined;
     this.#agreement = this.#system.run(
-      this.#system.reference<AgreementMessage>('agreement', MAILBOX),
-      createAgreement(() => ({
+      this.#system.reference<ConsensusActorMessage>('agreement', MAILBOX),
+      createConsensus(() => ({
         self: this.self,
         genesis,
         founders: founders.map(({ certificate }) => certificate.pop),
@@ -104,7 +104,7 @@ export class Member {
         peers,
         machine: {
           join: async (records) => {
-            const setup: AgreementSetup = {
+            const setup: ConsensusSetup = {
               genesis,
               operatorKey: cluster.operatorKey,
               founders,

@@ -166,7 +166,7 @@ export class Crowd {
     if (status.includes('spot-check')) this.counts.checks += 1;
     await nextTurn();
     await this.under.edge.fills.written();
-    await this.under.edge.checks.trials.settled();
+    await this.under.edge.checks.shadowMode.settled();
     return response;
   }
 }

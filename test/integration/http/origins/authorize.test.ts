@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { Lender } from '../../../../node/http/cache/lease-issuer.ts';
+import type { LeaseIssuer } from '../../../../node/http/cache/lease-issuer.ts';
 import type { EdgeSetting } from '../../../support/edge-under-test.ts';
 import type { Handler } from '../origin.ts';
 import { edgeFor, replying, server } from './rig.ts';
@@ -164,13 +164,13 @@ describe('authorize = "origin"', () => {
 
   it('gives a front no lease', async () => {
     const keys: unknown[] = [];
-    const lender = {
-      lend: (_head: unknown, _response: unknown, key: unknown) => void keys.push(key),
+    const leaseIssuer = {
+      issue: (_head: unknown, _response: unknown, key: unknown) => void keys.push(key),
       answerTest: () => undefined,
     };
     const { edge } = await guarded('key.query = []', {
       options: { trusted: ['127.0.0.1/32'] },
-      deps: { lender: lender as unknown as Lender },
+      deps: { leaseIssuer: leaseIssuer as unknown as LeaseIssuer },
     });
     await edge.get('/a?signature=ann');
     expect(keys).toEqual([undefined]);

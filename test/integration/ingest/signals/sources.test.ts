@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import type { Signal } from '../../../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../../../forecasting/signals/signals.ts';
 import { JetstreamConnector } from '../../../../node/ingest/signals/jetstream.ts';
 import { pollMastodon } from '../../../../node/ingest/signals/mastodon.ts';
 import { SignalSources } from '../../../../node/ingest/signals/sources.ts';
@@ -52,7 +52,7 @@ const sites: Charter['sites'] = [
 ];
 
 async function sources(config: Partial<Parameters<typeof SignalSources.open>[0]>) {
-  const delivered: Signal[] = [];
+  const delivered: DemandSignal[] = [];
   const names = new Names();
   const opened = await SignalSources.open(
     { mastodon: [], jetstream: undefined, webhook: { listen: undefined, secret: undefined }, ...config },

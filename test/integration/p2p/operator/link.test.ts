@@ -7,7 +7,7 @@ import {
   REVOKE_CALL,
   SURVEY_CALL,
 } from '../../../../protocol/admin/operator/calls.ts';
-import { OperatorDesk } from '../../../../protocol/admin/operator/handler.ts';
+import { OperatorHandler } from '../../../../protocol/admin/operator/handler.ts';
 import { OrderVerifier, signOrder } from '../../../../protocol/admin/operator/orders.ts';
 import { issueDelegation } from '../../../../protocol/cluster/membership/delegation.ts';
 import { popIdOf } from '../../../../protocol/cluster/membership/pop-key.ts';
@@ -35,10 +35,10 @@ describe("The operator's connection", () => {
   async function start(name: string, expiry = Date.now() + 3_600_000) {
     const privateKey = newKey();
     const signed = certify(operator, privateKey, { name, expiry, notBefore: 1 });
-    const desk = new OperatorDesk();
-    desk.handle(ECHO, (request) => request);
-    desk.handle(REVOKE_CALL, () => undefined);
-    desk.handle(SURVEY_CALL, () => ({
+    const operatorHandler = new OperatorHandler();
+    operatorHandler.handle(ECHO, (request) => request);
+    operatorHandler.handle(REVOKE_CALL, () => undefined);
+    operatorHandler.handle(SURVEY_CALL, () => ({
       pops: [...new Set([name, ...pops.keys()])].map((one) => ({
         signed: pops.get(one)!.signed,
         addresses: one === 'hidden' ? [] : addressesOf(one),
@@ -48,7 +48,12 @@ describe("The operator's connection", () => {
       revocations: undefined,
     }));
     const bootstrap = name === 'hidden' ? addressesOf('entry') : [];
-    const options = { privateKey, certificate: signed, bootstrap, ...(name !== 'old' && { desk }) };
+    const options = {
+      privateKey,
+      certificate: signed,
+      bootstrap,
+      ...(name !== 'old' && { operatorHandler }),
+    };
     pops.set(name, { network: await startPop(operator, options), signed });
   }
 

@@ -2,9 +2,9 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { decodeHeader, encodeHeader, inSlotOrder } from '../../../../protocol/consensus/agreement/header.ts';
 import {
-  type AgreementMessage,
-  decodeAgreement,
-  encodeAgreement,
+  type ConsensusMessage,
+  decodeConsensus,
+  encodeConsensus,
 } from '../../../../protocol/consensus/agreement/messages.ts';
 import { Tally } from '../../../../protocol/consensus/agreement/tally.ts';
 import { applyOperations } from '../../../../protocol/consensus/decision/roster.ts';
@@ -30,7 +30,7 @@ const vote = fc.record({
   decided: fc.tuple(bits, bits),
   commit: fc.option(fc.record({ hash: digest, signature }), { nil: undefined }),
 });
-const message: fc.Arbitrary<AgreementMessage> = fc.oneof(
+const message: fc.Arbitrary<ConsensusMessage> = fc.oneof(
   vote,
   fc.record({
     kind: fc.constant('propose' as const),
@@ -65,7 +65,7 @@ describe('Agreement codec', () => {
   it('round-trips every message', () => {
     fc.assert(
       fc.property(message, (m) => {
-        expect(decodeAgreement(encodeAgreement(m))).toEqual(m);
+        expect(decodeConsensus(encodeConsensus(m))).toEqual(m);
       }),
     );
   });
@@ -73,10 +73,10 @@ describe('Agreement codec', () => {
   it('throws only coded errors for corrupted messages', () => {
     fc.assert(
       fc.property(message, fc.nat(), fc.integer({ min: 1, max: 255 }), (m, at, flip) => {
-        const bytes = encodeAgreement(m);
+        const bytes = encodeConsensus(m);
         bytes[at % bytes.length]! ^= flip;
         try {
-          decodeAgreement(bytes);
+          decodeConsensus(bytes);
         } catch (error) {
           expect(error).toBeInstanceOf(PresageError);
         }

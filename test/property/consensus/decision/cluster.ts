@@ -3,7 +3,7 @@ import { type Certificate, issueCertificate } from '../../../../protocol/cluster
 import { type Genesis, genesisOf } from '../../../../protocol/cluster/membership/genesis.ts';
 import { popIdOf, rawPublicKey, verifyByPop } from '../../../../protocol/cluster/membership/pop-key.ts';
 import type {
-  Proposal,
+  ForecastProposal,
   ProposedRegion,
   ProposedResource,
 } from '../../../../protocol/consensus/decision/proposal.ts';
@@ -91,7 +91,7 @@ export const resource = (
   change: Partial<ProposedResource> = {},
 ): ProposedResource => ({ key16: key16(number), site: SITES[0]!, sizeClass: 120, regions, ...change });
 
-export const proposal = (change: Partial<Proposal> = {}): Proposal => ({
+export const proposal = (change: Partial<ForecastProposal> = {}): ForecastProposal => ({
   rulesMin: 1,
   rulesMax: 1,
   at: START,
@@ -104,7 +104,7 @@ export const proposal = (change: Partial<Proposal> = {}): Proposal => ({
 });
 
 /** Generates an honest proposal: about nine in ten of the keys, with random counts. */
-export function randomProposal(random: Random, height: number, keys = 30): Proposal {
+export function randomProposal(random: Random, height: number, keys = 30): ForecastProposal {
   const upTo = (max: number) => random.uint32() % (max + 1);
   const resources: ProposedResource[] = [];
   for (let number = 0; number < keys; number += 1) {

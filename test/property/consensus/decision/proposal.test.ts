@@ -4,7 +4,7 @@ import { bodyLimit } from '../../../../protocol/consensus/agreement/bodies.ts';
 import {
   decodeProposal,
   encodeProposal,
-  type Proposal,
+  type ForecastProposal,
   type ProposedRegion,
   proposalBytesMax,
 } from '../../../../protocol/consensus/decision/proposal.ts';
@@ -48,7 +48,7 @@ const resources = fc.uniqueArray(
   }),
   { selector: (one) => one.key16, maxLength: 20 },
 );
-const bodies: fc.Arbitrary<Proposal> = fc
+const bodies: fc.Arbitrary<ForecastProposal> = fc
   .record({
     resources,
     at: fc.maxSafeNat(),
@@ -85,7 +85,7 @@ describe('Proposal codec', () => {
       });
     fc.assert(
       fc.property(fc.oneof(mutated, fc.uint8Array({ maxLength: 200 })), (bytes) => {
-        let decoded: Proposal;
+        let decoded: ForecastProposal;
         try {
           decoded = decodeProposal(bytes);
         } catch (error) {

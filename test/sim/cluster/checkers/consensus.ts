@@ -5,7 +5,7 @@ import type { SimulatedPop } from '../../world/pop.ts';
 import { Broken, type Checker, type Decision, type Scene } from '../facts.ts';
 
 /** Checks that honest PoPs never decide differently, and that decisions survive crashes. */
-export class AgreementChecker implements Checker {
+export class ConsensusChecker implements Checker {
   readonly name = 'agreement';
   readonly #decided = new Map<number, Decision>();
   readonly #highest = new Map<SimulatedPop, number>();

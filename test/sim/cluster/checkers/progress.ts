@@ -1,6 +1,6 @@
 import type { SimulatedPop } from '../../world/pop.ts';
 import type { Checker, Scene } from '../facts.ts';
-import type { AgreementChecker } from './consensus.ts';
+import type { ConsensusChecker } from './consensus.ts';
 
 /** Heights that all PoPs must decide after the last fault. Large clusters are slow to simulate and decide fewer. */
 const HEIGHTS = 2;
@@ -10,10 +10,10 @@ const LARGE = 10;
 /** Checks that after the last fault all PoPs keep deciding, and receive all notices. */
 export class ProgressChecker implements Checker {
   readonly name = 'progress';
-  readonly #agreement: AgreementChecker;
+  readonly #agreement: ConsensusChecker;
   #goal: number | undefined;
 
-  constructor(agreement: AgreementChecker) {
+  constructor(agreement: ConsensusChecker) {
     this.#agreement = agreement;
   }
 

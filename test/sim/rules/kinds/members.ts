@@ -89,9 +89,9 @@ export const MEMBERS: Readonly<Record<string, Kind>> = {
           [draws.pick(['surrogate-control', 'cdn-cache-control'])]: `max-age=${draws.pick([4, 600])}`,
         };
         const ofUsers = draws.pick(['private', 'private, max-age=0', 'no-cache, private']);
-        const ofGuests = draws.pick(['private', 'no-cache', 'no-store', 'max-age=0']);
+        const ofAnonymous = draws.pick(['private', 'no-cache', 'no-store', 'max-age=0']);
         return add(`/profile/${at}`, ({ headers: { cookie } }) =>
-          ok(cookie ? ofUsers : ofGuests, `profile ${at} of ${cookie ?? 'nobody'}`, forCdn),
+          ok(cookie ? ofUsers : ofAnonymous, `profile ${at} of ${cookie ?? 'nobody'}`, forCdn),
         );
       });
       return (visitor) =>

@@ -26,7 +26,7 @@ const cookiesOf = ({ headers }: Request): string[] => headers.cookie?.split('; '
 const parametersOf = ({ target }: Request): string[] => target.split('?')[1]?.split('&') ?? [];
 
 /** What an edition of the rules demands for one request. */
-export class Ruling {
+export class EffectiveRules {
   readonly #request: Request;
   readonly #rules: readonly Rule[];
 
@@ -101,7 +101,7 @@ export class Ruling {
     return this.#reducedBy({});
   }
 
-  #reducedBy({ cookies, query }: Ruling['key']): Request {
+  #reducedBy({ cookies, query }: EffectiveRules['key']): Request {
     const request = this.#request;
     const rewriter = this.#rules.find((rule) => 'rewrite' in rule);
     const path = pathOf(request.target);

@@ -1,7 +1,7 @@
 /** Once, Own and Unchanged for the site with rules. What they allow depends on the edition that a PoP has activated. */
 import { type Edition, REWRITTEN_PREFIX } from '../editions.ts';
 import type { Arrival, Exchange, History, Request } from '../history.ts';
-import { Ruling } from './effective-rules.ts';
+import { EffectiveRules } from './effective-rules.ts';
 import { type Evidence, type Rule, TRAVEL_MS } from './evidence.ts';
 import { narrowed } from './http.ts';
 import { forbiddenShields, mayMeetPurge, repeatedRequests } from './once.ts';
@@ -27,41 +27,45 @@ function underAnyEdition(
 }
 
 const forEachExchange = (
-  complain: (exchange: Exchange, ruling: Ruling, evidence: Evidence) => string | undefined,
+  complain: (exchange: Exchange, effectiveRules: EffectiveRules, evidence: Evidence) => string | undefined,
 ): Rule =>
   function* (evidence) {
     for (const exchange of evidence.history.exchanges) {
       const { pop, startedAt, request, address } = exchange;
       const what = underAnyEdition(evidence, { pop, from: startedAt, to: startedAt }, (edition) =>
-        complain(exchange, new Ruling(edition, request, address), evidence),
+        complain(exchange, new EffectiveRules(edition, request, address), evidence),
       );
       if (what) yield { what, exchange };
     }
   };
 
 /** Whether a request has arrived without cookies, although the rules leave it some. */
-const isStripped = ({ request }: Arrival, { forwarded }: Ruling): boolean =>
+const isStripped = ({ request }: Arrival, { forwarded }: EffectiveRules): boolean =>
   'cookie' in forwarded.headers && !('cookie' in request.headers);
 
 /** Only `stripCookies`, or a storable response for the same resource, is a reason to try a request without its cookies. */
-function mayBeStripped({ resource, sentAt }: Arrival, ruling: Ruling, evidence: Evidence): boolean {
-  if (ruling.isBypassed || ruling.key.cookies) return false;
+function mayBeStripped(
+  { resource, sentAt }: Arrival,
+  effectiveRules: EffectiveRules,
+  evidence: Evidence,
+): boolean {
+  if (effectiveRules.isBypassed || effectiveRules.key.cookies) return false;
   const isReason = ({ answeredAt, response }: Arrival) =>
-    answeredAt <= sentAt && response && ruling.lifetimeMs(response) !== undefined;
-  return ruling.stripsCookies || evidence.arrivalsFor(resource).some(isReason);
+    answeredAt <= sentAt && response && effectiveRules.lifetimeMs(response) !== undefined;
+  return effectiveRules.stripsCookies || evidence.arrivalsFor(resource).some(isReason);
 }
 
 /** A client gets the response to its own request, or one that the active rules would fetch and keep for it. */
-export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
+export const ownUnderRules = forEachExchange((exchange, effectiveRules, evidence) => {
   const { received, request } = exchange;
   if (!received) return 'a client got no response';
-  const header = Object.entries(ruling.responseHeaders).find(
+  const header = Object.entries(effectiveRules.responseHeaders).find(
     ([name, value]) => received.headers.get(name) !== value,
   );
   if (header) return 'a client did not get the headers of the rules';
   const source = evidence.sourceOf(exchange);
-  if (ruling.status !== undefined)
-    return received.status === ruling.status && !source
+  if (effectiveRules.status !== undefined)
+    return received.status === effectiveRules.status && !source
       ? undefined
       : 'a client did not get the fixed response';
   if (!source?.response) return `a client got ${received.status} from Presage, although the origin works`;
@@ -73,23 +77,23 @@ export const ownUnderRules = forEachExchange((exchange, ruling, evidence) => {
     return 'a client got another response than the origin has sent';
   if (received.headers.get('location') !== evidence.expected(exchange, source.at).headers.location)
     return 'a redirect has lost parameters, or shows the rewritten path';
-  if (evidence.causeOf(source) === exchange && !isStripped(source, ruling)) return undefined;
-  return ruling.isBypassed
+  if (evidence.causeOf(source) === exchange && !isStripped(source, effectiveRules)) return undefined;
+  return effectiveRules.isBypassed
     ? 'a request that must bypass the cache got the response to another one'
-    : whyNotShared(exchange, source, ruling);
+    : whyNotShared(exchange, source, effectiveRules);
 });
 
 function whyNotShared(
   { received, startedAt }: Exchange,
   source: Arrival,
-  ruling: Ruling,
+  effectiveRules: EffectiveRules,
 ): string | undefined {
-  const [fetched, wanted] = [source.request, ruling.forwarded];
+  const [fetched, wanted] = [source.request, effectiveRules.forwarded];
   const differs = (name: string) => fetched.headers[name] !== wanted.headers[name];
   if (source.resource?.isEndless && startedAt > source.answeredAt)
     return 'a client got a stream from before it came';
   // A client may get the page for clients without cookies, unless the key has its cookies.
-  if (differs('cookie') && (fetched.headers.cookie !== undefined || ruling.key.cookies))
+  if (differs('cookie') && (fetched.headers.cookie !== undefined || effectiveRules.key.cookies))
     return 'a client got a response that was fetched with other cookies';
   if ('authorization' in fetched.headers) return 'a client got a response that was fetched with credentials';
   if (received?.headers.has('set-cookie')) return 'a client got a cookie that was not meant for it';
@@ -97,12 +101,12 @@ function whyNotShared(
   const isForged = wanted.headers['x-tenant'] === 'forged' && fetched.headers['x-tenant'] === undefined;
   if (
     fetched.method === 'POST' ||
-    fetched.target !== ruling.keyedTarget ||
+    fetched.target !== effectiveRules.keyedTarget ||
     (differs('x-tenant') && !isForged)
   )
     return 'a client got a response to another request than the rules would send';
-  if (ruling.key.headers?.some(differs)) return 'a client got the variant for other headers';
-  const lifetimeMs = ruling.lifetimeMs(source.response!);
+  if (effectiveRules.key.headers?.some(differs)) return 'a client got the variant for other headers';
+  const lifetimeMs = effectiveRules.lifetimeMs(source.response!);
   if (lifetimeMs === undefined) return 'a client got an unstorable response to another request';
   // A run is too short to wait for the end of most lifetimes.
   const ttl = Number(/; ttl=(\d+)/.exec(received?.headers.get('cache-status') ?? '')?.[1]);
@@ -118,39 +122,39 @@ const changedPart = (arrived: Request, wanted: Request): string | undefined =>
     : 'target';
 
 /** The origin gets a client's request with the changes of the rules, and without others. */
-export const unchangedUnderRules = forEachExchange((exchange, ruling, evidence) => {
+export const unchangedUnderRules = forEachExchange((exchange, effectiveRules, evidence) => {
   const [first] = evidence.arrivalsOf(exchange);
   if (!first) return undefined;
-  if (ruling.status !== undefined) return 'a request with a fixed response reached the origin';
+  if (effectiveRules.status !== undefined) return 'a request with a fixed response reached the origin';
   const address = first.request.headers['x-forwarded-for'];
   if (address !== exchange.address) return 'the origin got the wrong address';
   // The slices of a common file are requested without the headers that Presage does not know.
   const isSlice = 'if-range' in first.request.headers;
-  const removed = isSlice ? undefined : changedPart(first.request, ruling.unreduced);
+  const removed = isSlice ? undefined : changedPart(first.request, effectiveRules.unreduced);
   if (!removed) return undefined;
-  const { forwarded } = ruling;
+  const { forwarded } = effectiveRules;
   const { cookie, ...headers } = forwarded.headers;
-  const isAttempt = isStripped(first, ruling) && mayBeStripped(first, ruling, evidence);
+  const isAttempt = isStripped(first, effectiveRules) && mayBeStripped(first, effectiveRules, evidence);
   const changed = changedPart(first.request, isAttempt ? { ...forwarded, headers } : forwarded);
   if (changed) return `the origin did not get the ${changed} that the rules demand`;
-  return isKnownUnshareable(exchange, ruling, evidence)
+  return isKnownUnshareable(exchange, effectiveRules, evidence)
     ? `the origin did not get the client's ${removed}, although the URL is known to be unshareable`
     : undefined;
 });
 
 /** Whether the PoP has tried under the active rules to store a response for the URL, and all have been private. */
-function isKnownUnshareable(exchange: Exchange, ruling: Ruling, evidence: Evidence): boolean {
+function isKnownUnshareable(exchange: Exchange, effectiveRules: EffectiveRules, evidence: Evidence): boolean {
   const { history } = evidence;
   const { pop, resource, endedAt } = exchange;
-  const isStorable = ({ response }: Arrival) => response && ruling.lifetimeMs(response) !== undefined;
+  const isStorable = ({ response }: Arrival) => response && effectiveRules.lifetimeMs(response) !== undefined;
   if (evidence.arrivalsFor(resource).some(isStorable)) return false;
   const edition = editionAt(history, pop, endedAt);
   return evidence.lessonsFor(exchange).some((one) => {
-    const earlier = new Ruling(history.settings.editions[edition] ?? [], one.request, one.address);
+    const earlier = new EffectiveRules(history.settings.editions[edition] ?? [], one.request, one.address);
     return (
       editionAt(history, pop, one.startedAt - TRAVEL_MS) === edition &&
       !earlier.isBypassed &&
-      earlier.keyedTarget === ruling.keyedTarget &&
+      earlier.keyedTarget === effectiveRules.keyedTarget &&
       evidence.arrivalsOf(one).every(({ request }) => !changedPart(request, earlier.forwarded))
     );
   });
@@ -182,7 +186,8 @@ export const onceUnderRules: Rule = function* (evidence) {
     const { pop, startedAt, request, address } = evidence.causeOf(arrival)!;
     const edition = evidence.history.settings.editions[editionAt(evidence.history, pop, startedAt)]!;
     return (
-      !!arrival.response && new Ruling(edition, request, address).lifetimeMs(arrival.response) !== undefined
+      !!arrival.response &&
+      new EffectiveRules(edition, request, address).lifetimeMs(arrival.response) !== undefined
     );
   };
   for (const finding of repeatedRequests(evidence, isStorable))
@@ -194,10 +199,10 @@ export const onceUnderRules: Rule = function* (evidence) {
     const { cookie, authorization, 'x-tenant': tenant, ...headers } = request.headers;
     const asked = { ...request, target: request.target.replace(REWRITTEN_PREFIX, ''), headers };
     const what = underAnyEdition(evidence, { pop, from: sentAt - PLANNED_MS, to: sentAt }, (edition) => {
-      const ruling = new Ruling(edition, asked);
-      if (ruling.status !== undefined || ruling.isBypassed)
+      const effectiveRules = new EffectiveRules(edition, asked);
+      if (effectiveRules.status !== undefined || effectiveRules.isBypassed)
         return 'Presage requested a URL that never uses the cache';
-      const changed = changedPart(request, ruling.forwarded);
+      const changed = changedPart(request, effectiveRules.forwarded);
       return changed && `a made-up request does not have the ${changed} that the rules demand`;
     });
     if (what) yield { what, arrival };

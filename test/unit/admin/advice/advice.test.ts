@@ -5,7 +5,7 @@ import { NO_COOKIES, UNCHANGED } from '../../../../protocol/admin/advice/evidenc
 import { type Wait, WaitLedger } from '../../../../protocol/admin/advice/ledger.ts';
 import { fingerprintOf } from '../../../../protocol/core/fingerprint.ts';
 import type { SiteId } from '../../../../protocol/core/ids.ts';
-import { rulingOf } from '../../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOf } from '../../../../protocol/sites/effective-rules.ts';
 
 const SITE = 'www' as SiteId;
 const HOUR_MS = 3_600_000;
@@ -136,7 +136,7 @@ describe('A lifetime', () => {
     );
     const site = readSite({ id: SITE, hosts: ['h'], origin: 'http://o', rules });
     const paths = [...stable, ...changing, '/once', ...unseen];
-    expect(paths.filter((path) => rulingOf(site, 'h', path).settings.lifetime)).toEqual(stable);
+    expect(paths.filter((path) => effectiveRulesOf(site, 'h', path).settings.lifetime)).toEqual(stable);
   });
 
   it('covers the deepest folder that several assets share', () => {

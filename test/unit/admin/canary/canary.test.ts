@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { HOLD_MS, Trials } from '../../../../node/admin/canary/canary.ts';
+import { Canary, HOLD_MS } from '../../../../node/admin/canary/canary.ts';
 import { differencesOf } from '../../../../node/admin/canary/difference.ts';
 import { assess } from '../../../../node/admin/canary/risks.ts';
 import { charterFromToml } from '../../../../node/cluster/charter-toml.ts';
@@ -72,7 +72,7 @@ describe('A trial', () => {
       state.tick = tick;
       return silent;
     };
-    const trials = new Trials({
+    const canary = new Canary({
       clock: { now: () => state.now, monotonic: () => state.now, after },
       log,
       responses,
@@ -89,30 +89,30 @@ describe('A trial', () => {
       state.tick();
     };
     pass(60_000, 1_900, 100);
-    await trials.try('a', charter('lifetime = "1h"').sites, 5_000);
-    return { trials, state, pass };
+    await canary.try('a', charter('lifetime = "1h"').sites, 5_000);
+    return { canary, state, pass };
   }
 
   it('passes with the usual errors, and keeps other runs out', async () => {
-    const { trials, pass } = await start();
+    const { canary, pass } = await start();
     pass(5_000, 185, 15);
-    expect(trials.hold('a')?.state).toBe('passed');
-    expect(() => trials.hold('b')).toThrow('another');
+    expect(canary.hold('a')?.state).toBe('passed');
+    expect(() => canary.hold('b')).toThrow('another');
   });
 
   it('goes back as soon as errors rise, and cannot be confirmed then', async () => {
-    const { trials, state, pass } = await start();
+    const { canary, state, pass } = await start();
     pass(250, 10, 30);
     expect(state.served).toBeUndefined();
-    expect(() => trials.checkHold('a')).toThrow('5xx for 30 of 40 requests');
+    expect(() => canary.checkHold('a')).toThrow('5xx for 30 of 40 requests');
   });
 
   it('goes back when the command falls silent', async () => {
-    const { trials, state, pass } = await start();
+    const { canary, state, pass } = await start();
     pass(HOLD_MS - 1, 100, 0);
     expect(state.served).toBeDefined();
     pass(1, 1, 0);
     expect(state.served).toBeUndefined();
-    expect(trials.hold('b')).toBeNull();
+    expect(canary.hold('b')).toBeNull();
   });
 });

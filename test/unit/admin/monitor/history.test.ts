@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { timelineOf } from '../../../../forecasting/demand/timeline.ts';
 import { DiskTrend } from '../../../../protocol/admin/monitoring/disk-trend.ts';
 import { figuresOf } from '../../../../protocol/admin/monitoring/messages.ts';
-import { type Bucket, TrafficHistory } from '../../../../protocol/admin/monitoring/traffic-history.ts';
+import { type TrafficBucket, TrafficHistory } from '../../../../protocol/admin/monitoring/traffic-history.ts';
 import type { Key16, RegionId } from '../../../../protocol/core/ids.ts';
 import { Rings } from '../../../../protocol/demand/rings.ts';
 
@@ -32,7 +32,7 @@ describe('TrafficHistory', () => {
 
   it('restores a week from a bounded number of rows', () => {
     const history = new TrafficHistory();
-    const saved = new Map<string, Bucket>();
+    const saved = new Map<string, TrafficBucket>();
     for (let hour = 0; hour < 400; hour += 1) {
       const at = T + hour * HOUR;
       for (const [key, bucket] of history.add(at, at + 5_000, rates({ a: hour }))) saved.set(key, bucket);

@@ -1,8 +1,8 @@
 import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import { type Measured, measuredProblems, upcomingOf } from '../../../../node/admin/monitor/measurements.ts';
-import { Members } from '../../../../node/admin/monitor/members.ts';
-import type { PopState } from '../../../../node/admin/monitor/pops.ts';
+import { MonitoredPops } from '../../../../node/admin/monitor/members.ts';
+import type { MonitoredPopState } from '../../../../node/admin/monitor/pops.ts';
 import { clusterProblems, headlineOf } from '../../../../node/admin/monitor/problems.ts';
 import { reportedProblems } from '../../../../node/admin/monitor/reporter.ts';
 import { risingResources } from '../../../../node/admin/monitor/resources.ts';
@@ -44,7 +44,7 @@ const report = (found: Iterable<Problem> = [], now = 0, previous: PopReport['pro
   transfers: [],
   problems: reportedProblems({ problems: [...found], ready: true, now }, previous),
 });
-const pop = (name: string, state: Partial<PopState> = {}): PopState => ({
+const pop = (name: string, state: Partial<MonitoredPopState> = {}): MonitoredPopState => ({
   id: name as PopId,
   name,
   region: 'eu',
@@ -58,7 +58,7 @@ const pop = (name: string, state: Partial<PopState> = {}): PopState => ({
   ...state,
 });
 const lost = (name: string) => pop(name, { state: 'lost', isUp: false });
-const problems = (...pops: PopState[]) => clusterProblems(pops, 'a', 0);
+const problems = (...pops: MonitoredPopState[]) => clusterProblems(pops, 'a', 0);
 
 describe('Problems of the cluster', () => {
   it('have one row for a PoP that cannot follow, however many PoPs report it', () => {
@@ -223,7 +223,7 @@ describe('Members', () => {
   it('counts a PoP without a connection as up while its reports arrive', () => {
     const id = 'far' as PopId;
     const changes: unknown[] = [];
-    const members = new Members((_, member) => changes.push(member && [member.isUp, member.since]));
+    const members = new MonitoredPops((_, member) => changes.push(member && [member.isUp, member.since]));
     const update = (now: number, known = [id]) => members.update(new Set(known), new Set(), now, 10);
     update(0);
     members.reported(id, report(), 18);
@@ -236,7 +236,7 @@ describe('Members', () => {
 
   it('loses no report that another one follows within a round', () => {
     const id = 'far' as PopId;
-    const members = new Members(() => undefined);
+    const members = new MonitoredPops(() => undefined);
     members.update(new Set([id]), new Set(), 0, 10);
     for (const savedHits of [4, 0])
       members.reported(id, { ...report(), rates: { ...report().rates, savedHits } }, 10);

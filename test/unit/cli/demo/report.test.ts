@@ -4,7 +4,7 @@ import type { ClientResult } from '../../../../node/cli/demo/cluster/clients.ts'
 import type { Load } from '../../../../node/cli/demo/load/load.ts';
 import { replayedCost } from '../../../../node/cli/demo/report/comparison.ts';
 import { promises } from '../../../../node/cli/demo/report/promises.ts';
-import { type Findings, report } from '../../../../node/cli/demo/report/report.ts';
+import { type DemoFindings, report } from '../../../../node/cli/demo/report/report.ts';
 import { details, summary } from '../../../../node/cli/demo/report/text.ts';
 import { View } from '../../../../node/cli/demo/report/view.ts';
 
@@ -59,7 +59,7 @@ const restart = {
   replicasAfter: 39,
 };
 
-const reportOf = (changes: Partial<Findings> = {}) =>
+const reportOf = (changes: Partial<DemoFindings> = {}) =>
   report({
     load,
     seed: 3,
@@ -146,7 +146,7 @@ describe('replayedCost', () => {
 });
 
 describe('summary', () => {
-  const shown = (changes: Partial<Findings>) => summary(reportOf(changes), promises(reportOf(changes)));
+  const shown = (changes: Partial<DemoFindings>) => summary(reportOf(changes), promises(reportOf(changes)));
   const difference = { height: 7, part: 'state', told: { a: ['0'], b: ['1'] } } as const;
 
   it('fits into twelve lines, and leaves the list of promises to the details', () => {
@@ -160,7 +160,7 @@ describe('summary', () => {
     expect(shown({ fetches })).toContain('50 % less traffic than with reactive caches, 50 % more than');
   });
 
-  it.each<[string, Partial<Findings>, string]>([
+  it.each<[string, Partial<DemoFindings>, string]>([
     ['a failed request', { results: [{ ...request(1, 'a', '/x'), status: 0 }] }, 'every request'],
     ['wrong bytes', { wrongResponses: ['/x'] }, 'every request'],
     ['exceeded storage', { storedBytes: 1_001 }, 'the content of every PoP'],

@@ -5,8 +5,8 @@ import type { BuiltHeader } from '../../../../protocol/consensus/agreement/heigh
 import {
   type Cert,
   type DecisionMessage,
-  decodeAgreement,
-  encodeAgreement,
+  decodeConsensus,
+  encodeConsensus,
 } from '../../../../protocol/consensus/agreement/messages.ts';
 import { quorumOf } from '../../../../protocol/consensus/agreement/quorum.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
@@ -45,9 +45,9 @@ function decided(founders: readonly PopId[], heights: number): DecidedChain {
 
 /** Returns the catch-up response of `chain` from `height` on, after encoding and decoding it. */
 function responseOf(chain: DecidedChain, height: number): DecisionMessage {
-  const bytes = encodeAgreement({ kind: 'decision', ...chain.answer(height)!, held: [height, 0] });
+  const bytes = encodeConsensus({ kind: 'decision', ...chain.answer(height)!, held: [height, 0] });
   expect(bytes.length).toBeLessThan(4 << 20);
-  return decodeAgreement(bytes) as DecisionMessage;
+  return decodeConsensus(bytes) as DecisionMessage;
 }
 
 /** Requests decisions until `newcomer` has the tip. Returns the number of responses. */

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { blocksOf, CompactEchoes } from '../../../../protocol/consensus/agreement/compact-echo.ts';
 import { digestOf } from '../../../../protocol/consensus/agreement/header.ts';
 import {
-  decodeAgreement,
-  encodeAgreement,
+  decodeConsensus,
+  encodeConsensus,
   type SlotDigest,
 } from '../../../../protocol/consensus/agreement/messages.ts';
 
@@ -14,11 +14,11 @@ const every = Array.from({ length: SIZE }, (_, slot) => slot);
 
 describe('A compact ECHO', () => {
   it('takes under 150 bytes where the plain form takes over 5,000', () => {
-    const compact = encodeAgreement({ kind: 'compact-echo', height: 7, blocks: blocksOf(7, pairs(every)) });
-    const plain = encodeAgreement({ kind: 'echo', height: 7, echoes: pairs(every) });
+    const compact = encodeConsensus({ kind: 'compact-echo', height: 7, blocks: blocksOf(7, pairs(every)) });
+    const plain = encodeConsensus({ kind: 'echo', height: 7, echoes: pairs(every) });
     expect(compact.length).toBeLessThan(150);
     expect(plain.length).toBeGreaterThan(5_000);
-    expect(decodeAgreement(compact)).toMatchObject({ kind: 'compact-echo', height: 7 });
+    expect(decodeConsensus(compact)).toMatchObject({ kind: 'compact-echo', height: 7 });
   });
 
   it('expands for a receiver with the same proposals, in any slot order', () => {

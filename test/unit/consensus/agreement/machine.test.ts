@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { Agreement } from '../../../../protocol/consensus/agreement/agreement.ts';
+import { Consensus } from '../../../../protocol/consensus/agreement/agreement.ts';
 import { heightKey } from '../../../../protocol/consensus/agreement/header.ts';
 import { batchMs } from '../../../../protocol/consensus/agreement/limits.ts';
-import { decodeAgreement, encodeAgreement } from '../../../../protocol/consensus/agreement/messages.ts';
+import { decodeConsensus, encodeConsensus } from '../../../../protocol/consensus/agreement/messages.ts';
 import type {
-  AgreementEffect,
-  AgreementRecords,
-  AgreementTable,
   Application,
+  ConsensusEffect,
+  ConsensusRecords,
+  ConsensusTable,
 } from '../../../../protocol/consensus/agreement/steps.ts';
 import { decodeOperation, encodeOperation } from '../../../../protocol/consensus/decision/roster.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
@@ -22,12 +22,12 @@ const application: Application = {
   apply: ({ state }, included) => ({ state: Uint8Array.of(state[0]! + included.length), roster: undefined }),
 };
 
-type Tables = Record<AgreementTable, Map<string, Uint8Array>>;
+type Tables = Record<ConsensusTable, Map<string, Uint8Array>>;
 const emptyDisk = (): Tables => ({ own: new Map(), body: new Map(), header: new Map(), snapshot: new Map() });
 
-function machine(self: number, size: number, records: AgreementRecords): Agreement {
+function machine(self: number, size: number, records: ConsensusRecords): Consensus {
   const founders = Array.from({ length: size }, (_, index) => popOf(index));
-  return new Agreement({
+  return new Consensus({
     self: popOf(self),
     genesis: GENESIS,
     founders,
@@ -43,12 +43,12 @@ function machine(self: number, size: number, records: AgreementRecords): Agreeme
 
 /** Completes all writes immediately, including those that follow from them. Returns all effects. */
 function settle(
-  agreement: Agreement,
-  effects: AgreementEffect[],
+  agreement: Consensus,
+  effects: ConsensusEffect[],
   disk: Tables,
   now: number,
-): AgreementEffect[] {
-  const seen: AgreementEffect[] = [];
+): ConsensusEffect[] {
+  const seen: ConsensusEffect[] = [];
   const queue = [...effects];
   for (let effect = queue.shift(); effect; effect = queue.shift()) {
     seen.push(effect);
@@ -139,18 +139,18 @@ describe('Agreement with one member', () => {
 });
 
 describe('Agreement with several members', () => {
-  const send = (to: Agreement, from: PopId, bytes: Uint8Array, now: number) =>
+  const send = (to: Consensus, from: PopId, bytes: Uint8Array, now: number) =>
     to.receive(from, bytes, now).verdict.verdict;
 
   it('ignores non-members and itself, and rejects malformed or forged messages', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
-    const echo = encodeAgreement({ kind: 'echo', height: 1, echoes: [] });
+    const echo = encodeConsensus({ kind: 'echo', height: 1, echoes: [] });
     expect(send(member, popOf(9), echo, 1)).toBe('ignore');
     expect(send(member, popOf(0), echo, 1)).toBe('ignore');
     expect(send(member, popOf(1), echo, 1)).toBe('accept');
     expect(send(member, popOf(1), Uint8Array.of(0x91, 99), 1)).toBe('reject');
-    const forged = encodeAgreement({
+    const forged = encodeConsensus({
       kind: 'propose',
       height: 1,
       id: 'ab'.repeat(32),
@@ -178,7 +178,7 @@ describe('Agreement with several members', () => {
     const member = machine(0, 4, emptyDisk());
     member.step({ type: 'start' }, 0);
     const decision = (seq: number) =>
-      encodeAgreement({
+      encodeConsensus({
         kind: 'decision',
         headers: [],
         snapshot: new Uint8Array(0),
@@ -197,7 +197,7 @@ describe('Agreement with several members', () => {
     const disk = emptyDisk();
     const other = { ...application, propose: () => ({ body: Uint8Array.of(1, 99), carried: [] }) };
     const proposals = [application, other].map((app) => {
-      const twin = new Agreement({
+      const twin = new Consensus({
         self: popOf(1),
         genesis: GENESIS,
         founders: [0, 1, 2, 3].map(popOf),
@@ -213,7 +213,7 @@ describe('Agreement with several members', () => {
       settle(twin, twin.step({ type: 'propose' }, 0), emptyDisk(), 0);
       const emitted = settle(twin, twin.step({ type: 'tick' }, 200), emptyDisk(), 200);
       return emitted.flatMap((effect) =>
-        effect.type === 'publish' && decodeAgreement(effect.bytes).kind === 'propose' ? [effect.bytes] : [],
+        effect.type === 'publish' && decodeConsensus(effect.bytes).kind === 'propose' ? [effect.bytes] : [],
       )[0]!;
     });
     member.receive(popOf(1), proposals[0]!, 300);

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { Agreement } from '../../../../protocol/consensus/agreement/agreement.ts';
-import { decodeAgreement } from '../../../../protocol/consensus/agreement/messages.ts';
+import { Consensus } from '../../../../protocol/consensus/agreement/agreement.ts';
+import { decodeConsensus } from '../../../../protocol/consensus/agreement/messages.ts';
 import { PendingOperations } from '../../../../protocol/consensus/agreement/operations.ts';
-import type { AgreementRecords, Application } from '../../../../protocol/consensus/agreement/steps.ts';
+import type { Application, ConsensusRecords } from '../../../../protocol/consensus/agreement/steps.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { GENESIS, popOf, signatureOf } from '../../../sim/consensus/pop.ts';
 import { Room } from './room.ts';
@@ -69,10 +69,10 @@ describe('A leaving PoP', () => {
     },
   };
   const none = new Map<string, Uint8Array>();
-  const records: AgreementRecords = { own: none, body: none, header: none, snapshot: none };
+  const records: ConsensusRecords = { own: none, body: none, header: none, snapshot: none };
   const founders = [0, 1, 2, 3].map(popOf);
   const machine = (self: number) =>
-    new Agreement({
+    new Consensus({
       self: popOf(self),
       genesis: GENESIS,
       founders,
@@ -96,7 +96,7 @@ describe('A leaving PoP', () => {
     room.all({ type: 'start' }, 0);
     for (const effect of sends) {
       if (effect.type !== 'send') continue;
-      expect(decodeAgreement(effect.bytes)).toEqual({ kind: 'join', operation: leave });
+      expect(decodeConsensus(effect.bytes)).toEqual({ kind: 'join', operation: leave });
       // All but the last are reached.
       const to = founders.indexOf(effect.to);
       if (to < 2) room.tell(to, { type: 'direct', from: popOf(3), bytes: effect.bytes }, 0);

@@ -1,25 +1,25 @@
-import type { Agreement } from '../../../../protocol/consensus/agreement/agreement.ts';
-import { decodeAgreement } from '../../../../protocol/consensus/agreement/messages.ts';
-import type { AgreementEffect, AgreementInput } from '../../../../protocol/consensus/agreement/steps.ts';
+import type { Consensus } from '../../../../protocol/consensus/agreement/agreement.ts';
+import { decodeConsensus } from '../../../../protocol/consensus/agreement/messages.ts';
+import type { ConsensusEffect, ConsensusInput } from '../../../../protocol/consensus/agreement/steps.ts';
 import { popOf } from '../../../sim/consensus/pop.ts';
 
 interface Event {
   readonly at: number;
   readonly to: number;
-  readonly input: AgreementInput;
+  readonly input: ConsensusInput;
 }
 
 /** Runs agreement machines with instant, reliable disks and links, for tests that need no simulator. */
 export class Room {
   /** Whether all messages are dropped. */
   cut = false;
-  readonly #machines: readonly Agreement[];
+  readonly #machines: readonly Consensus[];
   readonly #timers: number[];
   readonly #proposals: number[][];
   readonly #decisions: number[][];
   #queue: Event[] = [];
 
-  constructor(machines: readonly Agreement[]) {
+  constructor(machines: readonly Consensus[]) {
     this.#machines = machines;
     this.#timers = machines.map(() => Number.POSITIVE_INFINITY);
     this.#proposals = machines.map(() => []);
@@ -34,11 +34,11 @@ export class Room {
     return this.#decisions[index]!;
   }
 
-  tell(to: number, input: AgreementInput, at: number): void {
+  tell(to: number, input: ConsensusInput, at: number): void {
     this.#queue.push({ at, to, input });
   }
 
-  all(input: AgreementInput, at: number): void {
+  all(input: ConsensusInput, at: number): void {
     for (const to of this.#machines.keys()) this.tell(to, input, at);
   }
 
@@ -58,7 +58,7 @@ export class Room {
     }
   }
 
-  #carryOut(from: number, effect: AgreementEffect, at: number): void {
+  #carryOut(from: number, effect: ConsensusEffect, at: number): void {
     const all = [...this.#machines.keys()].filter((to) => to !== from);
     if (effect.type === 'timer') this.#timers[from] = effect.at;
     else if (effect.type === 'persist') this.tell(from, { type: 'persisted', token: effect.token }, at);
@@ -66,7 +66,7 @@ export class Room {
       const to = all.find((index) => popOf(index) === effect.to);
       if (to !== undefined) this.tell(to, { type: 'direct', from: popOf(from), bytes: effect.bytes }, at);
     } else if (effect.type === 'publish') {
-      const message = decodeAgreement(effect.bytes);
+      const message = decodeConsensus(effect.bytes);
       const starts = this.#proposals[from]!;
       if (message.kind === 'propose' && message.height > starts.length) starts.push(at);
       if (this.cut) return;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { Plan, popsOf } from '../../../../protocol/consensus/decision/plan.ts';
-import type { Proposal } from '../../../../protocol/consensus/decision/proposal.ts';
+import type { ForecastProposal } from '../../../../protocol/consensus/decision/proposal.ts';
 import { type DecidedState, genesisState } from '../../../../protocol/consensus/decision/state.ts';
 import { decodeState, encodeState } from '../../../../protocol/consensus/decision/state-codec.ts';
 import { transition } from '../../../../protocol/consensus/decision/transition.ts';
@@ -24,7 +24,7 @@ const resources = Array.from({ length: 20 }, (_, n) =>
 
 function decided(
   heights: number,
-  propose: (slot: number) => Proposal | undefined,
+  propose: (slot: number) => ForecastProposal | undefined,
   from = genesisStateOf(4),
 ): DecidedState {
   let state = from;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { Agreement } from '../../../../protocol/consensus/agreement/agreement.ts';
+import { Consensus } from '../../../../protocol/consensus/agreement/agreement.ts';
 import { digestOf } from '../../../../protocol/consensus/agreement/header.ts';
-import type { AgreementInput, AgreementTable } from '../../../../protocol/consensus/agreement/steps.ts';
+import type { ConsensusInput, ConsensusTable } from '../../../../protocol/consensus/agreement/steps.ts';
 import {
   ForecastApplication,
   type LocalForecast,
@@ -33,7 +33,7 @@ const EPOCH_MS = 5_000;
 interface Pop {
   readonly self: PopId;
   readonly application: ForecastApplication;
-  readonly machine: Agreement;
+  readonly machine: Consensus;
   readonly decided: Map<number, DecidedState>;
   timer: number;
 }
@@ -54,7 +54,7 @@ class Room {
   readonly pops = new Map<PopId, Pop>();
   readonly #founders: readonly PopId[];
   readonly #genesisState: Uint8Array;
-  #queue: { to: PopId; input: AgreementInput }[] = [];
+  #queue: { to: PopId; input: ConsensusInput }[] = [];
   #now = 0;
 
   constructor(founders: readonly Founder[]) {
@@ -71,13 +71,13 @@ class Room {
       view: () => viewOf(() => this.#now, byzantine),
     });
     const none = new Map<string, Uint8Array>();
-    const records: Record<AgreementTable, ReadonlyMap<string, Uint8Array>> = {
+    const records: Record<ConsensusTable, ReadonlyMap<string, Uint8Array>> = {
       own: none,
       body: none,
       header: none,
       snapshot: none,
     };
-    const machine = new Agreement({
+    const machine = new Consensus({
       self,
       genesis,
       application,
@@ -94,7 +94,7 @@ class Room {
     return pop;
   }
 
-  tell(to: PopId, input: AgreementInput): void {
+  tell(to: PopId, input: ConsensusInput): void {
     this.#queue.push({ to, input });
   }
 
@@ -114,7 +114,7 @@ class Room {
     for (const { decided } of waiting) expect(decided.has(height)).toBe(true);
   }
 
-  #step(to: PopId, input: AgreementInput): void {
+  #step(to: PopId, input: ConsensusInput): void {
     const pop = this.pops.get(to);
     if (pop === undefined) return;
     for (const effect of pop.machine.step(input, this.#now)) {

@@ -33,7 +33,7 @@ async function simulate(seed: number, mutation?: (typeof MUTATIONS)[number]) {
   const leases = new Leases(5, {
     clock,
     metrics: new CountingMetrics(),
-    recaller: { remove: (_tokens, names) => remove(names), removeAll: () => remove(['own']) },
+    purger: { remove: (_tokens, names) => remove(names), removeAll: () => remove(['own']) },
     deliveries: { settle: async () => (mutation === 'no wait for deliveries' ? undefined : delivery) },
   });
   const request = async (front: string) => {
@@ -50,10 +50,10 @@ async function simulate(seed: number, mutation?: (typeof MUTATIONS)[number]) {
     }
   };
   const purge = async () => {
-    if (mutation === 'recall before activation') leases.recall(['page']);
+    if (mutation === 'recall before activation') leases.purgeDownstream(['page']);
     await delay(1_000);
     seen.active += 1;
-    if (mutation !== 'recall before activation') leases.recall(['page']);
+    if (mutation !== 'recall before activation') leases.purgeDownstream(['page']);
     if ((await leases.clearance(4_000)).state !== 'not-cleared') seen.acknowledged = seen.active;
   };
   const repeat = (step: () => Promise<void>) =>

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Signal } from '../../../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../../../forecasting/signals/signals.ts';
 import { SignalRelay } from '../../../../node/ingest/signals/relay.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
 import { type GossipReceiver, typedGossip } from '../../../../protocol/core/ports/gossip.ts';
@@ -27,7 +27,7 @@ function pair() {
       inject = receive;
     },
   });
-  const received: Signal[] = [];
+  const received: DemandSignal[] = [];
   const shared = {
     clock,
     regions: () => [eu],

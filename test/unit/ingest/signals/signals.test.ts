@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Signal } from '../../../../forecasting/signals/signals.ts';
+import type { DemandSignal } from '../../../../forecasting/signals/signals.ts';
 import { LinkTally, linksOf } from '../../../../node/ingest/signals/jetstream.ts';
 import { SignalValidator } from '../../../../node/ingest/signals/validator.ts';
 import { SignatureCheck, signatureOf, WINDOW_MS } from '../../../../node/ingest/signals/webhook.ts';
@@ -28,7 +28,7 @@ const www = site('www', ['www.example.net']);
 function validator(sites: readonly Site[] = [www]) {
   const clock = new StepClock();
   const names = new Names();
-  const delivered: Signal[] = [];
+  const delivered: DemandSignal[] = [];
   const made = new SignalValidator({
     sites: new Sites({ sites }),
     names,

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { BurstDetector, MINUTE_BURSTS } from '../../../../forecasting/signals/bursts.ts';
-import { Trends } from '../../../../forecasting/signals/trends.ts';
+import { SignalTrends } from '../../../../forecasting/signals/trends.ts';
 import { key16Of, type PopId, type ResourceKey } from '../../../../protocol/core/ids.ts';
 import { sliceKey } from '../../../../protocol/core/slices.ts';
 import type { SummaryResource } from '../../../../protocol/demand/summary.ts';
@@ -8,7 +8,10 @@ import type { SummaryResource } from '../../../../protocol/demand/summary.ts';
 const MINUTE = 60_000;
 
 it('Trends counts down while it learns, adds up the PoPs of a region, and ends a trend whose requests have stopped', () => {
-  const trends = new Trends(new BurstDetector(MINUTE_BURSTS), { expected: () => 5, usualPerMinute: () => 5 });
+  const trends = new SignalTrends(new BurstDetector(MINUTE_BURSTS), {
+    expected: () => 5,
+    usualPerMinute: () => 5,
+  });
   const add = (minute: number, count: number, pop = 'one') => {
     const resource = { key16: 'k', regions: [{ region: 'eu', count }] } as unknown as SummaryResource;
     trends.add({
@@ -27,7 +30,10 @@ it('Trends counts down while it learns, adds up the PoPs of a region, and ends a
 });
 
 it('Trends lists a file without its slices', () => {
-  const trends = new Trends(new BurstDetector(MINUTE_BURSTS), { expected: () => 5, usualPerMinute: () => 5 });
+  const trends = new SignalTrends(new BurstDetector(MINUTE_BURSTS), {
+    expected: () => 5,
+    usualPerMinute: () => 5,
+  });
   const file = { key: 'a/film' as ResourceKey, size: 1e7, validator: '"1"', coding: 'identity', variant: '' };
   const keys = [file.key, sliceKey({ file, index: 1 })].map((key) => key16Of(key, new Uint8Array(32)));
   for (let minute = 1; minute <= 24; minute += 1) {

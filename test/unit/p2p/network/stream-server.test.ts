@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { CallSlots } from '../../../../node/p2p/network/call-slots.ts';
 import { CALL, CANCEL, HEADER_BYTES } from '../../../../node/p2p/network/frames.ts';
 import { type StreamServerDeps, serveStream } from '../../../../node/p2p/network/stream-server.ts';
-import { AGREEMENT_PROTOCOL } from '../../../../protocol/consensus/agreement/messages.ts';
+import { CONSENSUS_PROTOCOL } from '../../../../protocol/consensus/agreement/messages.ts';
 import { settled } from '../../../support/step-clock.ts';
 import { popOf } from '../../purge/invalidation/pops.ts';
 
@@ -19,7 +19,7 @@ function served(slots: CallSlots, answer: StreamServerDeps['answer']) {
     writableNeedsDrain: true,
     resume: ignore,
   });
-  serveStream(stream as typeof stream & Stream, AGREEMENT_PROTOCOL, {
+  serveStream(stream as typeof stream & Stream, CONSENSUS_PROTOCOL, {
     slots: slots.open(PEER),
     answer,
     received: ignore,
@@ -46,7 +46,7 @@ describe('serveStream', () => {
     ['a handler that never returns', never, 0],
     ['an incomplete request', never, 100],
   ])('releases the slot of %s when the stream closes', async (_name, answer, bytes) => {
-    const slots = new CallSlots(AGREEMENT_PROTOCOL);
+    const slots = new CallSlots(CONSENSUS_PROTOCOL);
     const stream = served(slots, answer);
     stream.header(1, CALL, bytes);
     await settled();
@@ -58,7 +58,7 @@ describe('serveStream', () => {
 
   it('aborts a handler when its call is cancelled or the stream closes', () => {
     const signals: AbortSignal[] = [];
-    const stream = served(new CallSlots(AGREEMENT_PROTOCOL), (_request, signal) => {
+    const stream = served(new CallSlots(CONSENSUS_PROTOCOL), (_request, signal) => {
       signals.push(signal);
       return never();
     });
@@ -70,7 +70,7 @@ describe('serveStream', () => {
   });
 
   it('limits the bytes of the requests that one peer has started', () => {
-    const slots = new CallSlots(AGREEMENT_PROTOCOL);
+    const slots = new CallSlots(CONSENSUS_PROTOCOL);
     for (let stream = 0; stream < 5; stream += 1) served(slots, never).header(1, CALL, 16 << 20);
     expect(slots.usedBy(PEER)).toBe(2);
   });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { SiteId } from '../../../../protocol/core/ids.ts';
-import { NO_STRETCH, Trails } from '../../../../protocol/placement/sequences/sequences.ts';
+import { NO_STRETCH, RequestSequences } from '../../../../protocol/placement/sequences/sequences.ts';
 import { AHEAD, STEPS_MAX } from '../../../../protocol/placement/sequences/store.ts';
 
 const [SITE, OTHER_SITE] = ['repository', 'shop'] as [SiteId, SiteId];
@@ -11,12 +11,12 @@ const JOB = range(0, 600);
 class Pop {
   readonly stored = new Set<number>();
   readonly unused = new Set<number>();
-  readonly trails: Trails<number, Pop>;
+  readonly sequences: RequestSequences<number, Pop>;
   questions = 0;
   now = 0;
 
   constructor(...peers: Pop[]) {
-    this.trails = new Trails({
+    this.sequences = new RequestSequences({
       has: (file) => this.stored.has(file),
       holders: (file) => peers.filter(({ stored }) => stored.has(file)),
     });
@@ -28,10 +28,12 @@ class Pop {
       const isMiss = !this.stored.has(file);
       this.stored.add(file);
       const step = { site, client, file, isCold: this.unused.delete(file) || isMiss };
-      const { likely, questions } = this.trails.requested([step], this.now);
+      const { likely, questions } = this.sequences.requested([step], this.now);
       this.questions += questions.length;
       for (const one of questions)
-        likely.push(...this.trails.answered(one, one.peer.trails.stretchAfter(site, one.recent), this.now));
+        likely.push(
+          ...this.sequences.answered(one, one.peer.sequences.stretchAfter(site, one.recent), this.now),
+        );
       for (const copy of likely) for (const set of [this.stored, this.unused]) set.add(copy.file);
       return isMiss;
     }).length;
@@ -96,29 +98,29 @@ describe('Trails', () => {
   });
 
   it('look at nothing for ordinary hits', () => {
-    const trails = new Trails<number, never>({
+    const sequences = new RequestSequences<number, never>({
       has: () => expect.unreachable(),
       holders: () => expect.unreachable(),
     });
     for (const client of [1, 2])
-      for (const file of JOB) trails.requested([{ site: SITE, client, file, isCold: false }], 0);
-    expect(trails.stretchAfter(SITE, [0, 1, 2]).files).toContain(200);
+      for (const file of JOB) sequences.requested([{ site: SITE, client, file, isCold: false }], 0);
+    expect(sequences.stretchAfter(SITE, [0, 1, 2]).files).toContain(200);
   });
 
   it('tell nothing for another site, for a single file, or of what a peer has sent', () => {
     const first = popAfter(JOB);
     const second = new Pop(first);
     second.visit(range(0, 10));
-    expect(first.trails.stretchAfter(OTHER_SITE, [0, 1, 2])).toBe(NO_STRETCH);
-    expect(first.trails.stretchAfter(SITE, [700, 701, 2])).toBe(NO_STRETCH);
-    expect(second.trails.stretchAfter(SITE, [0, 1, 2])).toBe(NO_STRETCH);
+    expect(first.sequences.stretchAfter(OTHER_SITE, [0, 1, 2])).toBe(NO_STRETCH);
+    expect(first.sequences.stretchAfter(SITE, [700, 701, 2])).toBe(NO_STRETCH);
+    expect(second.sequences.stretchAfter(SITE, [0, 1, 2])).toBe(NO_STRETCH);
   });
 
   it('forget the oldest of the busiest site', () => {
     const pop = popAfter(JOB);
     pop.visit(range(1_000, STEPS_MAX), 1, OTHER_SITE);
-    expect(pop.trails.stretchAfter(OTHER_SITE, range(1_000, 3))).toBe(NO_STRETCH);
-    expect(pop.trails.stretchAfter(OTHER_SITE, range(STEPS_MAX, 3)).hasMore).toBe(true);
-    expect(pop.trails.stretchAfter(SITE, range(0, 3)).hasMore).toBe(true);
+    expect(pop.sequences.stretchAfter(OTHER_SITE, range(1_000, 3))).toBe(NO_STRETCH);
+    expect(pop.sequences.stretchAfter(OTHER_SITE, range(STEPS_MAX, 3)).hasMore).toBe(true);
+    expect(pop.sequences.stretchAfter(SITE, range(0, 3)).hasMore).toBe(true);
   });
 });

@@ -18,7 +18,7 @@ import {
 } from '../../../../protocol/replication/catalogue/messages.ts';
 import { validatorOf } from '../../../../protocol/replication/catalogue/versions.ts';
 import { Trust } from '../../../../protocol/replication/provenance/trust.ts';
-import { rulingOfKey } from '../../../../protocol/sites/effective-rules.ts';
+import { effectiveRulesOfKey } from '../../../../protocol/sites/effective-rules.ts';
 import { keyIn, popOf, prefix, purgeAt, purgesOf, resource, type TestPurges, tag, url } from './pops.ts';
 
 const page = resource('a.example/page', ['news']);
@@ -32,7 +32,7 @@ interface Fetched {
   readonly size?: number;
   readonly variant?: string;
   readonly now?: number;
-  readonly recipe?: string;
+  readonly configHash?: string;
 }
 
 /** A catalogue with its purges, and a shortcut for storing responses. */
@@ -74,7 +74,7 @@ class Fixture {
     const { key, key16, site, tags } = what;
     const response = { variant, status: 200, headers, content: hashOf(body), size, tags, source };
     return this.catalogue.store(
-      this.catalogue.begin(key, key16, site, options.recipe),
+      this.catalogue.begin(key, key16, site, options.configHash),
       { ...response, requestedAt: now, receivedAt: now },
       at(now),
     )?.replica;
@@ -93,35 +93,35 @@ describe('Recipes of replicas', () => {
   function activate(fixture: Fixture, rule: object): string {
     fixture.site = { rules: [{ name: 'rule', ...rule }] } as unknown as Site;
     fixture.trust.update([]);
-    return rulingOfKey(fixture.site, page.key).recipe;
+    return effectiveRulesOfKey(fixture.site, page.key).configHash;
   }
   const DANGEROUS = { lifetime: '1m', ignore: ['no-store'] };
 
   it('take back the responses of a rule, but survive another lifetime', () => {
     const fixture = new Fixture();
-    const held = fixture.fetch(page, 'one', { recipe: activate(fixture, DANGEROUS) })!;
+    const held = fixture.fetch(page, 'one', { configHash: activate(fixture, DANGEROUS) })!;
     activate(fixture, { ...DANGEROUS, lifetime: '1h' });
     expect(fixture.catalogue.validity(held)).toBe('valid');
-    const recipe = activate(fixture, { lifetime: '1h' });
+    const configHash = activate(fixture, { lifetime: '1h' });
     expect(fixture.catalogue.validity(held)).toBe('gone');
-    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, recipe);
+    const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, configHash);
     expect(fixture.catalogue.refresh(ticket, held, [], 2_000, 2_000, at(2_000))).toBeUndefined();
     expect(fixture.catalogue.adopt(held, at(2_000))).toBeUndefined();
   });
 
   it('keep a response that was requested under earlier rules from the store', () => {
     const fixture = new Fixture();
-    const recipe = activate(fixture, DANGEROUS);
+    const configHash = activate(fixture, DANGEROUS);
     activate(fixture, { compress: true });
-    expect(fixture.fetch(page, 'one', { recipe })).toBeUndefined();
+    expect(fixture.fetch(page, 'one', { configHash })).toBeUndefined();
   });
 
   it('are part of the record', () => {
     const fixture = new Fixture();
-    const recipe = activate(fixture, DANGEROUS);
-    expect(REPLICA_RECORD.decode(REPLICA_RECORD.encode(fixture.fetch(page, 'one', { recipe })!)).recipe).toBe(
-      recipe,
-    );
+    const configHash = activate(fixture, DANGEROUS);
+    expect(
+      REPLICA_RECORD.decode(REPLICA_RECORD.encode(fixture.fetch(page, 'one', { configHash })!)).configHash,
+    ).toBe(configHash);
   });
 });
 
@@ -290,7 +290,7 @@ describe('Catalogue storage', () => {
   it('evicts the least requested replica', () => {
     const { catalogue, fetch } = bound(new Fixture(1, 4_000));
     const request = (i: number, at: number) =>
-      catalogue.worth.request([
+      catalogue.utility.request([
         {
           key16: sized(i).key16,
           site: sized(i).site,
@@ -314,9 +314,9 @@ describe('Catalogue storage', () => {
   it('keeps a new response until its request has been counted', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const replica = fetch(page, 'new')!;
-    expect(catalogue.worth.of(replica, 1_000)).toBe(Number.MAX_VALUE);
-    catalogue.worth.request([]);
-    expect(catalogue.worth.of(replica, 1_000)).toBeCloseTo(0);
+    expect(catalogue.utility.of(replica, 1_000)).toBe(Number.MAX_VALUE);
+    catalogue.utility.request([]);
+    expect(catalogue.utility.of(replica, 1_000)).toBeCloseTo(0);
   });
 
   it('counts a shared blob once and releases it with its last replica', () => {

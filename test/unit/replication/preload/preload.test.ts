@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { absenceOf, type ReleaseNeeds } from '../../../../node/admin/rpc/results/preload.ts';
+import { absenceOf, type PreloadNeeds } from '../../../../node/admin/rpc/results/preload.ts';
 import type { BlobHash, Key16, PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { BlobReferences } from '../../../../protocol/replication/catalogue/blob-references.ts';
@@ -8,17 +8,17 @@ import { KeptReplicas } from '../../../../protocol/replication/catalogue/kept.ts
 import { isList, ListReader } from '../../../../protocol/replication/preload/list.ts';
 import {
   DAY_MS,
-  type Release,
+  type Preload,
   revise,
   supersedes,
 } from '../../../../protocol/replication/preload/preload.ts';
-import { type PopState, stateOfRelease } from '../../../../protocol/replication/preload/progress.ts';
+import { type PreloadPopState, stateOfPreload } from '../../../../protocol/replication/preload/progress.ts';
 import { copyingMs, renewalOf } from '../../../../protocol/replication/preload/schedule.ts';
 
 const NOW = Date.UTC(2027, 0, 1, 12);
 const HOUR_MS = 3_600_000;
 const HASH = 'ab'.repeat(32);
-const RELEASE: Release = revise(
+const PRELOAD: Preload = revise(
   undefined,
   {
     id: '0123456789ab',
@@ -77,15 +77,15 @@ describe('Revisions', () => {
     const revisions = fc.uniqueArray(fc.tuple(fc.nat(3), fc.constantFrom('a', 'b', 'c')), {
       selector: String,
     });
-    const winner = (heard: Release[]) =>
-      heard.reduce<Release | undefined>(
+    const winner = (heard: Preload[]) =>
+      heard.reduce<Preload | undefined>(
         (known, one) => (supersedes(one, known, NOW) ? one : known),
         undefined,
       );
     fc.assert(
       fc.property(revisions, (list) => {
         const heard = list.map(([step, issuer]) => ({
-          ...RELEASE,
+          ...PRELOAD,
           revision: NOW + step,
           issuer: issuer as PopId,
         }));
@@ -96,19 +96,19 @@ describe('Revisions', () => {
   });
 
   it('remember a cancellation for as long as a PoP could bring the release back, even with a slow clock', () => {
-    const cancelled = revise(RELEASE, { ...RELEASE, isCancelled: true, until: NOW }, NOW - HOUR_MS);
-    expect(supersedes(cancelled, RELEASE, NOW)).toBe(true);
-    expect(supersedes(RELEASE, cancelled, NOW)).toBe(false);
-    expect(supersedes(RELEASE, undefined, cancelled.forgetAt)).toBe(false);
+    const cancelled = revise(PRELOAD, { ...PRELOAD, isCancelled: true, until: NOW }, NOW - HOUR_MS);
+    expect(supersedes(cancelled, PRELOAD, NOW)).toBe(true);
+    expect(supersedes(PRELOAD, cancelled, NOW)).toBe(false);
+    expect(supersedes(PRELOAD, undefined, cancelled.forgetAt)).toBe(false);
   });
 
   it('are refused if no later one could replace them', () => {
-    expect(supersedes({ ...RELEASE, revision: Number.MAX_SAFE_INTEGER }, RELEASE, NOW)).toBe(false);
+    expect(supersedes({ ...PRELOAD, revision: Number.MAX_SAFE_INTEGER }, PRELOAD, NOW)).toBe(false);
   });
 });
 
 describe('The state of a release', () => {
-  it.each<[PopState[], string]>([
+  it.each<[PreloadPopState[], string]>([
     [['confirmed', 'confirmed'], 'confirmed'],
     [['confirmed', 'drained'], 'confirmed'],
     [['confirmed', 'unreachable'], 'copying'],
@@ -118,13 +118,13 @@ describe('The state of a release', () => {
     [['failed', 'unreachable'], 'failed'],
   ])('with %j is %s', (states, expected) => {
     const pops = states.map((state) => ({ site: 'www', state, proof: state === 'confirmed' ? HASH : null }));
-    expect(stateOfRelease(RELEASE, pops, NOW)).toBe(expected);
+    expect(stateOfPreload(PRELOAD, pops, NOW)).toBe(expected);
   });
 
   it('is failed if two PoPs prove different bytes of one site', () => {
     const pop = (site: string, proof: string) => ({ site, proof, state: 'confirmed' as const });
-    expect(stateOfRelease(RELEASE, [pop('a', '1'), pop('a', '2')], NOW)).toBe('failed');
-    expect(stateOfRelease(RELEASE, [pop('a', '1'), pop('b', '2')], NOW)).toBe('confirmed');
+    expect(stateOfPreload(PRELOAD, [pop('a', '1'), pop('a', '2')], NOW)).toBe('failed');
+    expect(stateOfPreload(PRELOAD, [pop('a', '1'), pop('b', '2')], NOW)).toBe('confirmed');
   });
 
   it('tells a PoP of an older version from one that has never been connected', () => {
@@ -133,7 +133,7 @@ describe('The state of a release', () => {
       network,
       streams: { speaks: () => false },
       drains: { of: () => undefined },
-    } as unknown as ReleaseNeeds;
+    } as unknown as PreloadNeeds;
     expect(['old', 'down'].map((pop) => absenceOf(daemon, pop as PopId))).toEqual([
       'incompatible',
       'unreachable',
@@ -165,10 +165,10 @@ describe('Kept replicas', () => {
     for (let index = 0; index < 2_000; index += 1) {
       const id = String(index);
       const blob = { content: id as BlobHash, size: 1, metadataBytes: 0, slice: undefined };
-      references.add({ ...blob, id, key16: id as Key16, site: RELEASE.site });
+      references.add({ ...blob, id, key16: id as Key16, site: PRELOAD.site });
     }
     const victim = (unkept: string) =>
-      references.leastWorth(
+      references.leastUtility(
         seededRandom(1),
         () => 1,
         ({ id }) => id !== unkept,

@@ -56,7 +56,7 @@ describe('Signatures of replicas', () => {
     { fence: new Map([[popOf(1), 1]]) },
     { version: { time: 2, counter: 0, pop: popOf(1) } },
     { receivedAt: 3 },
-    { recipe: '0123456789abcdef' },
+    { configHash: '0123456789abcdef' },
     { signer: popOf(2) },
     { reliesOn: [popOf(2)] },
     { bytes: new Uint8Array(64) },

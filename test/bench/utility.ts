@@ -124,7 +124,7 @@ const CASES: Readonly<Record<string, () => AsyncIterable<Row> | Iterable<Row>>> 
     })),
 };
 
-export const USAGE = `npm run bench -- worth [${Object.keys(CASES).join('|')}…] [--json]`;
+export const USAGE = `npm run bench -- utility [${Object.keys(CASES).join('|')}…] [--json]`;
 
 /** `ours` and `peer` are the means of the first case; for `logs`, with storage for 10 % of the unique bytes. */
 export async function run({ json, cases }: BenchOptions): Promise<BenchResult> {
@@ -144,7 +144,7 @@ export async function run({ json, cases }: BenchOptions): Promise<BenchResult> {
   const mean = (values: readonly number[]) => values.reduce((sum, value) => sum + value, 0) / values.length;
   const runs = first.map(({ ours, peer }) => ours / peer);
   return {
-    name: 'worth',
+    name: 'utility',
     unit: `as the mean of the case ${rows[0]?.case}`,
     ours: mean(first.map(({ ours }) => ours)),
     peer: mean(first.map(({ peer }) => peer)),
