@@ -212,7 +212,7 @@ describe("The manual's table of own requests", () => {
   const CAUSES: Record<string, () => Promise<unknown>> = {
     refresh: () => serve('/a', { body: 'a', cacheControl: 'max-age=5' }).then(() => keepReading([0], 10)),
     warming: () => keepReading([0], 5).then(() => world.purge('/a')),
-    copy: () => copy(0, '/a'),
+    replica: () => copy(0, '/a'),
     async 'removed file'() {
       await serve('/a.js', { body: 'a', cacheControl: 'max-age=1, immutable' });
       world.files.set('/a.js', { body: '', status: 404 });
