@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { until } from '../../e2e/daemon.ts';
-import { installed } from '../../programs.ts';
+import { installed } from '../../support/programs.ts';
 import { isMarked } from './harness/messages.ts';
 import { Reader } from './programs/browsers.ts';
 import { startNginx } from './programs/nginx.ts';
