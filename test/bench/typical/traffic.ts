@@ -59,8 +59,9 @@ const upTo = (maxKb: number) => (id: number) =>
   Math.round(KB * maxKb ** (((id + 1) * 0.618033988749895) % 1));
 const tenKb = () => 10 * KB;
 const FRESH = 'Cache-Control: public, max-age=86400\r\n';
-/** nginx stores nothing with max-age=0. An expiry in the past makes it store the response and always revalidate it. */
-const EXPIRED = 'X-Accel-Expires: @1\r\nCache-Control: public, max-age=0, must-revalidate\r\n';
+/** Neither cache stores a plain max-age=0. One header each makes them store the response and always revalidate it. */
+const EXPIRED =
+  'X-Accel-Expires: @1\r\nCDN-Cache-Control: max-age=0, stale-if-error=60\r\nCache-Control: public, max-age=0, must-revalidate\r\n';
 
 export const FOLDERS = {
   hot: { sizeOf: upTo(50), caching: FRESH, stored: 1_000, draw: zipf(1_000) },
