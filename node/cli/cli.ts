@@ -7,6 +7,7 @@ import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
+import { groupCommands } from './command-groups.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
@@ -64,6 +65,7 @@ export async function defineCommands(
     const { addRpcCommands } = await import('./rpc-commands.ts');
     addRpcCommands(program, io, exit);
   }
+  groupCommands(program);
   return program;
 }
 
@@ -372,6 +374,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
       ]),
     )
     .option('--lifetime <DURATION>', 'How long responses are fresh (default: they never expire)')
+    .addOption(new Option('--ttl <DURATION>', 'Alias of --lifetime').conflicts('lifetime'))
     .option('--epoch <DURATION>', 'How often the PoPs share their demand (default: 30s)')
     .option('--warm-up <DURATION>', 'Start of the log that fills the caches, but is not counted')
     .option('--purge-every <DURATION>', 'Purge everything at this interval')

@@ -5,12 +5,9 @@ import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
 
-export const DAEMON_COMMANDS = 'Commands for the running daemon:';
-
 /** Adds the options of commands that call the daemon. */
 export function withDaemon(command: Command): Command {
   return command
-    .helpGroup(DAEMON_COMMANDS)
     .option('--config <FILE>', 'Configuration file of the daemon')
     .option('--data-dir <DIR>', 'Data directory of the daemon')
     .option('--json', 'Print the result as JSON');

@@ -1,34 +1,39 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
-import { DAEMON_COMMANDS, type DaemonOptions, duration, time, withDaemon } from './daemon-options.ts';
+import { type DaemonOptions, duration, time, withDaemon } from './daemon-options.ts';
 import type { StartOptions, WaitOptions } from './preload.ts';
 
 const KEEP = '24h';
 
-/** Adds `presage release`. Without a subcommand, it starts one. */
+/** Adds `presage preload` and its alias `release`. Without a subcommand, they start a preload. */
 export function preloadCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
-  const load = () => import('./preload.ts');
-  const group = program
-    .command('release')
-    .helpGroup(DAEMON_COMMANDS)
-    .summary('Copy a list of files to all PoPs, with proof')
+  const preload = program
+    .command('preload')
+    .summary('Load a list of files into all PoPs, and verify them')
     .description(
-      'Copy a list of files to the PoPs before clients request them, verify them, and keep them there.',
-    )
-    .usage('<LIST> [options] | <command>');
+      'Load a list of files into the PoPs before clients request them, verify them, and keep them there.',
+    );
+  // An alias of Commander would have no line of its own in the help, where programs look for it.
+  const alias = program.command('release').description('Alias of `preload`');
+  for (const group of [preload, alias]) addSubcommands(group, io, exit);
+}
+
+function addSubcommands(group: Command, io: CommandIo, exit: (code: number) => void): void {
+  const load = () => import('./preload.ts');
+  group.usage('<LIST> [options] | <command>');
   const command = (name: string, summary: string, isDefault = false) =>
     group.command(name, { isDefault }).summary(summary).description(`${summary}.`);
   const ofPreload = (name: string, summary: string) =>
-    command(name, summary).argument('<ID>', 'Id of the release');
+    command(name, summary).argument('<ID>', 'Id of the preload');
 
-  const start = command('start', 'Start a release, or repeat one; the default', true)
+  const start = command('start', 'Start a preload, or repeat one; the default', true)
     .argument(
       '<LIST>',
       'File with URLs or lines of sha256sum, - for standard input, or the URL of such a file or an index',
     )
     .option('--base <URL>', 'URL of the folder that the names in the file are relative to', folder)
-    .option('--at <TIME>', 'Deadline, ISO 8601, or from now: +2h. Copying starts immediately', time)
+    .option('--at <TIME>', 'Deadline, ISO 8601, or from now: +2h. Loading starts immediately', time)
     .option('--region <REGION>', 'Only the PoPs of this region')
     .addOption(
       new Option('--keep <DURATION>', 'How long the files are kept after the deadline, or from now')
@@ -40,16 +45,16 @@ export function preloadCommand(program: Command, io: CommandIo, exit: (code: num
   withDaemon(withWait(start)).action(async (source: string, options: StartOptions) =>
     exit(await (await load()).start(source, options, io)),
   );
-  withDaemon(command('list', 'List the releases that this PoP knows')).action(
+  withDaemon(command('list', 'List the preloads that this PoP knows')).action(
     async (options: DaemonOptions) => (await load()).list(options, io),
   );
-  withDaemon(withWait(ofPreload('show', 'Show which PoPs hold the files of a release'))).action(
+  withDaemon(withWait(ofPreload('show', 'Show which PoPs hold the files of a preload'))).action(
     async (id: string, options: WaitOptions) => exit(await (await load()).show(id, options, io)),
   );
-  withDaemon(ofPreload('files', 'List the hashes that this PoP holds for a release')).action(
+  withDaemon(ofPreload('files', 'List the hashes that this PoP holds for a preload')).action(
     async (id: string, options: DaemonOptions) => (await load()).files(id, options, io),
   );
-  withDaemon(ofPreload('cancel', 'Stop copying and keeping the files of a release')).action(
+  withDaemon(ofPreload('cancel', 'Stop loading and keeping the files of a preload')).action(
     async (id: string, options: DaemonOptions) => (await load()).cancel(id, options, io),
   );
   group.addHelpText('after', () => `\n${start.helpInformation().trimEnd()}`);
@@ -61,7 +66,7 @@ const withWait = (command: Command): Command =>
     .addOption(
       new Option(
         '--timeout <DURATION>',
-        'Longest wait; by default until the deadline, or the end of the release',
+        'Longest wait; by default until the deadline, or the end of the preload',
       )
         .argParser(duration)
         .implies({ wait: true }),

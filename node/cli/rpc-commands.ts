@@ -11,17 +11,7 @@ import { type JsonSchema, jsonSchema } from '../admin/rpc/openrpc.ts';
 import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
-import {
-  ask,
-  DAEMON_COMMANDS,
-  duration,
-  durationIn,
-  integer,
-  number,
-  repeated,
-  time,
-  withDaemon,
-} from './daemon-options.ts';
+import { ask, duration, durationIn, integer, number, repeated, time, withDaemon } from './daemon-options.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
 
@@ -46,10 +36,7 @@ const SYNTAXES: Readonly<Record<string, { readonly help: string; parse(text: str
 export function addRpcCommands(program: Command, io: CommandIo, exit: (code: number) => void): void {
   const groupOf = (name: string) =>
     program.commands.find((command) => command.name() === name) ??
-    program
-      .command(name)
-      .helpGroup(DAEMON_COMMANDS)
-      .summary(GROUPS[name] ?? '');
+    program.command(name).summary(GROUPS[name] ?? '');
   for (const method of Object.keys(METHODS).filter(isMethodName)) {
     if (!VIEWS[method].command) continue;
     const dot = method.indexOf('.');

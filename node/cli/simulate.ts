@@ -31,6 +31,8 @@ export interface SimulateOptions {
   readonly shield?: Site['shield'];
   /** Durations: how long responses are fresh, the charter's epoch, and the start of the log that is not counted. */
   readonly lifetime?: string;
+  /** Alias of `lifetime`. */
+  readonly ttl?: string;
   readonly epoch?: string;
   readonly warmUp?: string;
   /** Durations; see `DisruptionOptions`. */
@@ -112,7 +114,15 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
 }
 
 function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout | 'storage'> {
-  const { bandwidth = BANDWIDTH, originPrice = '0ms', shield, lifetime, epoch, warmUp = '0ms' } = options;
+  const {
+    bandwidth = BANDWIDTH,
+    originPrice = '0ms',
+    shield,
+    lifetime,
+    ttl,
+    epoch,
+    warmUp = '0ms',
+  } = options;
   const { purgeEvery, newPopEvery, warm = true } = options;
   const seconds = (option: string, text: string, least = '1s') =>
     setting(option, text, () => {
@@ -126,6 +136,7 @@ function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout 
     warmUpS: setting('--warm-up', warmUp, parseDuration) / 1000,
     ...(shield !== undefined && { shield }),
     ...(lifetime !== undefined && { lifetimeS: seconds('--lifetime', lifetime) }),
+    ...(ttl !== undefined && { lifetimeS: seconds('--ttl', ttl) }),
     ...(epoch !== undefined && { epochS: seconds('--epoch', epoch) }),
     ...(purgeEvery !== undefined && { purgeEveryS: seconds('--purge-every', purgeEvery, '1m') }),
     ...(newPopEvery !== undefined && { newPopEveryS: seconds('--new-pop-every', newPopEvery, '1m') }),

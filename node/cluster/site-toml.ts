@@ -26,6 +26,7 @@ import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
 import { presetNames, presetText } from './presets.ts';
 import { invalid, readTable } from './toml-issues.ts';
+import { resolveTtl } from './ttl-alias.ts';
 
 type Table = Readonly<Record<string, unknown>>;
 
@@ -166,11 +167,12 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   const whole = withMoreRules(written);
   // Only a private site uses access keys, so nothing in those of another one can be wrong.
   const { accessKeys: _, ...withoutKeys } = whole;
-  const table = whole.private === true ? whole : withoutKeys;
-  const where = `site ${v.is(FIELDS.id, table.id) ? table.id : position + 1}`;
+  const given = whole.private === true ? whole : withoutKeys;
+  const where = `site ${v.is(FIELDS.id, given.id) ? given.id : position + 1}`;
   // Checking each of far too many rules would take seconds.
-  if (Array.isArray(table.rules) && table.rules.length > RULES_MAX)
-    throw invalid(where, `it has ${table.rules.length} rules, and may have at most ${RULES_MAX}`);
+  if (Array.isArray(given.rules) && given.rules.length > RULES_MAX)
+    throw invalid(where, `it has ${given.rules.length} rules, and may have at most ${RULES_MAX}`);
+  const table = resolveTtl(given, where);
   readTable(siteTable, table, where);
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
   const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));

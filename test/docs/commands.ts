@@ -35,6 +35,7 @@ const nameOf = (command: Command): string =>
 function sectionsOf(command: Command): string[] {
   const heading = `${command.parent?.parent ? '###' : '##'} ${nameOf(command)}`;
   const description = (command.description() || command.summary()).replace(/\.?$/, '.');
+  if (description.startsWith('Alias of ')) return [heading, description];
   if (command.commands.length > 0) return [heading, description, ...command.commands.flatMap(sectionsOf)];
   const group = groupOf(command);
   const shared = group ? GROUPS[group] : [];

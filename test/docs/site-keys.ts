@@ -55,7 +55,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
 
 const SETTING: Meanings<typeof SETTINGS> = {
   lifetime:
-    'How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` stores a response with a validator, also with `no-cache` or `max-age=0`, and revalidates each use.',
+    'The TTL; you may write `ttl` instead. How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` stores a response with a validator, also with `no-cache` or `max-age=0`, and revalidates each use.',
   maxLifetime:
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
   stripCookies:
@@ -65,7 +65,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   staleIfError:
     'How long an expired response is served [while the origin fails](http.md#while-the-origin-fails), such as `"3d"`. It overrules `s-maxage` and `stale-if-error`, but not `must-revalidate` or a purge.',
   ignore:
-    'Instructions [not to obey](../guides/rules.md#settings): `"lifetime"`, `"no-store"`, `"set-cookie"` or `"reload"`',
+    'Instructions [not to obey](../guides/rules.md#settings): `"lifetime"` (or `"ttl"`), `"no-store"`, `"set-cookie"` or `"reload"`',
   bypass:
     '`true` passes the request on as it came, without lookup, collapsing, peers or storing. `key` and `ignore` do not apply. `false` exempts a request from later rules.',
   requestHeaders:

@@ -225,7 +225,7 @@ describe('runCli', () => {
     const { out, code } = await run(['--help']);
     expect(code).toBe(0);
     const names = [...out.matchAll(/^ {2}([a-z]+)/gm)].map((match) => match[1]);
-    for (const name of 'start demo keys status peers epochs trending forecast plan replicas tag explain accuracy purge announce signal ingest link sign dns config simulate predict'.split(
+    for (const name of 'start demo keys status peers epochs trending forecast plan replicas tag explain accuracy purge announce signal ingest link sign dns config simulate predict preload release'.split(
       ' ',
     )) {
       expect(names).toContain(name);
@@ -234,7 +234,26 @@ describe('runCli', () => {
     }
   });
 
+  it('lists every command in a small, named group', async () => {
+    const { out } = await run(['--help']);
+    const namesIn = (text: string) => text.match(/(?<=^ {2})[a-z]+/gm) ?? [];
+    const groups = (out.match(/^Commands .*\n(?: .*\n)+/gm) ?? []).map(namesIn);
+    expect(groups.flat()).toEqual(namesIn(out));
+    expect(groups[0]?.[0]).toBe('start');
+    for (const names of groups) expect(names.length).toBeLessThanOrEqual(10);
+  });
+
+  it.each(['start', 'list', 'show', 'files', 'cancel'])(
+    'keeps release %s as an alias of preload',
+    async (name) => {
+      const { out } = await run(['release', name, '--help']);
+      expect(out).toContain(`Usage: presage release ${name}`);
+      expect((await run(['preload', name, '--help'])).out).toBe(out.replace('release', 'preload'));
+    },
+  );
+
   it.each([
+    [['simulate', '--log', 'a.log', '--ttl', '1h', '--lifetime', '1h'], 'cannot be used with'],
     [['statsu'], 'Did you mean status?'],
     [['status', '--jsn'], '--json'],
     [['epochs', '--limit', 'x'], 'whole number'],

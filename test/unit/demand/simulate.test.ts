@@ -98,6 +98,7 @@ test('simulate prints a table without --json', async () => {
 test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ pops: '0' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ pops: join(directory, 'none.json') })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
+  await expect(run({ ttl: '0s' })).rejects.toThrow('--ttl: 0s: expected at least 1s');
   await expect(run({ lifetime: '0s' })).rejects.toThrow('--lifetime: 0s: expected at least 1s');
   await expect(run({ warmUp: '2d' })).rejects.toThrow('--warm-up: 2d: the log covers only');
   await expect(run({ storage: 'much' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });

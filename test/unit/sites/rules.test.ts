@@ -18,6 +18,25 @@ const withRules = (...rules: string[]) => site(`rules = [${rules.map((rule) => `
 const effectiveRules = (ruled: RuledSite, path = '/') => effectiveRulesOf(ruled, 'www.example:8080', path);
 const GET: RuledRequest = { method: 'GET', query: '', address: '192.0.2.1', raw: [] };
 
+describe('The alias ttl', () => {
+  it.each([
+    'ttl = "1h"\ncompress = true',
+    'ttl = { 404 = "10s" }\npreset = "static"\ntrial = true',
+    'rules = [{ ttl = "1h", ignore = ["ttl", "reload"] }]',
+    'lifetime = "1m"\nmoreRules = [{ ttl = "1h", trial = true }]',
+  ])('gives the same site as lifetime in %j', (toml) => {
+    expect(JSON.stringify(site(toml))).toBe(JSON.stringify(site(toml.replaceAll('ttl', 'lifetime'))));
+  });
+
+  it.each([
+    ['ttl = "1h"\nlifetime = "1h"', 'site blog: `ttl` is another name for `lifetime`; set only one of them'],
+    ['rules = [{ name = "a", ttl = "1h", lifetime = "2h" }]', 'site blog, rule a: `ttl` is another name'],
+    ['rules = [{ ttl = "soon" }]', 'site blog, rule 1: ttl = "soon": expected'],
+  ])('is rejected in %j', (toml, message) => {
+    expect(() => site(toml)).toThrow(message);
+  });
+});
+
 describe('URL conditions', () => {
   it.each([
     ['path = ["/a"]', '/a?x=1', true],
