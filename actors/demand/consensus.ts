@@ -308,7 +308,7 @@ class ConsensusActor {
       },
       fault: ({ code, from }) => {
         metrics.count('errors_total', { code });
-        log.debug('agreement fault', { peer: from, code });
+        log.debug('consensus fault', { peer: from, code });
       },
     };
   }

@@ -92,7 +92,7 @@ export class PreloadChecker {
     this.#list = list;
     this.#downloads = deps.downloads(preload, this.#stopped.signal);
     this.#rounds = new Routine(deps.context, {
-      name: 'a release',
+      name: 'a preload',
       message: { type: 'check', name: nameOf(preload) },
       round: () => this.#round(),
     });

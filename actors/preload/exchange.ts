@@ -49,7 +49,7 @@ export class PreloadExchange implements PreloadPeers {
     this.#own = own;
     this.#startedAt = context.clock.monotonic();
     this.#rounds = new Routine(context, {
-      name: 'the exchange of releases',
+      name: 'the exchange of preloads',
       message: { type: 'exchange' },
       round: () => this.#round(),
     });

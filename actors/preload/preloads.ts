@@ -192,8 +192,8 @@ class Preloads implements Behavior<Message> {
   async #start(lists: readonly DraftedList[]): Promise<void> {
     const added = lists.filter(({ terms }) => !this.#entries.has(nameOf(terms)));
     if (this.#entries.size + added.length > PRELOADS_MAX)
-      throw new PresageError('MAILBOX_FULL', `this PoP knows ${PRELOADS_MAX} releases already`, {
-        remedy: 'Put more files into one list. A release counts until a day after the end of `--keep`.',
+      throw new PresageError('MAILBOX_FULL', `this PoP knows ${PRELOADS_MAX} preloads already`, {
+        remedy: 'Put more files into one list. A preload counts until a day after the end of `--keep`.',
       });
     for (const { terms, files } of lists)
       for (let page = 0; page < pageCount(terms); page += 1)
@@ -310,7 +310,7 @@ class Preloads implements Behavior<Message> {
         } else dueAt = Math.min(dueAt, checker ? preload.until : preload.forgetAt);
       }
     } catch (error) {
-      this.#context.log.error('the end of releases failed', { error });
+      this.#context.log.error('preloads could not be expired', { error });
       dueAt = now + RETRY_MS;
     }
     this.#sweepIn(Math.max(0, dueAt - now));

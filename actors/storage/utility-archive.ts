@@ -31,7 +31,7 @@ export class UtilityArchive {
       utility.restore(saved);
     } catch (error) {
       metrics.count('errors_total', { code: codeOf(error) });
-      log.warn('the saved demand is damaged; all replicas are worth the same until clients return', {
+      log.warn('the saved demand is damaged; all replicas have the same utility until clients return', {
         reason: String(error),
       });
     }

@@ -351,7 +351,7 @@ export class Planner {
   }
 
   #agreement(): Participant {
-    if (!this.#participant) throw new Error('planner: agreement not started');
+    if (!this.#participant) throw new Error('planner: consensus not started');
     return this.#participant;
   }
 

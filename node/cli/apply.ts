@@ -42,7 +42,7 @@ Exit codes:
   1  error; nothing was changed
   2  wrong usage
   3  the change needs --force; nothing was changed
-  4  the trial has failed, and its PoP has gone back
+  4  the canary has failed, and its PoP has rolled back
   5  the change is in effect, but a PoP has not acknowledged it
   6  another change was in progress; nothing was changed
 
@@ -81,18 +81,18 @@ export function applyCommand(
   command
     .description(
       'Show how a file differs from what the PoPs run, and what would change for recent requests. Then try it on one ' +
-        'PoP, which goes back by itself if its clients suffer, and put it into effect on all. The version rises by itself.',
+        'canary PoP, which rolls back if errors rise, and roll it out to all. The version is raised automatically.',
     )
     .argument('<FILE>', 'Charter in TOML, or configuration file of a standalone PoP on this machine')
     .option('--dry-run', 'Only show the difference and the effect')
-    .option('--force', 'Accept risks, such as a removed site or many new errors. The trial still applies')
-    .option('--now', 'Skip the trial')
+    .option('--force', 'Accept risks, such as a removed site or many new errors. The canary still applies')
+    .option('--now', 'Skip the canary')
     .addOption(
-      new Option('--trial <DURATION>', 'Length of the trial [10s]')
+      new Option('--trial <DURATION>', 'Duration of the canary [10s]')
         .argParser(canaryDuration)
         .conflicts('now'),
     )
-    .addOption(new Option('--on <NAME>', 'PoP for the trial [one with enough traffic]').conflicts('now'))
+    .addOption(new Option('--on <NAME>', 'Canary PoP [one with enough traffic]').conflicts('now'))
     .option('--wait <DURATION>', 'Maximum wait for another `presage apply` to end [2m]', duration)
     .option('--log <FILE>', "Access log whose last 10,000 requests replace the PoPs' samples")
     .option('--host <NAME>', 'Host name of its lines without one')

@@ -104,7 +104,7 @@ function createProgram(io: CommandIo, args: readonly string[]): Command {
   // Finding the commit may start git, which other commands must not wait for.
   const commit = args.includes('--version') || args.includes('-V') ? findCommit() : undefined;
   return new Command('presage')
-    .description('CDN cache daemon that forecasts demand and mirrors content in advance')
+    .description('CDN cache daemon that forecasts demand and replicates content in advance')
     .version(
       commit ? `${VERSION}+${commit}` : VERSION,
       '-V, --version',
@@ -188,7 +188,7 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     .option('--speed <N>', 'Speed of demand time, relative to real time', positive)
     .option('--pops <N>', 'Number of PoPs', integer(2, 16))
     .option('--seed <N>', 'Seed of the generated load', integer(0, 0xffff_ffff))
-    .option('--own-forecasts', 'Plan from the forecasts of each PoP, without agreement, for comparison')
+    .option('--own-forecasts', 'Plan from the forecasts of each PoP, without consensus, for comparison')
     .option('--keep', "Keep the directory with the PoPs' data and logs")
     .option('--verbose', 'Print more figures, and every promise')
     .option('--json', 'Print the report as JSON', false)
@@ -214,7 +214,7 @@ async function applyCommand(
   args: readonly string[],
   exit: (code: number) => void,
 ): Promise<void> {
-  const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a trial');
+  const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a canary');
   if (args[args[0] === 'help' ? 1 : 0] !== 'apply') return;
   const fail = (error: unknown, code: number) => {
     printError(error, io, args.includes('--json'));
@@ -364,7 +364,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
     .option('--pops <N|FILE>', 'Number of PoPs around the globe, or a JSON file with their distances', '5')
     .option('--storage <LIST>', 'Storage of each PoP: sizes, shares of all unique data, or all (2%,10%,all)')
-    .option('--bandwidth <RATE>', 'Bandwidth of each PoP for copies in advance')
+    .option('--bandwidth <RATE>', 'Bandwidth of each PoP for proactive replication')
     .option('--origin-price <DURATION>', 'Client latency that you would accept to save the origin one MiB')
     .addOption(
       new Option('--shield <MODE>', "The site's shield setting (default: auto)").choices([

@@ -56,7 +56,7 @@ export function joinCommand(command: Command, io: CommandIo): void {
       'Address for other PoPs (p2p.listen). May be repeated',
       several(peerAddress),
     )
-    .option('--transfer <HOST:PORT>', 'Address from which other PoPs copy content (p2p.transfer)')
+    .option('--transfer <HOST:PORT>', 'Address from which other PoPs replicate content (p2p.transfer)')
     .option('--timeout <DURATION>', 'Maximum wait [until the token expires]', duration)
     .option('--force', 'Leave another cluster, or take the key in the token instead of the existing one')
     .option('--json', 'Print the result as JSON')

@@ -35,7 +35,7 @@ export interface MemberChangeOutcome {
 export function membersCommand(command: Command, print: Print): void {
   withVia(command)
     .description(
-      'Restart the agreement with the PoPs that run, so that the cluster decides again. Caches, purges and history ' +
+      'Restart consensus with the PoPs that run, so that the cluster decides again. Caches, purges and history ' +
         'stay. The other PoPs rejoin when they return; use `retire` or `replace` for those that never will.',
     )
     .argument('[NAME...]', 'Names or peer ids of the first members [all PoPs that reply]')
@@ -62,7 +62,7 @@ export function membersCommand(command: Command, print: Print): void {
 export function retireCommand(command: Command, print: Print): void {
   withVia(command)
     .description(
-      'Remove PoPs for good, dead or alive, and restart the agreement without them. Purges no longer wait for them, ' +
+      'Remove PoPs for good, dead or alive, and restart consensus without them. Purges no longer wait for them, ' +
         'and what they have fetched stays trusted. For a stolen PoP, use `revoke`.',
     )
     .argument('<NAME...>', 'Names or peer ids')
@@ -85,7 +85,7 @@ type ReplaceOptions = Common & ViaOptions & CertificateOptions & { key?: string;
 export function replaceCommand(command: Command, print: Print): void {
   withVia(withCertificate(command))
     .description(
-      'Create a new key and certificate for a PoP, retire the old key, and restart the agreement without it. ' +
+      'Create a new key and certificate for a PoP, retire the old key, and restart consensus without it. ' +
         'All fields that no option sets stay the same.',
     )
     .argument('<NAME>', 'Name of the PoP')

@@ -446,7 +446,7 @@ export async function createFounders(
     ...(replaces && {
       warning:
         'The founders of a cluster must never change once a PoP has started with them: PoPs with different lists ' +
-        'never agree. To restart the agreement with other PoPs, run `presage keys members`.',
+        'never agree. To restart consensus with other PoPs, run `presage keys members`.',
     }),
   };
 }

@@ -78,7 +78,7 @@ export class Revocations {
     if (this.#warned < newest.version) {
       this.#warned = newest.version;
       const size = { bytes: operation.length, most: operationBytesMax(members) };
-      this.#log.warn('revocation list is too long for agreement; only the peer exchange spreads it', size);
+      this.#log.warn('revocation list is too long for consensus; only the peer exchange spreads it', size);
     }
     return undefined;
   }

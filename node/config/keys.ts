@@ -60,7 +60,7 @@ export const KEYS = {
   trial: key(
     KINDS.toggle,
     'off',
-    'Whether preset only runs in trial: it serves no client, and `presage advise` says what it would have done.',
+    'Whether preset only runs in shadow mode: it serves no client, and `presage advise` reports what it would have done.',
   ),
   'http.listen': key(
     KINDS.listeners,
@@ -114,7 +114,7 @@ export const KEYS = {
   'http.ownRequests': key(
     KINDS.toggle,
     'on',
-    'Whether this PoP fetches what no client has requested: copies, prefetches and refreshes. Announcements and audits continue.',
+    'Whether this PoP fetches what no client has requested: replication, prefetches and refreshes. Announcements and audits continue.',
   ),
   'http.prefetch': optional(
     KINDS.toggle,
@@ -205,7 +205,7 @@ export const KEYS = {
   'front.address': key(
     KINDS.endpoint,
     '127.0.0.1:80',
-    'Address of the front for checks and recalls, without TLS.',
+    'Address of the front for checks and downstream purges, without TLS.',
   ),
   'front.lease': optional(
     KINDS.duration,
@@ -274,7 +274,7 @@ export const KEYS = {
   'p2p.transfer': key(
     KINDS.endpoint,
     ':7401',
-    'HTTPS address from which other PoPs copy content; "off" for none. The default has the host of p2p.listen, and a free port if that host is a loopback address or 7401 is taken.',
+    'HTTPS address from which other PoPs replicate content; "off" for none. The default has the host of p2p.listen, and a free port if that host is a loopback address or 7401 is taken.',
     'transfer',
   ),
   'p2p.announce': key(
@@ -325,7 +325,7 @@ export const KEYS = {
   'mirror.bandwidth': key(
     KINDS.rate,
     '50MiB/s',
-    'Maximum rate for copies from other PoPs. Client traffic has priority.',
+    'Maximum rate for replication from other PoPs. Client traffic has priority.',
   ),
   'mirror.warmUp': key(
     KINDS.duration,

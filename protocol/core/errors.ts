@@ -346,8 +346,8 @@ export const ERRORS = {
     'Check the spelling. `presage start --help` lists all keys.',
   ],
   RELEASE_UNKNOWN: [
-    'This PoP knows no release with this id.',
-    '`presage release list` shows the ids. Only the PoPs that its site allows know a release.',
+    'This PoP knows no preload with this id.',
+    '`presage preload list` shows the ids. Only the PoPs that its site allows know a preload.',
   ],
   RESOURCE_UNKNOWN: [
     'Presage does not know this resource.',

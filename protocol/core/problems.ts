@@ -27,7 +27,7 @@ const KINDS = {
     effect: 'Responses, signed URLs and certificates may expire too early or too late.',
   },
   ORIGIN_DOWN: {
-    meaning: 'The origin of a site does not respond, or expired responses stand in for its errors.',
+    meaning: 'The origin of a site does not respond, or stale responses are served instead of its errors.',
     subject: 'site',
     effect: 'Requests fail unless a PoP has a response that may still be served.',
     isUnlisted: true,
@@ -140,7 +140,7 @@ const KINDS = {
   NO_HTTPS_LISTENER: { meaning: 'No listener uses the automatic certificates.' },
   NO_HTTPS_CERTIFICATE: { meaning: 'An HTTPS listener has no certificate.' },
   STATE_DIVERGED: { meaning: 'This PoP has computed another state than the cluster.' },
-  RULES_UNSUPPORTED: { meaning: 'The rules of the agreement need a newer version.' },
+  RULES_UNSUPPORTED: { meaning: 'The consensus rules need a newer version.' },
   NO_QUORUM: { meaning: 'The cluster has decided nothing for three epochs.', followsLoss: true },
   CHARTER_DIFFERS: { meaning: 'This PoP plans with another charter than the decided one.' },
   BODY_FORGED: { meaning: 'A peer has signed a body that the origin did not send.', subject: 'PoP' },

@@ -21,22 +21,22 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   hosts: 'Host names; `"*"` stands for all names that no other site has',
   originPrice:
     '[Price](../guides/replication.md#limit-the-cost-of-traffic) of one MiB from the origin; by default `"0ms"`',
-  zone: 'DNS zone in which Presage sends clients to PoPs; see [DNS](../guides/dns.md)',
-  allow: 'Names of the PoPs that may fetch, store and copy the content',
+  zone: 'DNS zone in which Presage sends clients to PoPs; see [GeoDNS](../guides/dns.md)',
+  allow: 'Names of the PoPs that may fetch, store and replicate the content',
   verify:
     '[Evidence](../guides/verifying.md#require-more-than-a-signature) that a replica from another PoP needs besides its signature: `"none"` (the default), `"origin"` or `"two"`',
   httpsRedirect: '`true` [redirects](../guides/listeners.md#redirect-to-https) requests without TLS to HTTPS',
   warm: '`false` keeps PoPs from [fetching purged files again](replication.md#after-a-purge-or-a-deploy) before clients request them',
   ownAddress:
-    'The client address that Presage states in [its own requests](origin-requests.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin judges the address of the PoP.',
+    'The client address that Presage states in [background requests](origin-requests.md#background-requests), by default `"198.51.100.1"`. With `false` it states none, so the origin sees the address of the PoP.',
   shareCookies: '`true` sends the `Set-Cookie` of a stored response to all clients',
   private: 'Whether clients need a signed URL or a token; see [Private sites](../guides/private-sites.md)',
   accessKeys:
     'Names of the keys that sign URLs and tokens. The first one signs; all are accepted. By default, a private site has one.',
   prefetch:
-    '`true` lets PoPs [prefetch](replication.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they copy that only from each other. `false` ends these copies too, with companions and trails.',
+    '`true` lets PoPs [prefetch](replication.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they replicate that only from each other. `false` ends that too, and the replication of co-requested files and request sequences.',
   shield:
-    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [shields](misses.md#origin-shields).',
+    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [origin shields](misses.md#origin-shields).',
   cutOff:
     'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
   secret:
@@ -45,17 +45,17 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
     'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change purges the site softly.',
   rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
   preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
-  trial: '`true` only [tries](../guides/checks.md) the preset, without effect on clients',
+  trial: '`true` runs the preset in [shadow mode](../guides/checks.md), without effect on clients',
   certificate: '`"auto"` orders one [TLS certificate](../guides/certificates.md) for all `hosts` except `*`',
   certificateNames: 'Further names of that certificate, also wildcards',
-  watch: 'The [indexes](../guides/indexes.md) whose new files are copied before their first request',
+  watch: 'The [indexes](../guides/indexes.md) whose new files are replicated before their first request',
   watchInterval: 'Time between two checks of an index; by default `"1m"`',
   spotChecks: '`false` switches [spot checks](../guides/checks.md#spot-checks) off',
 };
 
 const SETTING: Meanings<typeof SETTINGS> = {
   lifetime:
-    'The TTL; you may write `ttl` instead. How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses. It counts from the fetch, whatever `Age` says. `"0s"` stores a response with a validator, also with `no-cache` or `max-age=0`, and revalidates each use.',
+    'The TTL; you may write `ttl` instead. How long a response is fresh if the origin states neither a lifetime nor `no-cache`. `"10m"` covers 200, 203, 204, 301 and 308; `{ 200 = "1h", 404 = "10s" }` names statuses, also for negative caching. It counts from the fetch, whatever `Age` says. `"0s"` stores a response with a validator, also with `no-cache` or `max-age=0`, and revalidates each use.',
   maxLifetime:
     'The longest time after a fetch for which a response is served without the origin, `stale-while-revalidate` included. It makes nothing storable.',
   stripCookies:
@@ -72,7 +72,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
     'Fixed headers for the origin, such as `{ X-Tenant = "7", Referer = false }`. `false` removes one.',
   responseHeaders: 'The same for the client. They never affect what Presage stores or purges.',
   respond:
-    'Responds with this status without the origin. It goes before `bypass`. `false` exempts a request from later rules.',
+    'Responds with this status without the origin. It takes precedence over `bypass`. `false` exempts a request from later rules.',
   location: "Target of a `respond` with 301, 302, 303, 307 or 308. The client's query is appended.",
   rate: '[Limits the rate](../guides/rules.md#limit-a-rate) of requests, such as `"60/m"`. `false` exempts a request from later rules.',
   rewrite: 'Path for the origin, such as `"/v2/$1"`. Keys, purges and other rules use the client\'s URL.',
@@ -81,7 +81,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   harmlessHeaders:
     '[Unknown request headers](origin-requests.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
   compress: '`true` [compresses](http.md#compression) text for clients',
-  key: 'What tells responses apart; see [below](#the-cache-key)',
+  key: 'The cache key; see [below](#the-cache-key)',
   origin:
     'Required on a site. A base URL, or [up to 16](../guides/origins.md#several-origins) in order of preference.',
   originHost:
@@ -93,7 +93,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   originAuth: '[Credentials](../guides/origins.md#origins-with-credentials) for the origin',
   follow: 'Hosts to which Presage [follows redirects](../guides/origins.md#redirects)',
   authorize:
-    '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#forward-auth), also for hits',
+    '`"origin"` lets the origin [allow or refuse each client](../guides/origins.md#forward-auth), also for hits (forward auth)',
 };
 
 const KEY: Meanings<NonNullable<Settings['key']>> = {
@@ -122,8 +122,8 @@ const CHARTER: Meanings<typeof charterTable.entries> = {
 const HOURS: Meanings<typeof hoursTable.entries> = {
   timeZone: 'Time zone of the windows, such as `"Europe/Berlin"`. Daylight saving time applies.',
   offPeak:
-    'Daily windows: `["23:00-06:00"]`. In them, PoPs also copy large files that are less likely to be requested.',
-  peakBudget: 'Bandwidth of each PoP for copies outside the windows: `"5MiB/s"`. By default unlimited.',
+    'Daily windows: `["23:00-06:00"]`. In them, PoPs also replicate large files that are less likely to be requested.',
+  peakBudget: 'Bandwidth of each PoP for replication outside the windows: `"5MiB/s"`. By default unlimited.',
   offPeakBudget: 'The same within the windows',
 };
 

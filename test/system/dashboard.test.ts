@@ -104,8 +104,8 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('.rising [data-name=r1]', 'ready');
     for (let count = 0; count < 30; count += 1) await get(1, '/release.bin');
     await page.locator('.rising a').first().click();
-    await shows('h1', /copy of release\.bin was at pop1 .* before a client needed it/);
-    await shows('.list', 'Copied to pop1 because of');
+    await shows('h1', /replica of release\.bin was at pop1 .* before a client needed it/);
+    await shows('.list', 'Replicated to pop1 because of');
     await expectAccessible(page);
   });
 

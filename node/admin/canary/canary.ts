@@ -97,7 +97,7 @@ export class Canary {
       throw new PresageError('CHANGE_BUSY', 'the PoP is no longer held for this change');
     const report = this.#hold.trial?.report;
     if (report && report.state !== 'passed')
-      throw new PresageError('CHANGE_BUSY', report.reasons[0] ?? 'the trial has not ended');
+      throw new PresageError('CHANGE_BUSY', report.reasons[0] ?? 'the canary has not ended');
   }
 
   release(run: string): void {
@@ -136,7 +136,7 @@ export class Canary {
     };
     this.#serving = hold.trial;
     sample.isPaused = true;
-    log.info('trial of a new charter started', { sites, durationMs });
+    log.info('canary of a new charter started', { sites, durationMs });
     serve(canarySites(before, next, run));
     this.#schedule();
   }
@@ -148,7 +148,7 @@ export class Canary {
     const trial = this.#serving;
     this.#standing = standing;
     const isConfirmed = trial !== undefined && changedSites(trial.next, standing).length === 0;
-    if (isConfirmed) this.#deps.log.info('trial confirmed');
+    if (isConfirmed) this.#deps.log.info('canary confirmed');
     else this.#fail(['another charter has taken effect']);
     this.#counts.forget(changed);
     // The responses of a confirmed trial are the past of the next one.
@@ -218,7 +218,7 @@ export class Canary {
     serve(undefined);
     this.#counts.close(trial.sites);
     sample.isPaused = false;
-    log.warn('trial of a new charter ended; back to the previous one', { reasons });
+    log.warn('canary of a new charter rolled back', { reasons });
   }
 }
 

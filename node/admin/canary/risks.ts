@@ -70,7 +70,7 @@ export function assess(
 }
 
 function whyUnpredictable(rule: Rule): string | undefined {
-  if (rule.rate) return 'limits a rate, so only the trial shows how many requests get 429';
+  if (rule.rate) return 'limits a rate, so only the canary shows how many requests get 429';
   return testsHiddenValue(rule) ? 'tests values that samples lack, so its effect may differ' : undefined;
 }
 

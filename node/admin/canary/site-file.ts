@@ -59,7 +59,7 @@ export class SiteFile {
     if (!isSame(written, this.#inEffect) || isSame(written, inEffect)) return this.#forget();
     if (!this.#load(inEffect)) return;
     const what =
-      'the sites of the configuration file were not confirmed in their trial, so the earlier ones are in effect';
+      'the sites of the configuration file were not confirmed after their canary, so the earlier ones are in effect';
     this.#deps.log.warn(what);
     this.#problems = [problem('CONFIGURATION_REFUSED', what, 'correct the file, and run `presage apply`')];
   }
@@ -84,7 +84,9 @@ export class SiteFile {
     const plan = planOf(before, after, differences, preview);
     const keys = settings.map(({ key }) => key).join(', ');
     if (keys)
-      plan.warnings.push(`only sites are tried. These keys change as with SIGHUP, or at a restart: ${keys}`);
+      plan.warnings.push(
+        `the canary covers only sites. These keys change as with SIGHUP, or at a restart: ${keys}`,
+      );
     return { ...plan, file };
   }
 

@@ -144,14 +144,15 @@ function shadowRow(
   const verdict = verdictOf(results, extent.uncomparedUrls + extent.missingPops > 0);
   const end = 'remove `trial = true`, or `--trial on`';
   const advice: Record<ShadowVerdict, string> = {
-    wrong: 'Do not switch it on, unless you want these differences. Correct it; the trial then starts again.',
+    wrong:
+      'Do not switch it on, unless you want these differences. Correct it; the comparisons then start again.',
     'not-proven':
       counts.different + extent.uncomparedUrls > 0
         ? 'Leave these paths out, unless you know that visitors may share their responses.'
         : 'Ask again when all PoPs are reachable and upgraded: their clients may get other responses.',
-    early: `Keep the trial running: it needs ${PROOFS - counts.compared} more comparisons.`,
+    early: `Keep it in shadow mode: it needs ${PROOFS - counts.compared} more comparisons.`,
     outdated: `Clients would get old content. Shorten the lifetime, or purge after each change; if it does no harm, ${end}.`,
-    safe: `This holds for the compared paths, and for the visitors, logins and edits of the trial. To switch it on, ${end}.`,
+    safe: `This holds for the compared paths, and for the visitors, logins and edits seen in shadow mode. To switch it on, ${end}.`,
   };
   return {
     site,

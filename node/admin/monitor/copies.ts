@@ -50,9 +50,10 @@ export function answerOf(name: string, placements: readonly Placement[]): string
   const [best] = ahead.toSorted((a, b) => (leadOf(b.report) ?? 0) - (leadOf(a.report) ?? 0));
   const leadMs = leadOf(best?.report);
   // After a purge, the file has had requests before. Only the copy is certain to have had none.
-  if (leadMs) return `A copy of ${name} was at ${best?.pop.name} ${span(leadMs)} before a client needed it.`;
-  if (best) return `A copy of ${name} is ready at ${namesOf(ahead)}, before a client needs it.`;
-  if (pulling.length > 0) return `${name} is being copied to ${namesOf(pulling)}.`;
-  if (held.length === 0) return `No PoP reports a copy of ${name}.`;
+  if (leadMs)
+    return `A replica of ${name} was at ${best?.pop.name} ${span(leadMs)} before a client needed it.`;
+  if (best) return `A replica of ${name} is ready at ${namesOf(ahead)}, before a client needs it.`;
+  if (pulling.length > 0) return `${name} is being replicated to ${namesOf(pulling)}.`;
+  if (held.length === 0) return `No PoP reports a replica of ${name}.`;
   return `${name} is stored at ${held.length} of ${counted(placements.length, 'PoP')}, because clients requested it.`;
 }

@@ -77,7 +77,7 @@ const isolation = (
   pops: [self, ...lost.map(({ name }) => name)],
   what: `${self} reaches no other PoP`,
   since: Math.max(...lost.map(({ since }) => since)),
-  effect: ['It receives no purges and no copies.', ...consequences].join(' '),
+  effect: ['It receives no purges and no replicas.', ...consequences].join(' '),
   remedy: `Check the network and the clock of ${self}. Another PoP can show whether the rest of the cluster is well.`,
 });
 
@@ -113,7 +113,7 @@ const brokenLink = ({ name, since }: MonitoredPopState, self: string): OverviewP
   pops: [name],
   what: `${self} has no connection to ${name}`,
   since,
-  effect: `Other PoPs reach ${name}, but these two exchange no copies.`,
+  effect: `Other PoPs reach ${name}, but these two exchange no replicas.`,
   remedy: 'Check the firewall and the route between them.',
 });
 

@@ -15,7 +15,11 @@ const COPIES_MAX = 10_000;
 /** Time for which a burst is listed after it was last seen, ms. */
 const BURST_MS = 15 * 60_000;
 
-const FAILURES = { failed: 'copy failed', 'name-unknown': 'URL unknown', 'not-storable': 'not storable' };
+const FAILURES = {
+  failed: 'replication failed',
+  'name-unknown': 'URL unknown',
+  'not-storable': 'not storable',
+};
 
 type Needs = Pick<MonitorParts, 'actors' | 'clock' | 'puller' | 'store'>;
 
@@ -82,9 +86,9 @@ export class ReplicationLog {
     if (transfer)
       return {
         state: 'pulling',
-        detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % copied`,
+        detail: `${Math.floor(100 * (1 - transfer.missingBytes / transfer.size))} % replicated`,
       };
-    if (store.utility.isOrdered(key16)) return { state: 'pulling', detail: 'being copied' };
+    if (store.utility.isOrdered(key16)) return { state: 'pulling', detail: 'being replicated' };
     const { result } = await actors.replicator.ask<ReplicatorStatus>(
       (reply) => ({ type: 'status', key16, reply }),
       ASK_MS,

@@ -72,13 +72,13 @@ function copyEvents(placements: readonly Placement[]): Story {
     const where = listed(group.map(({ name }) => name));
     return {
       at: Math.min(...group.map(({ at }) => at)),
-      text: `Copied to ${where} because of ${COPY_REASONS[kind]}. The predicted chance of a request was ${chance} %.`,
+      text: `Replicated to ${where} because of ${COPY_REASONS[kind]}. The predicted chance of a request was ${chance} %.`,
     };
   });
   const uses = placements.flatMap(({ pop, report }) => {
     if (!report?.used) return [];
     const { at, waitMs, missMs } = report.used;
-    const text = `First request for the copy at ${pop.name}, answered in ${span(Math.ceil(waitMs))}. A miss takes about ${span(missMs)}.`;
+    const text = `First request for the replica at ${pop.name}, answered in ${span(Math.ceil(waitMs))}. A miss takes about ${span(missMs)}.`;
     return [{ at, text }];
   });
   return [...copied, ...earliest(uses, USES_MAX)];

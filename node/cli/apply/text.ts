@@ -50,9 +50,9 @@ export function planLines(
 
 export function trialLines({ pop, state, elapsedMs, before, during, reasons }: CanaryRun): string[] {
   if (state === 'failed')
-    return [`The trial on ${pop} failed after ${span(elapsedMs)}:`, ...indented(reasons)];
+    return [`The canary on ${pop} failed after ${span(elapsedMs)}:`, ...indented(reasons)];
   if (during.requests === 0)
-    return [`${pop} had no traffic for the changed sites, so the trial has shown nothing.`];
+    return [`${pop} had no traffic for the changed sites, so the canary has shown nothing.`];
   const row = (name: string, { requests, hits, redirects, clientErrors, serverErrors }: CanaryFigures) => [
     name,
     number(requests),
@@ -60,10 +60,10 @@ export function trialLines({ pop, state, elapsedMs, before, during, reasons }: C
   ];
   const rows = table(
     ['', '>requests', '>hits', '>3xx', '>4xx', '>5xx'],
-    [row('before', before), row('trial', during)],
+    [row('before', before), row('canary', during)],
   );
   const little = during.requests < TELLING_REQUESTS ? ', with too little traffic to show much' : '';
-  return [`The trial on ${pop} passed${little}:`, ...indented(rows.split('\n'))];
+  return [`The canary on ${pop} passed${little}:`, ...indented(rows.split('\n'))];
 }
 
 export function outcomeLines(result: RunResult, file: string): string[] {

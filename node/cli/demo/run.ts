@@ -190,6 +190,6 @@ export class DemoRun {
     this.#mirrors.push({ pop: pop.address, path, source, at });
     if (source !== 'speculative' || this.#hasShownBurst) return;
     this.#hasShownBurst = true;
-    this.#view.step(`A PoP reports a burst. ${pop.name} copies ${path} without waiting for a forecast.`);
+    this.#view.step(`A PoP reports a burst. ${pop.name} replicates ${path} without waiting for a forecast.`);
   }
 }

@@ -51,7 +51,9 @@ export async function checkPeers({ p2p }: Config, daemon: DaemonReport | undefin
     if (state === 'lost' && daemon.peers.length <= FULL_MESH)
       findings.push(warning(`${name} is not connected`, UNREACHABLE));
     if (transferProblem)
-      findings.push(warning(`copies from ${name} fail: ${transferProblem}`, ERRORS.TRANSFER_UNREACHABLE[1]));
+      findings.push(
+        warning(`transfers from ${name} fail: ${transferProblem}`, ERRORS.TRANSFER_UNREACHABLE[1]),
+      );
     if (incompatibility)
       findings.push(
         failure(`${name} ${CANNOT_FOLLOW}, because ${incompatibility}`, ERRORS.PEER_INCOMPATIBLE[1]),

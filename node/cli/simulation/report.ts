@@ -56,7 +56,7 @@ export function textReport(outcomes: readonly ReplayOutcome[]): string {
     '>avoided',
     '>origin',
     '>peers',
-    '>copied',
+    '>replicated',
     '>unused',
   ];
   const rows = outcomes.map((outcome) => [
@@ -98,8 +98,8 @@ function contributionsTable(outcomes: readonly ReplayOutcome[]): string[] {
           `With ${bytes(storage)} per PoP, clients would wait ${mean} ms with forecasts, and ${without} ms without.`,
         ];
   });
-  const titles = ['>storage', 'copies for', '>copies', '>used', '>copied', '>unused', '>time saved'];
-  const copies = rows.length === 0 ? [] : ['What Presage copied before a request:', table(titles, rows)];
+  const titles = ['>storage', 'replicas for', '>replicas', '>used', '>replicated', '>unused', '>time saved'];
+  const copies = rows.length === 0 ? [] : ['What Presage replicated before a request:', table(titles, rows)];
   return [...copies, forecasts.join('\n')].filter((text) => text !== '');
 }
 
@@ -188,7 +188,7 @@ ${verdict(outcomes)
 ${plot('Mean latency, ms', outcomes, ({ latencyMs }) => latencyMs.mean)}
 ${plot('Hit ratio, %', outcomes, ({ hitRatio }) => 100 * hitRatio)}
 ${plot('Sent by the origin, MiB', outcomes, ({ originBytes }) => mib(originBytes))}
-${plot('Copied in advance, MiB', outcomes, ({ prefetchedBytes }) => mib(prefetchedBytes))}
+${plot('Replicated in advance, MiB', outcomes, ({ prefetchedBytes }) => mib(prefetchedBytes))}
 <pre>${escapeHtml(textReport(outcomes))}</pre>
 </html>
 `;

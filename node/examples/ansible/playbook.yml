@@ -11,7 +11,7 @@
       register: cluster
       changed_when: cluster.rc == 0 and (cluster.stdout | from_json).changed
 
-    # Later charters go through `presage apply`, so that no token carries one that has failed its trial.
+    # Later charters go through `presage apply`, so that no token carries one that has failed its canary.
     - name: Sign the first charter
       ansible.builtin.command:
         argv: [presage, keys, charter, "{{ presage_charter }}", --dir, "{{ presage_operator }}"]

@@ -13,7 +13,7 @@ if [ -n "$secret" ] && [ ! -d operator ]; then
 fi
 
 presage keys cluster --name cdn --dir operator
-# Later charters go through `presage apply`, so that no token carries one that has failed its trial.
+# Later charters go through `presage apply`, so that no token carries one that has failed its canary.
 [ -f operator/charter.pem ] || presage keys charter charter.toml --dir operator
 presage keys invite $(seq -f presage-%g 0 $((replicas - 1))) --http 8080 --dns 0 --dir operator \
   --bootstrap presage-0.presage-peers,presage-1.presage-peers

@@ -2,7 +2,7 @@
 groups:
   - name: presage-ratios
     rules:
-      # "or 0 * …" stands in for counters that have not counted anything yet.
+      # "or 0 * …" substitutes for counters that have not counted anything yet.
       - record: site:presage_requests:rate5m
         expr: sum by (site) (rate(presage_http_requests_total{cache!="none"}[5m]))
       - record: site:presage_responses:rate5m

@@ -80,8 +80,9 @@ export class FrontCheck {
       const cached = await this.#cache(test);
       leases.purgeDownstream(test.lease?.tokens ?? []);
       await this.#recalled();
-      if ((await this.#get(test)) === cached) throw new Error('the front serves a response after its recall');
-      return 'a recalled response is gone';
+      if ((await this.#get(test)) === cached)
+        throw new Error('the front serves a response after its downstream purge');
+      return 'a purged response is gone';
     });
   }
 
@@ -149,7 +150,8 @@ export class FrontCheck {
 
   async #recalled(): Promise<void> {
     const { leases } = this.#front;
-    if (!(await leases.recalled(WAIT_MS))) throw new Error(leases.failure ?? 'a recall takes too long');
+    if (!(await leases.recalled(WAIT_MS)))
+      throw new Error(leases.failure ?? 'a downstream purge takes too long');
   }
 
   /** Requests a resource until the first hit, and returns its version. */

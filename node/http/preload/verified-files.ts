@@ -144,7 +144,7 @@ export class VerifiedPreloads {
     const refusal = await files.fetch(file, held, { ...how, askPeers: false });
     if (refusal) return failed(refusal);
     const found = await files.find(file);
-    if (!found) return failed(failure('uncacheable', 'it suits no other client'));
+    if (!found) return failed(failure('uncacheable', 'it cannot be shared with other clients'));
     if (found.stored.status !== 200) return failed(failureOf(found.stored.status, 'status'));
     if (found.validity !== 'valid') return failed(failure('unavailable', 'it was purged or replaced'));
     return this.#complete(file, found.stored, how);

@@ -63,7 +63,7 @@ export class Comparison {
     if (earlier?.contradicts(id, mark)) this.replaced.push(key);
     else if ((earlier ? earlier.has(id) : !isNew) || moved.has(id)) return;
     if (this.added.length < NEW_MAX) this.added.push({ ...file, key });
-    else this.#remark ??= `only the first ${NEW_MAX} of its new files were copied`;
+    else this.#remark ??= `only the first ${NEW_MAX} of its new files were replicated`;
   }
 
   /** Returns undefined for a file that cannot be copied. */

@@ -73,11 +73,11 @@ export type CanaryFigures = v.InferOutput<typeof figures>;
 export const CANARY_REPORT = v.object({
   state: v.pipe(
     v.picklist(['running', 'passed', 'failed']),
-    v.description('A trial that has passed continues until it is confirmed, or its hold ends'),
+    v.description('A canary that has passed continues until it is confirmed, or its hold ends'),
   ),
   elapsedMs: count('Time for which it has counted responses'),
   before: v.pipe(figures, v.description('The changed sites in about the minute before')),
-  during: v.pipe(figures, v.description('The same sites in the trial')),
+  during: v.pipe(figures, v.description('The same sites during the canary')),
   reasons: list(words('What got worse'), SITES_MAX, 'Why it has failed'),
 });
 export type CanaryReport = v.InferOutput<typeof CANARY_REPORT>;

@@ -57,7 +57,7 @@ export function hitWarnings({ before, during }: Pick<CanaryReport, 'before' | 'd
   const now = { count: during.hits, of: during.requests };
   if ((now.of * ratio(past)) / 2 - now.count < EARLY_SURPLUS) return [];
   return [
-    `hits fell from ${percent(past)} to ${percent(now)} in the trial; check with \`presage sites\` that they recover`,
+    `hits fell from ${percent(past)} to ${percent(now)} during the canary; check with \`presage sites\` that they recover`,
   ];
 }
 

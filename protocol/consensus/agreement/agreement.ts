@@ -180,7 +180,7 @@ export class Consensus {
     let message: ConsensusGossip;
     try {
       const decoded = this.#decode(bytes);
-      if (!isGossip(decoded)) throw new PresageError('WIRE_SCHEMA', 'agreement: direct message over gossip');
+      if (!isGossip(decoded)) throw new PresageError('WIRE_SCHEMA', 'consensus: direct message over gossip');
       message = decoded;
     } catch (error) {
       return this.#heights.reject(error, from);
@@ -196,7 +196,7 @@ export class Consensus {
     try {
       const message = this.#decode(bytes);
       if (isGossip(message)) {
-        throw new PresageError('WIRE_SCHEMA', 'agreement: gossip message sent directly');
+        throw new PresageError('WIRE_SCHEMA', 'consensus: gossip message sent directly');
       }
       if (!this.#limiter.take(from, message.kind, now)) throw new PresageError('PEER_BUSY');
       switch (message.kind) {

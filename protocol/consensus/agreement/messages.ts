@@ -209,7 +209,7 @@ export function encodeConsensus(message: ConsensusMessage): Uint8Array {
 /** Throws `WIRE_*`. */
 export function decodeConsensus(data: Uint8Array): ConsensusMessage {
   // MessagePack encodes an array of fewer than 16 elements as 0x90 + length. The first element is the kind.
-  if ((data[0] ?? 0) >> 4 !== 9) throw new PresageError('WIRE_SCHEMA', 'agreement: not a message');
+  if ((data[0] ?? 0) >> 4 !== 9) throw new PresageError('WIRE_SCHEMA', 'consensus: not a message');
   switch (data[1]) {
     case 1: {
       const [, h, id, length, sig, body] = decode(data, PROPOSE);
@@ -243,6 +243,6 @@ export function decodeConsensus(data: Uint8Array): ConsensusMessage {
       return { kind: 'compact-echo', height: h, blocks };
     }
     default:
-      throw new PresageError('WIRE_SCHEMA', 'agreement: unknown kind of message');
+      throw new PresageError('WIRE_SCHEMA', 'consensus: unknown kind of message');
   }
 }

@@ -117,10 +117,10 @@ export const METRICS = {
     'rule',
   ),
   http_mirrored_hits_total: counter(
-    'First hits on copies: requests that would have missed without mirroring.',
+    'First hits on proactive replicas: requests that would have missed without replication.',
     'site',
   ),
-  http_mirrored_bytes_total: counter('Body bytes sent in first hits on copies.', 'site'),
+  http_mirrored_bytes_total: counter('Body bytes sent in first hits on proactive replicas.', 'site'),
   http_streams_total: counter(
     'Streams that were passed through, by kind: tunnels, events, grpc or uploads.',
     'kind',
@@ -163,7 +163,7 @@ export const METRICS = {
     'outcome',
   ),
   origin_responses_total: counter('Responses of origins, by class of the status code.', 'class'),
-  origin_bytes_total: counter('Body bytes read from origins for clients, peers and copies.', 'site'),
+  origin_bytes_total: counter('Body bytes read from origins for clients, peers and replication.', 'site'),
   origin_down_since_timestamp_seconds: gauge(
     'Unix time since which all origins of a site are unreachable; otherwise 0.',
     'site',
@@ -171,7 +171,7 @@ export const METRICS = {
   origin_response_seconds: histogram('Time until an origin sent the header of its response or failed.'),
   origin_failovers_total: counter('Requests that were sent to the next origin after a failure.', 'site'),
   origin_authorizations_total: counter(
-    'Requests that needed the consent of the origin: `allowed`, `remembered` or `refused`.',
+    'Requests that needed forward auth by the origin: `allowed`, `remembered` or `refused`.',
     'site',
     'result',
   ),
@@ -213,16 +213,16 @@ export const METRICS = {
   text_records_set_total: counter('Short-lived DNS records set at this PoP.'),
   text_records_refused_total: counter('Short-lived DNS records refused from peers, by error code.', 'code'),
 
-  copies: gauge('Copies made before a client requested them, by reason. Restarts do not reset it.', 'kind'),
-  copies_in_flight: gauge('Copies in progress.'),
+  copies: gauge('Replicas made before a client requested them, by reason. Restarts do not reset it.', 'kind'),
+  copies_in_flight: gauge('Replications in progress.'),
   copied_bytes: gauge(
-    'Bytes copied before a client requested them, by reason and state: used by a client, evicted without use, or waiting.',
+    'Bytes replicated before a client requested them, by reason and state: used by a client, evicted without use, or waiting.',
     'kind',
     'state',
   ),
   off_peak: gauge('1 while the region of this PoP is in an off-peak window, otherwise 0.'),
   copy_trust: gauge(
-    'Trust in the predicted probability that a copy is used, from 0 to 1, by reason.',
+    'Trust in the predicted probability that a replica is used, from 0 to 1, by reason.',
     'kind',
   ),
   scans_total: counter(
@@ -240,14 +240,14 @@ export const METRICS = {
     'Parts and segments that were not prefetched because of the rate limit of their site.',
   ),
   mirror_outcomes_total: counter(
-    'Attempts to mirror a resource, by outcome and source (plan or speculative).',
+    'Attempts to replicate a resource, by outcome and source (plan or speculative).',
     'outcome',
     'source',
   ),
   pulled_bytes_total: counter('Bytes of blobs pulled from peers, by source of the replica.', 'source'),
   location_pops: gauge('PoPs that divide the files of this location now, this one included.'),
   location_handovers_total: counter(
-    'Files that this PoP has requested as their keeper from another PoP of its location, by outcome: taken or failed.',
+    'Files that this PoP has requested as their owner from another PoP of its location, by outcome: taken or failed.',
     'outcome',
   ),
   peer_skips_total: counter(
@@ -288,9 +288,9 @@ export const METRICS = {
   agreement_decisions_total: counter('Decided heights.'),
   agreement_degraded: gauge('1 if no height was decided for three epochs.'),
   agreement_diverged: gauge('1 if this PoP computed a different state than the cluster and stopped voting.'),
-  agreement_bytes_total: counter('Bytes sent for agreement, by path (gossip or stream).', 'path'),
+  agreement_bytes_total: counter('Bytes sent for consensus, by path (gossip or stream).', 'path'),
   agreement_send_failures_total: counter(
-    'Agreement messages that a peer did not accept, by error code.',
+    'Consensus messages that a peer did not accept, by error code.',
     'code',
   ),
   charter_version: gauge('Version of the active charter.'),
@@ -311,10 +311,13 @@ export const METRICS = {
   ),
   front_log_gaps_total: counter('Times that front.log was truncated or removed, possibly with unread lines.'),
   front_leases_total: counter(
-    'Responses that a front may reuse, by kind of lease (recallable or fixed).',
+    'Responses that a front may reuse, by kind of lease (`recallable` by a downstream purge, or `fixed`).',
     'kind',
   ),
-  front_recalls_total: counter('Recalls sent to the front, by outcome (confirmed or failed).', 'outcome'),
+  front_recalls_total: counter(
+    'Downstream purges sent to the front, by outcome (confirmed or failed).',
+    'outcome',
+  ),
 
   dns_queries_total: counter('DNS queries, by transport (udp or tcp).', 'transport'),
   dns_answers_total: counter(
@@ -348,7 +351,7 @@ export const METRICS = {
     'Retired: bursts that peers reported, by verdict (pull or declined).',
     'verdict',
   ),
-  speculative_used_total: counter('Retired: copies for bursts that a client requested.'),
+  speculative_used_total: counter('Retired: replicas for bursts that a client requested.'),
   forecast_worker_deaths_total: counter(
     'Retired: failures of the thread that forecasts; see `presage_actor_failures_total`.',
   ),

@@ -24,13 +24,13 @@ export const SEQUENCE_PROTOCOL = streamProtocol({
   id: '/presage/trail/1',
   concurrency: 16,
   request: messageCodec(
-    'trail request',
+    'sequence request',
     v.strictTuple([siteId, rows(key16, RECENT)]),
     ({ site, recent }: SequenceRequest) => [site, recent.map(idBytes)],
     ([site, recent]): SequenceRequest => ({ site, recent }),
   ),
   reply: messageCodec(
-    'trail reply',
+    'sequence reply',
     v.strictTuple([rows(v.strictTuple([key16, text(SEQUENCE_KEY_MAX, 1)]), STRETCH_MAX), v.boolean()]),
     ({ files, hasMore }: SequenceReply) => [files.map(([file, key]) => [idBytes(file), key]), hasMore],
     ([files, hasMore]): SequenceReply => ({

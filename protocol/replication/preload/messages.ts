@@ -14,7 +14,7 @@ export const FILES_MAX = 2 ** 24;
 const EXCHANGE_BYTES = 1 << 20;
 
 const digest = (hex: string | undefined) => (hex === undefined ? null : Buffer.from(hex, 'hex'));
-const id = v.pipe(text(12), v.regex(PRELOAD_ID, 'id of a release'));
+const id = v.pipe(text(12), v.regex(PRELOAD_ID, 'id of a preload'));
 
 const preloadRow = v.pipe(
   v.strictTuple([
@@ -115,7 +115,7 @@ export const PRELOADS_PROTOCOL = streamProtocol({
     ([only, preloads]): PreloadSync => ({ id: only ?? undefined, releases: preloads }),
   ),
   reply: messageCodec(
-    'reports on releases',
+    'reports on preloads',
     within(
       EXCHANGE_BYTES,
       v.strictTuple([
@@ -152,7 +152,7 @@ export interface Place {
 }
 
 const PLACE = messageCodec(
-  'place in a release',
+  'place in a preload',
   v.strictTuple([id, siteId, uint(FILES_MAX), uint()]),
   (place: Place) => [place.id, place.site, place.index, place.revision],
   ([id, site, index, revision]): Place => ({ id, site, index, revision }),
@@ -167,7 +167,7 @@ const field = v.nullable(v.pipe(text(512), v.regex(/^[ -~]*$/, 'value of a heade
 
 /** A page of a list, as it is sent and stored. */
 export const PAGE = messageCodec(
-  'page of a release',
+  'page of a preload',
   rows(v.strictTuple([text(STORED_KEY_MAX, 1), v.boolean(), v.nullable(fileHash), field, field]), PAGE_FILES),
   (files: readonly ListedFile[]) =>
     files.map((file) => [
@@ -218,7 +218,7 @@ export const PRELOAD_FILE_PROTOCOL = streamProtocol({
   concurrency: 64,
   request: PLACE,
   reply: messageCodec(
-    'file of a release',
+    'file of a preload',
     v.union([
       v.strictTuple([v.literal(0), text(2_048), uint()]),
       v.strictTuple([v.literal(1), failureRow]),

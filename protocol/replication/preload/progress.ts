@@ -8,7 +8,7 @@ export const FAILURES = {
   uncacheable: 'the response cannot be stored',
   'wrong-hash': 'the file has another hash than the list states',
   'too-large': 'the file is larger than storage.maxObject, and the origin sends no ranges',
-  'no-room': 'the share of storage.budget or storage.objects for releases is used up',
+  'no-room': 'the share of storage.budget or storage.objects for preloads is used up',
 } as const;
 
 export type FailureReason = keyof typeof FAILURES;

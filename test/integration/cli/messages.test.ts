@@ -64,7 +64,9 @@ describe('Output for people', () => {
     const regions = SAMPLES.forecast.regions.map((one) => ({ ...one, recent: [0, 0, 0, 2, 0, 1] }));
     expect(METHODS.forecast.print!({ ...SAMPLES.forecast, regions })).toContain('; 3 recent requests\n');
     expect(METHODS.plan.print!({ ...SAMPLES.plan, placements: [] })).toMatch(/\nnothing is planned.*$/);
-    expect(METHODS.accuracy.print!({ ...SAMPLES.accuracy, copies: [] })).toMatch(/^nothing has been copied/);
+    expect(METHODS.accuracy.print!({ ...SAMPLES.accuracy, copies: [] })).toMatch(
+      /^nothing has been replicated/,
+    );
   });
 
   it('lists PoPs by name, and calls none missing that was not awaited', () => {

@@ -96,7 +96,7 @@ describe('presage release', { timeout: 180_000 }, () => {
     await forEachOf(crowd, 4, async ({ name }) => expect((await get(0, name)).status).toBe(200));
     expect(await missesOn(pop(0), files)).toEqual([]);
     expect(await pop(0).rpc('explain', { resource: `${BASE}kept-1.bin` })).toMatchObject({
-      answer: expect.stringMatching(/^the release \w+ keeps it until/),
+      answer: expect.stringMatching(/^the preload \w+ keeps it until/),
     });
 
     const refused = await releaseSums(crowd);

@@ -53,11 +53,11 @@ const announce: CreateAction = (subject, { regions, now, demandNow, demandSpeed 
     const startsAt = new Date(start).getTime();
     const at = Math.round(demandNow + (startsAt - now) * demandSpeed);
     return {
-      question: `Copy ${url} to the PoPs before ${dateAndTime(startsAt)}?`,
+      question: `Replicate ${url} to the PoPs before ${dateAndTime(startsAt)}?`,
       effect:
         startsAt < now - MINUTE
           ? 'This time has passed. An announcement has an effect only until ten minutes after its start.'
-          : 'The PoPs copy it in the ten minutes before, mostly from each other. Traffic of clients goes first.',
+          : 'The PoPs replicate it in the ten minutes before, mostly from each other. Client traffic has priority.',
       answer: 'Announce it',
       perform: () =>
         call('announce', { url, at, ...(expect && { expect: Number(expect) }), ...(region && { region }) }),

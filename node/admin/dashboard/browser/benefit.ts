@@ -26,7 +26,7 @@ interface Comparison {
 
 const COMPARISONS: readonly Comparison[] = [
   {
-    title: 'Clients wait for the first byte',
+    title: 'Time to first byte',
     actual: ({ waitMs, requests }) => waitMs / requests,
     without: ({ waitMs, savedMs, requests }) => (waitMs + savedMs) / requests,
     better: Math.min,
@@ -34,7 +34,7 @@ const COMPARISONS: readonly Comparison[] = [
     format: (ms) => withUnit(number(ms), 'ms'),
   },
   {
-    title: 'Requests, and hits among them',
+    title: 'Request rate and hit ratio',
     actual: ({ hits }) => hits,
     without: ({ hits, savedHits }) => hits - savedHits,
     total: ({ requests }) => requests,
@@ -42,7 +42,7 @@ const COMPARISONS: readonly Comparison[] = [
     format: (hits, { requests }) => (requests > 0 ? percent(hits / requests) : '–'),
   },
   {
-    title: 'The origin sends',
+    title: 'Origin egress',
     actual: ({ originBytes }) => 8 * originBytes,
     without: ({ plainOriginBytes }) => 8 * plainOriginBytes,
     better: Math.min,
@@ -66,7 +66,7 @@ export function benefitSection(overview: Overview, pop?: string): Markup {
     ([name, ms]) => html`<option value="${ms}" ${ms === display.spanMs && 'selected'}>${name}</option>`,
   );
   return section(
-    'What mirroring brings',
+    'Benefit of proactive replication',
     pop ? `to the clients of ${pop}` : traffic.result && priceOf(traffic.result, overview),
     whenLoaded(traffic, (history) => charts(history, markersOf(overview))),
     html`<select id="range" aria-label="Time shown">${options}</select>`,
@@ -74,9 +74,9 @@ export function benefitSection(overview: Overview, pop?: string): Markup {
 }
 
 function priceOf({ steps }: History, { unusedShare }: Overview): string {
-  if (unusedShare === null) return 'Nothing has been copied yet.';
+  if (unusedShare === null) return 'Nothing has been replicated yet.';
   const rate = bitRate(8 * (steps.findLast((rates) => rates !== null)?.peerBytes ?? 0));
-  return `Its price: PoPs send each other ${rate}, and ${percent(unusedShare)} of the copied bytes are unused so far.`;
+  return `Cost: PoPs send each other ${rate}, and ${percent(unusedShare)} of the replicated bytes are unused so far.`;
 }
 
 function charts({ start, stepMs, steps }: History, markers: readonly PlotMarker[]): Markup {
@@ -89,7 +89,7 @@ function charts({ start, stepMs, steps }: History, markers: readonly PlotMarker[
   if (axis.current < 0)
     return note('No figures for this time. They appear a few seconds after a PoP has started.');
   return html`<div class="columns" data-group>${COMPARISONS.map((one) => chart(one, steps, axis, markers))}</div>
-    <p class="soft">“Without” is an estimate: it sends the first request for each copy to the next best source, another
+    <p class="soft">“Without” is an estimate: it sends the first request for each replica to the next best source, another
       PoP or the origin. The third chart compares with caches that share nothing.</p>`;
 }
 

@@ -35,7 +35,7 @@ export function checkSections(site?: string): MarkupContent {
   const shown = (title: string, columns: readonly Column[], rows: readonly Row[]) =>
     rows.length > 0 && section(title, extent, table('checks', columns, rows.slice(0, ROWS_MAX)));
   return [
-    shown('Rules in trial', SHADOW_COLUMNS, trials.map(shadowRow)),
+    shown('Rules in shadow mode', SHADOW_COLUMNS, trials.map(shadowRow)),
     shown('Spot checks', SPOT_COLUMNS, spots.map(spotRow)),
   ];
 }

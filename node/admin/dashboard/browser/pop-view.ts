@@ -14,7 +14,7 @@ export function popView(overview: Overview, name: string): Markup {
   const action = pop.state === 'drained' ? 'Undrain' : 'Drain';
   const charts = benefitSection(overview, name);
   const details = html`<div class="columns">
-    ${isLost ? section('What to do', '', checklist(name)) : section('Copying now', '', transferList(pop))}
+    ${isLost ? section('What to do', '', checklist(name)) : section('Transfers in progress', '', transferList(pop))}
     ${section('State', '', stateList(pop))}
   </div>`;
   return html`<section>
@@ -56,7 +56,7 @@ function transferList({ report }: PopRow): MarkupContent {
       bytesPerSecond > 0 &&
       `, from ${sources.join(', ')} at ${size(bytesPerSecond)}/s, ${duration((SECOND * missingBytes) / bytesPerSecond)} left`;
     return html`<p>${resourceLink(transfer)}<br>
-      <progress value="${share}" aria-label="Copied"></progress> ${percent(share)} of ${size(transfer.size)}${pace}</p>`;
+      <progress value="${share}" aria-label="Replicated"></progress> ${percent(share)} of ${size(transfer.size)}${pace}</p>`;
   });
 }
 

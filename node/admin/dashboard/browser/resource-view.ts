@@ -50,10 +50,10 @@ function details(resource: Spread, overview: Overview): Markup {
       <h1>${answer}</h1>${note([key, resource.size !== null && `, ${size(resource.size)}`])}
     </section>
     <div class="columns wide">
-      ${demandSection(resource)}${section('How it came', '', html`<ol class="list">${events}</ol>`)}
+      ${demandSection(resource)}${section('Timeline', '', html`<ol class="list">${events}</ol>`)}
     </div>
     <div class="columns wide">
-      ${section('Where it is', 'and what it is worth there', utilityTable(resource, overview))}
+      ${section('Replicas', 'and their utility at each PoP', utilityTable(resource, overview))}
       ${section('Properties', '', metadata ?? note(`${overview.name} does not store it.`))}
     </div>`;
 }
@@ -89,7 +89,9 @@ function regionChart(demand: Spread['regions'][number], axis: TimeAxis, top: num
   ];
   const { copiedAt, usedAt } = copy;
   const markers =
-    copiedAt === null ? [] : [{ at: copiedAt, until: usedAt ?? copiedAt, text: 'copied', kind: 'copied' }];
+    copiedAt === null
+      ? []
+      : [{ at: copiedAt, until: usedAt ?? copiedAt, text: 'replicated', kind: 'copied' }];
   const index = selectedIndex(axis);
   const count = [...past, ...expected][index];
   const unit = index > axis.current ? 'expected/min' : 'requests/min';
@@ -103,10 +105,10 @@ function regionChart(demand: Spread['regions'][number], axis: TimeAxis, top: num
 function utilityTable(resource: Spread, { pops }: Overview): Markup {
   const columns: Column[] = [
     ['PoP'],
-    ['Copy'],
+    ['Replica'],
     ['Requests expected', 'number'],
     ['× time saved each', 'number times'],
-    [`÷ ${resource.size === null ? 'size' : size(resource.size)} = worth per hour`, 'number worth'],
+    [`÷ ${resource.size === null ? 'size' : size(resource.size)} = utility per hour`, 'number worth'],
     ['Evicts below', 'number'],
   ];
   const perMiB = (ms: number | null) => (ms === null ? '–' : `${estimate(ms / SECOND)} s/MiB`);

@@ -28,7 +28,7 @@ export function risingSection(resources: readonly Spread[]): Markup {
     resources.some(({ pops }) => pops[index]?.copy.state === 'missing'),
   );
   const answer =
-    lacking.length > 0 ? `Copies are missing at ${names(lacking)}.` : 'No PoP reports a missing copy.';
+    lacking.length > 0 ? `Replicas are missing at ${names(lacking)}.` : 'No PoP reports a missing replica.';
   const rows = resources.map((resource) => risingRow(resource, minutes));
   return section('Rising', answer, table('rising', columns, rows));
 }

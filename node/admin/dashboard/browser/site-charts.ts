@@ -19,7 +19,7 @@ export const shareOf = (part: number, { requests }: Rates): string =>
   requests > 0 ? percent(part / requests, part > 0 && part < requests / 10 ? 1 : 0) : '–';
 
 const CHARTS: Readonly<Record<string, readonly Curve[]>> = {
-  'Requests, and hits among them': [
+  'Requests and hits per second': [
     { kind: 'all', name: '', value: ({ requests }) => requests, format: (rate) => `${number(rate)}/s` },
     { kind: 'ahead', name: 'hits', value: ({ hits }) => hits, format: shareOf },
   ],
@@ -27,7 +27,7 @@ const CHARTS: Readonly<Record<string, readonly Curve[]>> = {
     { kind: 'refused', name: '4xx', value: ({ clientErrors }) => clientErrors, format: shareOf },
     { kind: 'failed', name: '5xx', value: ({ serverErrors }) => serverErrors, format: shareOf },
   ],
-  'Clients wait for the first byte': [
+  'Time to first byte': [
     { kind: 'all', name: '', value: ({ waitMs, requests }) => waitMs / requests, format: duration },
   ],
   'Clients receive': [{ kind: 'all', name: '', value: ({ bytes }) => 8 * bytes, format: bitRate }],

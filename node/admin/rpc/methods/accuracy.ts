@@ -63,15 +63,15 @@ const forecast = v.object({
 const copies = v.object({
   kind: choice(
     COPY_KINDS,
-    'Reason of the copies: requests for related resources, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, or trails of earlier visits',
+    'Reason for replication: co-requested files, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, or request sequences of earlier visits',
   ),
-  copies: count('Responses copied before a client requested them here'),
-  bytes: count('Size of these copies, bytes'),
+  copies: count('Responses replicated before a client requested them here'),
+  bytes: count('Size of these replicas, bytes'),
   usedBytes: count('Part that a client requested, bytes'),
   evictedBytes: count('Part that was evicted without a request, bytes'),
   waitingBytes: count('Part that is stored and not requested yet, bytes'),
   trust: number('Trust in the predicted chance of use, 0 … 1; mean of the reporting PoPs'),
-  uses: count('Copies that a client requested since the start of this PoP'),
+  uses: count('Replicas that a client requested since the start of this PoP'),
   savedMs: count('Expected time of the misses that these replaced, ms'),
 });
 
@@ -104,12 +104,12 @@ const network = v.object({
 });
 
 const result = v.object({
-  proposers: list(proposer, 'Members of the cluster; empty without agreement'),
+  proposers: list(proposer, 'Members of the cluster; empty without consensus'),
   forecasts: list(
     forecast,
     'Accuracy by model, class and region, most samples first; figures without a sample are null',
   ),
-  copies: list(copies, 'Use of copies by reason; survives restarts'),
+  copies: list(copies, 'Use of proactive replicas by reason; survives restarts'),
   forecastWeight: number('Factor of the agreed forecast in the requests that are expected for a known file'),
   families: list(family, 'Families of new files, those with the most files first'),
   signals: list(signalSource, 'Value of signals by source'),
@@ -177,9 +177,9 @@ export const accuracy = method({
     [
       found.copies.some(({ copies }) => copies > 0)
         ? copiesTable(found)
-        : 'nothing has been copied ahead of a request yet',
+        : 'nothing has been replicated ahead of a request yet',
       ...familiesTable(found),
-      `the forecast has a weight of ${decimal(found.forecastWeight)} in the worth of known files, beside the counts of requests`,
+      `the forecast has a weight of ${decimal(found.forecastWeight)} in the utility of known files, beside the counts of requests`,
       ...proposersTable(found),
       ...networkLine(found),
       ...signalsTable(found),
@@ -203,7 +203,7 @@ function networkOf({ trainer }: Needs): Accuracy['network'] {
 
 const copiesTable = (found: Accuracy): string =>
   table(
-    ['copies for', '>copies', '>bytes', '>used', '>evicted unused', '>waiting', '>trust', '>time saved'],
+    ['replicas for', '>replicas', '>bytes', '>used', '>evicted unused', '>waiting', '>trust', '>time saved'],
     found.copies.map((one) => [
       one.kind,
       one.copies,
@@ -252,7 +252,7 @@ function signalsTable({ signals }: Accuracy): string[] {
     open,
     ...(judged === 0 ? [null, null, null] : [decimal(uplift), decimal(gain), percent(trust)]),
   ]);
-  return [table(['signals', '>judged', '>open', '>uplift', '>gain', '>trust'], rows)];
+  return [table(['signals', '>evaluated', '>open', '>uplift', '>gain', '>trust'], rows)];
 }
 
 function forecastsTable({ forecasts }: Accuracy): string {

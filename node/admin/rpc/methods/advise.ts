@@ -70,7 +70,7 @@ interface Needs {
 }
 
 export const advise = method({
-  summary: 'Show why requests wait for the origin, propose rules, and report on their trials',
+  summary: 'Show why requests wait for the origin, and propose rules for shadow mode',
   params: v.strictObject({ site: v.optional(text('Only this site')), limit: limit(10) }),
   result: v.object({
     sites: list(siteAdvice, 'Sites that had requests at this PoP lately'),

@@ -17,7 +17,7 @@ interface Needs extends Pick<Naming, 'names' | 'sites'> {
 }
 
 export const announce = method({
-  summary: 'Announce future demand, such as a release',
+  summary: 'Announce future demand, such as a launch',
   params: v.strictObject({
     url: text('URL of the resource'),
     at: instant('When demand starts, demand time'),

@@ -70,7 +70,7 @@ export const applyPlan = method({
 export const applyHold = method({
   summary: 'Reserve the PoP for one change, for ten seconds',
   params: v.strictObject({ run }),
-  result: v.object({ trial: nullable(v.pipe(CANARY_REPORT, v.description('The trial of this change'))) }),
+  result: v.object({ trial: nullable(v.pipe(CANARY_REPORT, v.description('The canary of this change'))) }),
   run(params, daemon: Needs) {
     fileOf(daemon);
     return { trial: daemon.canary.hold(params.run) };
@@ -82,7 +82,7 @@ export const applyTry = method({
   params: v.strictObject({
     run,
     content,
-    durationMs: integer(CANARY_MIN_MS, CANARY_MAX_MS, 'Time after which the trial has passed, ms'),
+    durationMs: integer(CANARY_MIN_MS, CANARY_MAX_MS, 'Time after which the canary has passed, ms'),
   }),
   result: done,
   async run(params, daemon: Needs) {
@@ -103,7 +103,7 @@ export const applyConfirm = method({
 });
 
 export const applyRelease = method({
-  summary: 'End a hold, and a trial that was not confirmed',
+  summary: 'End a hold, and a canary that was not confirmed',
   params: v.strictObject({ run }),
   result: done,
   run(params, { canary }: Needs) {

@@ -4,7 +4,8 @@ import { text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 export const checks = method({
-  summary: 'Show what rules in trial would save and break, and what spot checks have found, at all PoPs',
+  summary:
+    'Show what rules in shadow mode would save and break, and what spot checks have found, at all PoPs',
   params: v.strictObject({ site: v.optional(text('Only this site')) }),
   result: checkResults,
   command: { options: { site: '--site <ID>' } },
@@ -13,5 +14,5 @@ export const checks = method({
 
   print: (results) =>
     printChecks(results).join('\n\n') ||
-    'No rule is in trial, and no hit has been checked yet. `presage advise` proposes trials.',
+    'No rule is in shadow mode, and no hit has been checked yet. `presage advise` proposes rules.',
 });

@@ -111,7 +111,7 @@ export const explain = method({
       here: standing !== 'gone',
       answer:
         release && standing !== 'gone'
-          ? `the release ${release.id} keeps it until ${formatInstant(release.until)}`
+          ? `the preload ${release.id} keeps it until ${formatInstant(release.until)}`
           : reasonOf({
               ...explanation,
               source: standing === 'gone' ? undefined : held?.source,
@@ -327,7 +327,7 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
   const evicted =
     lastEvicted === undefined
       ? 'nothing has been evicted yet'
-      : `the last evicted response was worth ${perMiBHour(lastEvicted)}`;
+      : `the last evicted response had a utility of ${perMiBHour(lastEvicted)}`;
   const verdict = `${product} ÷ ${formatBytes(bytes)} = ${perMiBHour(utility)} ms per MiB and hour; ${evicted}`;
   const facts = { requestsPerHour, savedMs, bytes };
   const steps: Step[] = [
@@ -344,8 +344,8 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
     {
       step: 'plan',
       verdict: refusal
-        ? `no copy ${because}: ${REFUSALS[refusal]}`
-        : `${isHeld ? 'copied' : 'worth a copy'} ${because}`,
+        ? `not replicated ${because}: ${REFUSALS[refusal]}`
+        : `${isHeld ? 'replicated' : 'qualifies for replication'} ${because}`,
       code: refusal ?? null,
       at: null,
       facts: { chance, trust },
@@ -375,7 +375,7 @@ function transferSteps(result: ReplicatorStatus['result']): Step[] {
   return [
     {
       step: 'transfer',
-      verdict: stored ? 'copied to this PoP' : `the last copy to this PoP ended with ${result}`,
+      verdict: stored ? 'replicated to this PoP' : `the last replication to this PoP ended with ${result}`,
       code: stored ? null : result,
       at: null,
       facts: {},

@@ -10,10 +10,10 @@ const rates = v.object({
   waitMs: number('Sum of the times to the first byte, ms'),
   originBytes: number('Data received from origins, bytes'),
   peerBytes: number('Content received from other PoPs, bytes'),
-  savedHits: number('First hits on copies, which would have been misses without mirroring'),
+  savedHits: number('First hits on proactive replicas, which would have been misses without replication'),
   savedMs: number('Estimated time that these hits saved, ms'),
   plainOriginBytes: number(
-    'Estimated data that a cache without copies and peers would have received from origins, bytes',
+    'Estimated data that a cache without replication and peers would have received from origins, bytes',
   ),
   dnsQueries: number('DNS queries'),
 });

@@ -88,7 +88,9 @@ const result = v.object({
   pops: list(pop, 'All PoPs, by name'),
   upcoming: list(dated, 'Announced demand, disks that fill up and certificates that expire, earliest first'),
   begun: list(dated, 'Announced demand that has just begun'),
-  unusedShare: nullable(number('Share of the copied bytes of all PoPs that no client has requested so far')),
+  unusedShare: nullable(
+    number('Share of the replicated bytes of all PoPs that no client has requested so far'),
+  ),
   forecasts: v.object({
     aheadMs: count(
       'Period that the forecasts cover: the horizon, or an epoch until a horizon has passed, ms',

@@ -48,7 +48,7 @@ interface Needs extends PreloadNeeds {
   readonly operator: Pick<ClusterDocuments, 'charters'>;
 }
 
-const id = text('Id of the release');
+const id = text('Id of the preload');
 const draft = text('Id of the files that `release.upload` has received');
 const files = v.pipe(
   v.array(
@@ -80,7 +80,7 @@ export const preloadUpload = method({
 });
 
 export const preloadStart = method({
-  summary: 'Copy a list of files to the PoPs, and keep them there',
+  summary: 'Preload a list of files into the PoPs, and keep them there',
   params: v.strictObject({
     files: v.optional(files),
     draft: v.optional(draft),
@@ -96,7 +96,7 @@ export const preloadStart = method({
   }),
   result: v.object({
     ...preloadFields,
-    started: boolean('Whether the release has started, and survives a restart'),
+    started: boolean('Whether the preload has started, and survives a restart'),
     estimated: count('Files whose size is estimated from that of the others'),
     pops: outlooks,
     failing: count('Files that are known to fail'),
@@ -185,7 +185,7 @@ export const preloadStart = method({
       foreign > 0 && `skipped ${counted(foreign, 'URL')} of other hosts`,
       tooLong > 0 && `warning: skipped ${counted(tooLong, 'URL')} of more than ${STORED_KEY_MAX} characters`,
       lacking > 0 && `skipped ${counted(lacking, 'package list')} that the origin lacks`,
-      result.started ? `release ${result.id} has started` : 'nothing was started',
+      result.started ? `preload ${result.id} has started` : 'nothing was started',
     ]
       .filter((line) => line !== false)
       .join('\n');
@@ -193,12 +193,12 @@ export const preloadStart = method({
 });
 
 export const preloadList = method({
-  summary: 'List the releases that this PoP knows',
+  summary: 'List the preloads that this PoP knows',
   params: v.strictObject({}),
   result: v.object({
     releases: list(
       v.object({ ...preloadFields, state: choice(['active', 'cancelled', 'ended'], 'State') }),
-      'Releases, the one that was changed last first. Those that have ended stay for a day.',
+      'Preloads, the one that was changed last first. Those that have ended stay for a day.',
     ),
   }),
 
@@ -214,7 +214,7 @@ export const preloadList = method({
   },
 
   print({ releases: preloads }) {
-    if (preloads.length === 0) return 'no releases';
+    if (preloads.length === 0) return 'no preloads';
     const rows = preloads.map((one) => [
       one.id,
       one.state,
@@ -231,7 +231,7 @@ export const preloadList = method({
 });
 
 export const preloadShow = method({
-  summary: 'Show which PoPs hold the files of a release',
+  summary: 'Show which PoPs hold the files of a preload',
   params: v.strictObject({ id }),
   result: progress,
 
@@ -245,7 +245,7 @@ export const preloadShow = method({
 });
 
 export const preloadCancel = method({
-  summary: 'Stop copying and keeping the files of a release',
+  summary: 'Stop loading and keeping the files of a preload',
   params: v.strictObject({ id }),
   result: progress,
 
@@ -260,7 +260,7 @@ export const preloadCancel = method({
 });
 
 export const preloadFiles = method({
-  summary: 'List the hashes that this PoP holds for a release',
+  summary: 'List the hashes that this PoP holds for a preload',
   params: v.strictObject({ id, cursor: v.optional(count('`next` of the previous call'), 0) }),
   result: v.object({
     files: list(
@@ -327,7 +327,7 @@ function addFiles(drafted: PreloadDraft, named: readonly NamedFile[], daemon: Ne
   return drafted;
 }
 
-const unknown = (given: string) => new PresageError('RELEASE_UNKNOWN', `this PoP knows no release ${given}`);
+const unknown = (given: string) => new PresageError('RELEASE_UNKNOWN', `this PoP knows no preload ${given}`);
 
 /** A peer would refuse a malformed id as a faulty message. */
 function wellFormed(given: string): string {

@@ -14,7 +14,7 @@ import { method } from './method.ts';
 
 const source = choice(
   ['client', 'plan', 'speculative'],
-  'client: a client requested it; plan: copied before the first request; speculative: copied after another PoP reported a burst',
+  'client: a client requested it; plan: replicated before the first request; speculative: replicated after another PoP reported a burst',
 );
 
 const replica = v.object({

@@ -5,11 +5,11 @@ import { method } from './method.ts';
 const copy = v.object({
   state: choice(
     ['ahead', 'held', 'pulling', 'missing', 'unneeded', 'unknown'],
-    'ahead: copied before a request; held: stored for a client; pulling: being copied; missing: wanted, but not stored; unneeded: not worth a copy; unknown: no reply',
+    'ahead: replicated before a request; held: stored for a client; pulling: being replicated; missing: wanted, but not stored; unneeded: its utility is too low; unknown: no reply',
   ),
   label: text('The state in a few words'),
-  copiedAt: nullable(instant('When the copy arrived')),
-  usedAt: nullable(instant('When a client first requested the copy')),
+  copiedAt: nullable(instant('When the replica arrived')),
+  usedAt: nullable(instant('When a client first requested the replica')),
 });
 
 const utility = v.object({
@@ -38,7 +38,7 @@ const spreadOfResource = v.object({
   responses: count('Stored responses at the PoPs that replied, which a purge of the URL removes'),
   at: instant('Time of the last value of `past`'),
   stepMs: number('Length of a minute of demand time, real ms'),
-  regions: list(region, 'Demand and copies in each region of the charter'),
+  regions: list(region, 'Demand and replicas in each region of the charter'),
   pops: list(
     v.object({ name: text('Name of the PoP'), copy, worth: nullable(utility) }),
     'State at each PoP',
@@ -64,7 +64,7 @@ interface Needs {
 }
 
 export const spread = method({
-  summary: 'Return demand and copies of resources at all PoPs',
+  summary: 'Return demand and replicas of resources at all PoPs',
   params: v.strictObject({ resource: v.optional(resource) }),
   result: v.object({
     resources: list(spreadOfResource, 'The given resource, or else rising and announced ones'),

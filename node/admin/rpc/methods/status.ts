@@ -87,7 +87,7 @@ const requests = v.object({
   hits: count('Requests served from storage'),
   peerFills: count('Misses filled by a peer'),
   originFills: count('Misses filled by the origin'),
-  mirroredHits: count('Hits on responses that were copied before a client requested them here'),
+  mirroredHits: count('Hits on responses that were replicated before a client requested them here'),
   perSecond: number('Requests for resources per second, mean of the last minute'),
   bytes: count('Data sent to clients since the start, bytes'),
 });
@@ -127,7 +127,10 @@ const result = v.object({
   lacks: list(v.string(), 'Problems, each with its remedy'),
   problems: list(problem, 'The same as data, and those that only `overview` prints'),
   checks: v.optional(
-    v.pipe(checkResults, v.description('As from `checks`, while a rule is in trial or a PoP shares wrongly')),
+    v.pipe(
+      checkResults,
+      v.description('As from `checks`, while a rule is in shadow mode or a PoP shares wrongly'),
+    ),
   ),
   startedAt: instant('When the daemon started'),
   now: instant('Real time'),
@@ -155,10 +158,10 @@ const result = v.object({
     memoryBudget: count('`storage.memory`, bytes'),
   }),
   mirror: v.object({
-    pulledBytes: count('Data copied before a client requested it, bytes; see `accuracy`'),
+    pulledBytes: count('Data replicated before a client requested it, bytes; see `accuracy`'),
     unusedBytes: count('Part of it that was evicted without a request, bytes'),
-    speculativeBytes: count('Part of it that was copied because another PoP reported a burst, bytes'),
-    inFlight: count('Copies in progress'),
+    speculativeBytes: count('Part of it that was replicated because another PoP reported a burst, bytes'),
+    inFlight: count('Replications in progress'),
     budget: count('`mirror.bandwidth`, bytes per second'),
   }),
   warming,
@@ -170,7 +173,7 @@ const result = v.object({
   }),
   agreement: v.pipe(
     nullable(agreement),
-    v.description('Agreement on expected requests; null if no founders are known'),
+    v.description('Consensus on expected requests; null if no founders are known'),
   ),
   forecasting: v.object({
     workers: count('Threads for forecasts'),
@@ -439,7 +442,7 @@ function consensusOf(
 /** Rows that only `--verbose` shows. */
 const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
 /** Rows that say nothing about a standalone PoP. */
-const CLUSTER_ROWS = new Set(['mode', 'agreement', 'peers', 'prefetch']);
+const CLUSTER_ROWS = new Set(['mode', 'consensus', 'peers', 'prefetch']);
 
 type Row = [name: string, value: TableCell];
 
@@ -492,7 +495,7 @@ function consensusRows({ agreement: state }: Status): Row[] {
   const proposals = `${state.included} of ${counted(state.members, 'proposal')}`;
   const voting = state.voting ? '' : ', not voting';
   return [
-    ['agreement', `height ${state.height}, ${proposals}, weight ${decimal(state.weight)}${voting}`],
+    ['consensus', `height ${state.height}, ${proposals}, weight ${decimal(state.weight)}${voting}`],
     ['state, plan', `${short(state.stateHash)}, ${short(state.planHash)}`],
   ];
 }
@@ -503,7 +506,7 @@ function activityRows(found: Status): Row[] {
   return [
     [
       'requests',
-      `${served.total}, ${decimal(served.perSecond)}/s, ${hits} hits, ${served.mirroredHits} on mirrored content`,
+      `${served.total}, ${decimal(served.perSecond)}/s, ${hits} hits, ${served.mirroredHits} on replicated content`,
     ],
     ['fills', `${served.peerFills} from peers, ${served.originFills} from the origin`],
     ['sent', bytes(served.bytes)],
@@ -514,9 +517,9 @@ function activityRows(found: Status): Row[] {
     ['disk', `${bytes(storage.diskBytes)} of ${bytes(storage.diskBudget)}`],
     ['memory tier', `${bytes(storage.memoryBytes)} of ${bytes(storage.memoryBudget)}`],
     [
-      'mirrored',
-      `${bytes(mirror.pulledBytes)}, including ${bytes(mirror.speculativeBytes)} speculative and ` +
-        `${bytes(mirror.unusedBytes)} unused; ${counted(mirror.inFlight, 'copy', 'copies')} in progress`,
+      'proactive',
+      `${bytes(mirror.pulledBytes)} replicated, including ${bytes(mirror.speculativeBytes)} for bursts and ` +
+        `${bytes(mirror.unusedBytes)} unused; ${counted(mirror.inFlight, 'transfer')} in progress`,
     ],
     [
       'history',

@@ -49,8 +49,8 @@ const shadowRule = v.object({
   pops: count('PoPs with a comparison'),
   paths: list(v.string(), 'Patterns of the compared paths; at most 24'),
   comparedHits: count('Compared responses that came from the live cache, and not from the origin'),
-  originRequests: count('Further requests that the trial has sent to the origin'),
-  untested: list(v.string(), 'Its settings about which a trial says nothing'),
+  originRequests: count('Further requests that shadow mode has sent to the origin'),
+  untested: list(v.string(), 'Its settings that shadow mode cannot test'),
   ...comparisons,
 });
 
@@ -128,7 +128,7 @@ function trialLines(row: ShadowRuleRow, findings: number): string[] {
   const lost = lostHits > 0 ? `, and lost ${counted(lostHits, 'hit')}` : '';
   const untested = row.untested.length > 0 ? ` (not tested: ${row.untested.join(', ')})` : '';
   return [
-    `${site}: trial of ${rule}: ${verdict.replace('-', ' ')}${untested}`,
+    `${site}: ${rule} in shadow mode: ${verdict.replace('-', ' ')}${untested}`,
     `  Of ${counted(requests, 'request')}, it would have saved ${savedHits}, with ${span(savedMs)} of waiting and ${bytes(savedBytes)}${lost}.`,
     `  ${different} of ${counted(compared, 'compared response')} would have differed from the origin's.`,
     ...extentLines(row),

@@ -12,7 +12,7 @@ export const fronts = list(
     kind: text('Value of `front.kind`'),
     state: choice(
       FRONT_STATES,
-      'Whether the front was cleared by a recall, by the expiry of its leases, or not',
+      'Whether the front was cleared by a downstream purge, by the expiry of its leases, or not',
     ),
     afterMs: number('Time from the call to this result, real ms'),
     reason: nullable(text('Why the front is not clear')),

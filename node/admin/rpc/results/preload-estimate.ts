@@ -14,10 +14,10 @@ import { absenceOf, type PreloadNeeds, targetsOf } from './preload.ts';
 const VERDICTS = {
   'in-time': 'ok',
   late: 'too slow for the deadline: raise mirror.bandwidth, or the budget in the charter',
-  'no-room': 'no room: raise storage.budget or storage.objects, or cancel a release',
-  unreachable: 'unreachable; it copies when it is back',
+  'no-room': 'no room: raise storage.budget or storage.objects, or cancel a preload',
+  unreachable: 'unreachable; it loads the files when it is back',
   drained: 'drained and unreachable; it is not awaited',
-  incompatible: 'its version of Presage has no releases: upgrade it',
+  incompatible: 'its version of Presage has no preloads: upgrade it',
 } as const;
 type Verdict = keyof typeof VERDICTS;
 
@@ -26,12 +26,12 @@ export const outlooks = list(
     ...popFields,
     verdict: choice(
       Object.keys(VERDICTS) as [Verdict, ...Verdict[]],
-      'Whether the PoP can copy the files in time',
+      'Whether the PoP can load the files in time',
     ),
     bytes: count('Bytes that it has yet to keep'),
-    roomBytes: nullable(count('Free part of its storage for releases')),
+    roomBytes: nullable(count('Free part of its storage for preloads')),
     copyingMs: nullable(
-      count('Time that it needs at its limit for copies, including other open releases, ms'),
+      count('Time that it needs at its bandwidth limit for replication, including other open preloads, ms'),
     ),
   }),
   'What each target PoP can expect',
@@ -89,7 +89,7 @@ const sum = <Name extends string>(rows: readonly Readonly<Record<Name, number>>[
 
 export const outlookTable = (pops: Outlooks): string =>
   table(
-    ['PoP', '>to copy', '>room', '>takes', 'outlook'],
+    ['PoP', '>to load', '>room', '>takes', 'outlook'],
     pops.map((pop) => [
       pop.name,
       bytes(pop.bytes),

@@ -50,13 +50,13 @@ export const failureFields = {
 };
 
 export const preloadFields = {
-  id: text('Id of the release, which follows from its files and its region'),
+  id: text('Id of the preload, which follows from its files and its region'),
   sites: list(v.string(), 'Sites of the files'),
   files: count('Number of files'),
   bytes: count('Size of all files, as expected at the start'),
   region: nullable(text('Region of the target PoPs; null for all')),
   at: nullable(instant('Deadline')),
-  until: instant('End of the release'),
+  until: instant('End of the preload'),
   by: text('Name of the PoP that started or changed it last'),
 };
 
@@ -185,7 +185,7 @@ export function progressText(shown: PreloadProgress): string {
   });
   const titles = ['PoP', ...withSite('site'), 'state', '>files', '>stored', 'proof'];
   return [
-    `release ${id}: ${counted(files, 'file')} of ${sites.join(', ')}`,
+    `preload ${id}: ${counted(files, 'file')} of ${sites.join(', ')}`,
     ...(rows.length > 0 ? [table(titles, rows)] : []),
     ...problems.map(
       (one) => `${printable(one.url)} on ${printable(one.pops.join(', '))}: ${failureText(one)}`,
@@ -199,11 +199,11 @@ function remarks({ id, pops, problems }: PreloadProgress): string[] {
   const most = (name: 'failed' | 'expiring') => Math.max(0, ...pops.map((pop) => pop[name]));
   const incompatible = pops.filter(({ state }) => state === 'incompatible');
   return [
-    most('failed') > problems.length && `\`presage release files ${id}\` on a PoP lists all of its failures`,
+    most('failed') > problems.length && `\`presage preload files ${id}\` on a PoP lists all of its failures`,
     incompatible.length > 0 &&
-      `${namesText(incompatible)} must be upgraded: this version of Presage has no releases`,
+      `${namesText(incompatible)} must be upgraded: this version of Presage has no preloads`,
     proofsDiffer(pops) &&
-      `the PoPs hold different bytes: compare \`presage release files ${id}\` on them, and purge the files that differ`,
+      `the PoPs hold different bytes: compare \`presage preload files ${id}\` on them, and purge the files that differ`,
     most('expiring') > 0 &&
       `warning: the lifetime of ${counted(most('expiring'), 'file')} is too short to keep them fresh, so clients will wait for revalidations`,
   ].filter((line) => line !== false);
@@ -217,5 +217,5 @@ function verdict({ id, state, pops, at, until }: PreloadProgress): string {
   if (state === 'failed') return 'not confirmed; repeat the command when the cause is removed';
   const awaited = pops.filter((pop) => pop.state === 'copying' || pop.state === 'unreachable');
   const deadline = at === null ? '' : `; the deadline is ${formatInstant(at)}`;
-  return `waiting for ${namesText(awaited) || 'a target PoP'}${deadline}; \`presage release show ${id} --wait\` follows it`;
+  return `waiting for ${namesText(awaited) || 'a target PoP'}${deadline}; \`presage preload show ${id} --wait\` follows it`;
 }

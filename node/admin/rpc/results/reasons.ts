@@ -17,7 +17,7 @@ export const EXCLUSIONS: Readonly<Record<Exclusion, string>> = {
 
 const SOURCES: Readonly<Record<ReplicaSource, string>> = {
   client: 'a client requested it',
-  plan: 'Presage copied it before a client of this PoP requested it',
+  plan: 'Presage replicated it before a client of this PoP requested it',
   speculative: 'another PoP reported a burst',
 };
 
@@ -74,7 +74,7 @@ export function reasonOf(findings: Findings): string {
       'That response serves only the same values, and stays on this PoP. If a header changes no response and is no ' +
       'credential, add it to `harmlessHeaders` of the site.'
     );
-  const unshared = hasQuery && !demand && !isAlone ? ` It is not mirrored: ${TOO_FEW_NETWORKS}.` : '';
+  const unshared = hasQuery && !demand && !isAlone ? ` It is not replicated: ${TOO_FEW_NETWORKS}.` : '';
   return `It is here because ${SOURCES[source]}.${unshared}`;
 }
 
@@ -82,12 +82,12 @@ const TOO_FEW_NETWORKS = `too few client networks have requested it; a URL with 
 
 function absenceOf({ uncacheable, result, targets, demand, hasQuery, index, isAlone }: Findings): string {
   if (uncacheable) return UNCACHEABLE[uncacheable];
-  if (result === 'mirrored') return 'a copy was made and has been evicted or purged';
-  if (result) return `the last copy ended with ${result}`;
+  if (result === 'mirrored') return 'a replica was made and has been evicted or purged';
+  if (result) return `the last replication ended with ${result}`;
   const exclusion = targets.every((one) => one.exclusion) ? targets[0]?.exclusion : undefined;
   if (exclusion) return `this PoP receives no clients for it, because ${EXCLUSIONS[exclusion]}`;
   if (index) return `${index} lists it as new, but a request here is not likely enough yet for its size`;
   if (demand)
-    return `it was purged or evicted${isAlone ? '' : ', or a copy has not been worth its space yet'}`;
+    return `it was purged or evicted${isAlone ? '' : ', or its utility has been too low for replication'}`;
   return hasQuery && !isAlone ? TOO_FEW_NETWORKS : 'it was purged or evicted, or no client has requested it';
 }

@@ -22,13 +22,13 @@ const tuning = v.object({
 });
 
 const mirrored = v.object({
-  pairs: count('Copies that were used or evicted since the start'),
-  usedPairs: count('Copies that were used since the start'),
+  pairs: count('Replicas that were used or evicted since the start'),
+  usedPairs: count('Replicas that were used since the start'),
   bytes: count('Sum of `usedBytes` and `evictedBytes` in `copies`'),
   usedBytes: count('Sum of `usedBytes` in `copies`'),
   immatureBytes: count('Sum of `waitingBytes` in `copies`'),
-  speculativePairs: count('Copies for bursts that were stored since the start'),
-  speculativeUsedPairs: count('Copies for bursts that were used since the start'),
+  speculativePairs: count('Replicas for bursts that were stored since the start'),
+  speculativeUsedPairs: count('Replicas for bursts that were used since the start'),
 });
 
 export const accuracyFields = {

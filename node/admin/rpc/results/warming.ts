@@ -18,7 +18,7 @@ export const warming = v.object({
       v.object({
         state: choice(
           ['learning', 'copying', 'done'],
-          'Whether the PoP asks its peers for the demand, or copies',
+          'Whether the PoP asks its peers for the demand, or replicates',
         ),
         ...progress,
         clientsAt: nullable(instant('When DNS sends clients at the latest; null if it does already')),

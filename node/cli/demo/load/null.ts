@@ -52,7 +52,7 @@ export function nullLoad(options: {
     scenes: [
       {
         at: options.start,
-        text: 'Clients request random files. Nothing can be foreseen, so copies would be wasted.',
+        text: 'Clients request random files. Nothing can be foreseen, so replication would be wasted.',
       },
     ],
   };

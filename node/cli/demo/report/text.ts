@@ -50,8 +50,8 @@ export function summary(facts: DemoReport, promises: readonly HeldPromise[]): st
         'none here. Across continents, the savings are smaller: see the race in docs/measurements.md',
       ],
       [
-        'Copies',
-        `${count(facts.mirroredBeforeFirstRequest)} arrived before the first request; ${unused} of the copied bytes went unused`,
+        'Replicas',
+        `${count(facts.mirroredBeforeFirstRequest)} arrived before the first request; ${unused} of the replicated bytes went unused`,
       ],
       [
         'Purge',
@@ -101,7 +101,7 @@ export function details(facts: DemoReport, promises: readonly HeldPromise[]): st
       ]),
     ),
     table(
-      ['copies for', '>bytes', '>unused'],
+      ['replicas for', '>bytes', '>unused'],
       facts.copies.map((one) => [one.kind, bytes(one.mirroredBytes), bytes(one.unusedMirroredBytes)]),
     ),
     promises.map(verdict).join('\n'),

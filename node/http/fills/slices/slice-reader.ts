@@ -268,7 +268,7 @@ export class SliceReader {
     if (this.#client && !PURPOSES[purpose].isBulk) fill.waiters.retain();
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed' && !leader && fill.isOwnRequest && this.#client)
-      throw new PresageError('CONTENT_MISSING', 'the copy of a slice has failed');
+      throw new PresageError('CONTENT_MISSING', 'the replication of a slice has failed');
     if (outcome.kind === 'stored' && outcome.how === 'peer') this.fetched ??= 'peer';
     else this.fetched = 'miss';
     return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });

@@ -54,7 +54,7 @@ CONFIG proxy.config.http.parent_proxy.total_connect_attempts INT 6
 CONFIG proxy.config.http.keep_alive_no_activity_timeout_out INT 30
 CONFIG proxy.config.http.negative_revalidating_enabled INT 0
 CONFIG proxy.config.http.cache.max_stale_age INT 0
-# A recall must not be confirmed before the disk cache is loaded.
+# A downstream purge must not be confirmed before the disk cache is loaded.
 CONFIG proxy.config.http.wait_for_cache INT 1
 CONFIG proxy.config.log.logfile_dir STRING ${dirname(log)}
 CONFIG proxy.config.log.max_secs_per_buffer INT 1

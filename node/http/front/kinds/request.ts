@@ -25,7 +25,7 @@ export async function requestHead(
 }
 
 export const refusal = (status: number): PresageError =>
-  new PresageError('FRONT_UNREACHABLE', `the front did not confirm a recall (status ${status})`);
+  new PresageError('FRONT_UNREACHABLE', `the front did not confirm a downstream purge (status ${status})`);
 
 /** Runs a few tasks at a time, so that a large recall cannot occupy all sockets or file threads. */
 export const forEachConcurrently = <T>(

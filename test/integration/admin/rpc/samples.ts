@@ -490,7 +490,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   'front.config': { files: [{ path: '/etc/varnish/default.vcl', content: 'vcl 4.1;' }] },
   'front.check': {
     ok: true,
-    checks: [{ name: 'clearing', status: 'ok', message: 'a recalled response is gone', remedy: null }],
+    checks: [{ name: 'clearing', status: 'ok', message: 'a purged response is gone', remedy: null }],
   },
   'store.check': {
     replicas: 5,
