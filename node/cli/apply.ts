@@ -16,14 +16,14 @@ import { loggedRequests } from './apply/logged-requests.ts';
 import { type ApplyProgress, type RunResult, runChange } from './apply/run.ts';
 import { StandaloneTarget } from './apply/standalone.ts';
 import type { ApplyTarget } from './apply/target.ts';
-import { outcomeLines, planLines, trialLines } from './apply/text.ts';
+import { canaryLines, outcomeLines, planLines } from './apply/text.ts';
 import { type DaemonOptions, dataDirOf, duration } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
 const CANARY_MS = 10_000;
 const WAIT_MS = 120_000;
-/** Interval between lines of progress in a trial, ms. */
+/** Interval between lines of progress in a canary, ms. */
 const PROGRESS_MS = 3_000;
 
 const EXIT_CODES: Readonly<Record<RunResult['outcome'] | 'busy', number>> = {
@@ -158,7 +158,7 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
     },
     tried(trial) {
       stopListening();
-      print(io.stdout, trialLines(trial));
+      print(io.stdout, canaryLines(trial));
     },
   };
   const { dryRun = false, force = false, trial = CANARY_MS, wait: waitMs = WAIT_MS } = options;

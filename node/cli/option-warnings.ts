@@ -6,7 +6,7 @@ const CONFIGURED = new Set(['start', 'config', 'doctor']);
 
 /** Yields a warning for each option whose unit means something else than people expect, as in `--keep 1M`. */
 export function* optionWarnings(command: Command, args: readonly string[]): Iterable<string> {
-  // `release` has a subcommand `start` too.
+  // `preload` has a subcommand `start` too.
   if (CONFIGURED.has(command.name()) && !command.parent?.parent) return;
   const words = args.flatMap((word) => /^(--[\w-]+)=(.*)/.exec(word)?.slice(1) ?? word);
   for (const { long = '', flags } of command.options) {

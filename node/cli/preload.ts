@@ -34,7 +34,7 @@ export interface StartOptions extends WaitOptions {
   readonly force?: boolean;
 }
 
-/** Starts a release of a file, of standard input (`-`) or of a URL. Returns the exit code. */
+/** Starts a preload of a file, of standard input (`-`) or of a URL. Returns the exit code. */
 export async function start(source: string, options: StartOptions, io: CommandIo): Promise<number> {
   const client = rpcClient(dataDirOf(options, io));
   const { at, region, keep: keepMs, dryRun, force } = options;
@@ -81,7 +81,7 @@ async function upload(
   return { draft, files };
 }
 
-/** Prints the state of a release, with `wait` once it is settled. Returns the exit code. */
+/** Prints the state of a preload, with `wait` once it is settled. Returns the exit code. */
 export async function show(id: string, options: WaitOptions, io: CommandIo): Promise<number> {
   const client = rpcClient(dataDirOf(options, io));
   let progress = await client.call('release.show', { id });
@@ -169,7 +169,7 @@ export async function cancel(id: string, options: DaemonOptions, io: CommandIo):
   await ask(io, options, 'release.cancel', { id }, preloadCancel.print ?? jsonText);
 }
 
-/** Prints the files of a release in the format of `sha256sum`, or as one JSON object per line. */
+/** Prints the files of a preload in the format of `sha256sum`, or as one JSON object per line. */
 export async function files(id: string, options: DaemonOptions, io: CommandIo): Promise<void> {
   const client = rpcClient(dataDirOf(options, io));
   for (let cursor: number | null = 0; cursor !== null; ) {

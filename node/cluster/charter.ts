@@ -57,7 +57,7 @@ export interface ActiveCharterDeps {
  * Tracks the active charter. Signature and version order charters, so a newer one takes effect without a decision,
  * whether it comes from the file or from a peer. Only one that adds a feature waits, for `UpgradeGate`.
  *
- * The cluster also decides on the terms of each charter. That sets the epoch and the committees of the agreement, chooses
+ * The cluster also decides on the terms of each charter. That sets the epoch and the committees of consensus, chooses
  * between two charters with one version, and reaches PoPs of releases that take a charter in no other way.
  */
 export class ActiveCharter implements Gated {
@@ -69,9 +69,9 @@ export class ActiveCharter implements Gated {
   #charter: Charter;
   /** Undefined for a standalone PoP. */
   #active: SignedCharter | undefined;
-  /** The active charter, unless it has waited for `release` since the start. Only then do peers get it. */
+  /** The active charter, unless it has waited for `release()` since the start. Only then do peers get it. */
   #shared: SignedCharter | undefined;
-  /** A charter that adds features, and waits for `release`. It is also the active one if this PoP has no other. */
+  /** A charter that adds features, and waits for `release()`. It is also the active one if this PoP has no other. */
   #candidate: SignedCharter | undefined;
   /** The charter that lost against another one with its version. The cluster may still decide for it. */
   #displaced: SignedCharter | undefined;
@@ -161,7 +161,7 @@ export class ActiveCharter implements Gated {
     return this.#shared?.features ?? [];
   }
 
-  /** Returns the charter that waits for `release`, with the features that it adds. */
+  /** Returns the charter that waits for `release()`, with the features that it adds. */
   candidate(): { readonly version: number; readonly features: readonly string[] } | undefined {
     const candidate = this.#candidate;
     return candidate && { version: candidate.terms.version, features: this.#addedBy(candidate) };

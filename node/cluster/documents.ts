@@ -19,6 +19,18 @@ import { OwnCertificate } from './own-certificate.ts';
 import { Revocations } from './revocations.ts';
 import { type Readers, UpgradeGate } from './upgrade-gate.ts';
 
+// How configuration reaches all PoPs without a control plane. The operator signs four documents: the charter (sites and
+// rules), the founders (first voters), the members (voters after a restart of consensus) and the revocations. Each PoP
+// verifies the signature itself, so it can accept a document from any peer.
+//
+// An operator puts version 8 of the charter on one PoP, and sends SIGHUP. That PoP activates it, compares versions with
+// its peers, and sends it to those that have version 7. They do the same. A PoP that was down catches up when it
+// connects. Version 8 is also proposed to consensus, until a decision contains it.
+//
+// - A newer charter takes effect without a quorum. Consensus has the last word between two with the same version.
+// - A charter or list of members that a connected PoP could not follow waits for its upgrade; see upgrade-gate.ts.
+// - The active charter is stored, so a restart with an older file does not roll it back.
+
 /** An operation that proposes an operator document. It replaces earlier ones with the same purpose. */
 export interface OperatorOperation {
   readonly purpose: 'charter' | 'ban' | 'renewal';
@@ -115,7 +127,7 @@ export class ClusterDocuments implements DocumentHolder {
     };
   }
 
-  /** Sets the function that submits operations to agreement. */
+  /** Sets the function that submits operations to consensus. */
   proposeTo(propose: (operation: OperatorOperation) => void): void {
     this.#propose = propose;
   }

@@ -22,7 +22,7 @@ export interface FoundersOptions {
 }
 
 /**
- * Provides the founders from which agreement starts. A PoP without the list fetches it from its peers and stores it, so
+ * Provides the founders from which consensus starts. A PoP without the list fetches it from its peers and stores it, so
  * only the first PoPs of a cluster need the file.
  */
 export class Founders {
@@ -86,7 +86,7 @@ export class Founders {
     return this.#disputed;
   }
 
-  /** Logs an error if a peer has a different list. Otherwise, agreement would stall without a visible reason. */
+  /** Logs an error if a peer has a different list. Otherwise, consensus would stall without a visible reason. */
   #compare(documents: DocumentExchange): void {
     const { trust } = this.#options;
     const own = this.#signed;

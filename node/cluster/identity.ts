@@ -43,7 +43,7 @@ export interface Identity {
   readonly cluster: ClusterGenesis | undefined;
 }
 
-/** Inputs of the genesis state of agreement (`genesisState`). They must be the same on all PoPs. */
+/** Inputs of the genesis state of consensus (`genesisState`). They must be the same on all PoPs. */
 export interface ClusterGenesis {
   readonly genesis: Genesis;
   /** 32 raw bytes. */
@@ -185,7 +185,7 @@ async function standaloneKey(path: string): Promise<KeyObject> {
   return privateKey;
 }
 
-/** Returns the credentials and operations that this PoP needs for agreement, or `undefined` without founders. */
+/** Returns the credentials and operations that this PoP needs for consensus, or `undefined` without founders. */
 export function consensusMembership(
   { self, privateKey, membership, own }: Pick<Identity, 'self' | 'privateKey' | 'membership' | 'own'>,
   options: {

@@ -36,7 +36,7 @@ export interface MembersOptions {
 }
 
 /**
- * Tracks the newest list of members, which names the retired PoPs and the generation of the agreement. A list from a peer
+ * Tracks the newest list of members, which names the retired PoPs and the generation of consensus. A list from a peer
  * takes effect at once. One from the operator first waits for `UpgradeGate`.
  */
 export class Members implements Gated {
@@ -47,7 +47,7 @@ export class Members implements Gated {
   #list: MemberList | undefined;
   #retired: ReadonlyMap<PopId, string> = new Map();
   /**
-   * The newest list on disk. The agreement follows only that: it drops the votes of earlier generations, so a crash must
+   * The newest list on disk. Consensus follows only that: it drops the votes of earlier generations, so a crash must
    * not take this PoP back to one.
    */
   #stored: MemberList | undefined;
@@ -80,7 +80,7 @@ export class Members implements Gated {
     return this.#list;
   }
 
-  /** The list that waits for `release`. */
+  /** The list that waits for `release()`. */
   get candidate(): MemberList | undefined {
     return this.#candidate;
   }
@@ -98,7 +98,7 @@ export class Members implements Gated {
     return this.#retired.has(pop);
   }
 
-  /** Returns what the agreement starts from, or `undefined` until that is known. */
+  /** Returns what consensus starts from, or `undefined` until that is known. */
   cluster(): ClusterGenesis | undefined {
     const { trust, founders } = this.#options;
     const list = this.#stored;

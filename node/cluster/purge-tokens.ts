@@ -10,6 +10,17 @@ import {
 } from '../../protocol/purge/invalidation/tokens.ts';
 import { clusterTokensFile, ownTokensFile, readTokens, writeTokens } from './token-files.ts';
 
+// The credentials of the purge API. DNS may send a plugin to any PoP, so all PoPs must know each token and its
+// revocation.
+//
+// `presage token create` on fra1 returns a secret once, and sends its hash to the peers. fra1 lists the token in
+// `purge-tokens.json`, which has its own valid tokens. Every PoP lists it in `cluster-tokens.json`, which has all.
+// `presage token revoke` on nyc1 marks it as revoked, and spreads that in the same way.
+//
+// - Secrets are neither stored nor sent to peers.
+// - Removing a token from `purge-tokens.json` revokes it.
+// - A new token is valid only after it has been written. A revocation takes effect even if the write fails.
+
 /** Lets secret scanners recognize a token. */
 const PREFIX = 'presage_';
 

@@ -18,7 +18,7 @@ export interface RevocationsOptions {
 }
 
 /**
- * Tracks the newest revocation list. The peer exchange spreads a list and closes connections immediately. Agreement
+ * Tracks the newest revocation list. The peer exchange spreads a list and closes connections immediately. Consensus
  * then removes the revoked PoPs from the roster, at the same height on every PoP.
  */
 export class Revocations {

@@ -162,7 +162,7 @@ export function readSite(written: Table, position = 0, directory = '.'): Written
   };
 }
 
-/** Reads a site as if nothing were in trial. Its rules keep that key. */
+/** Reads a site as if nothing were in shadow mode. Its rules keep that key. */
 function readAsLive(written: Table, position: number, directory: string): WrittenSite {
   const whole = withMoreRules(written);
   // Only a private site uses access keys, so nothing in those of another one can be wrong.

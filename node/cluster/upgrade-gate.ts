@@ -4,6 +4,16 @@ import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 
+// During a rolling upgrade, a new operator document may use a feature that older PoPs cannot read. If it took effect,
+// they could no longer follow the cluster. The gate holds such a document, the candidate, on the PoP that has it.
+//
+// fra1 is upgraded, and gets a charter with a new setting. nyc1 is connected, and its profile lacks that feature, so
+// fra1 keeps the previous charter. When nyc1 reconnects after its upgrade, the candidate takes effect and spreads.
+//
+// - Only connected PoPs block a candidate, so a dead one cannot hold up a change forever.
+// - PoPs with an unknown profile are dialed, and get `REACH_MS` to connect.
+// - A disconnect triggers no review, because an old PoP may only be restarting.
+
 /** Time that a PoP has to connect before it counts as dead, real ms. */
 const REACH_MS = 3_000;
 /** Interval between checks of a document that waits, real ms. */
@@ -31,7 +41,7 @@ export interface Gated {
   release(): void;
 }
 
-/** Keeps a document from taking effect while a running PoP cannot follow it. A dead PoP has no say. */
+/** Keeps a document from taking effect while a running PoP cannot follow it. */
 export class UpgradeGate {
   readonly #gated: Gated;
   readonly #readers: Readers;
@@ -49,7 +59,6 @@ export class UpgradeGate {
     this.#documents = documents;
     this.#log = log;
     gated.onCandidate(() => this.#begin());
-    // The loss of a PoP is left to the timer, because an old one may only be restarting.
     readers.peers.watch((_, up) => up && this.#review());
     if (gated.isWaiting) this.#begin();
   }

@@ -11,7 +11,7 @@ const MIB = 1024 * 1024;
 const BASE_BYTES = 256 * MIB;
 const THREAD_BYTES = 48 * MIB;
 const OBJECT_BYTES = 16;
-/** An HTTP thread also holds prepared responses and copies. */
+/** An HTTP thread also holds prepared responses and cached bodies. */
 const HTTP_THREAD_BYTES = 96 * MIB;
 const THREADS_MAX = 64;
 /** Memory for garbage, and for growth between two measurements. V8 grows in steps of tens of megabytes. */

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 
-/** Share of time that the event loop may be busy before mirroring begins to yield to clients. */
+/** Share of time that the event loop may be busy before replication begins to yield to clients. */
 const BUSY = 0.5;
 const MIB = 1 << 20;
 
@@ -52,7 +52,7 @@ export class Capacity {
     return this.#busy;
   }
 
-  /** Share of the mirroring bandwidth that is left to clients, 0 … 1. */
+  /** Share of the replication bandwidth that is left to clients, 0 … 1. */
   get clientShare(): number {
     return Math.max(0, (this.#busy - BUSY) / (1 - BUSY));
   }

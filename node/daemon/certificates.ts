@@ -57,7 +57,7 @@ interface Needs {
   certificateAuthority(deps: AcmeClientDeps): Authority;
 }
 
-/** Loads the certificates of the sites with `certificate = "auto"`. Returns them with what their keeper needs. */
+/** Loads the certificates of the sites with `certificate = "auto"`. Returns them with what their renewer needs. */
 export async function openCertificates(
   pop: Needs,
   config: Pick<Config, 'p2p' | 'dns'>,

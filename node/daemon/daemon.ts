@@ -66,6 +66,19 @@ import { followSites } from './sites.ts';
 import { openSyslog } from './syslog.ts';
 import { openTelemetry } from './telemetry.ts';
 
+// Startup and graceful shutdown. No part may get work before the parts that it needs are open, or after they have
+// closed. `build` opens them in order: database, identity, the PoP with its store and peers, RPC, HTTP, and DNS. Each
+// registers its cleanup with `onClose`, and shutdown runs these phases in reverse.
+//
+// On SIGTERM, the PoP first fails its readiness check, and notifies its peers, so that their DNS avoids it. It then
+// closes its listeners, and gives responses in flight `http.grace` to finish. The actors stop after that, and the
+// database closes last.
+//
+// - Every phase has a deadline. One that fails or hangs does not prevent the later ones, but makes the exit code
+//   non-zero.
+// - A failed start runs the phases that were registered so far.
+// - This file supplies the real clock, disk and network. `startPop` gets them as arguments, so tests can simulate them.
+
 /** The addresses on which the daemon listens, with the ports that were actually bound. */
 interface Listeners {
   /** Comma-separated URLs, if HTTP is served. */

@@ -118,7 +118,7 @@ export function createEdge(
       const now = clock.monotonic();
       pop.traffic.count(served, now);
       logLifetimes(served.site.id, pop.waits.count(served.site.id, served.count ?? 1, now, served.bytes));
-      // A new replica without its first request would seem worthless, and a copy unused.
+      // A new replica without its first request would seem worthless, and a replica unused.
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
       if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));

@@ -20,7 +20,7 @@ interface Parts extends Pick<Pop, 'fronts' | 'sites' | 'observations'>, World {
   readonly logDemand: LogDemand;
 }
 
-/** Counts the hits in the log of this PoP's front, if it has one, and checks regularly that recalls work. */
+/** Counts the hits in the log of this PoP's front, if it has one, and checks regularly that downstream purges work. */
 export function watchFront(parts: Parts, onClose: OnClose): void {
   const front = parts.fronts.own;
   if (!front) return;

@@ -133,7 +133,7 @@ export type PopConfig = Pick<
 export type OnClose = (name: string, run: () => Promise<void> | void, deadlineMs?: number) => void;
 
 const SAMPLE_MS = 500;
-/** Longest wait for this PoP to leave the agreement, real ms. */
+/** Longest wait for this PoP to leave consensus, real ms. */
 const LEAVE_MS = 4_000;
 /** Longest wait for the purge of a write to be on disk, real ms. */
 const PURGE_MS = 4_000;
@@ -298,7 +298,7 @@ export async function startPop(
     capacity.sample();
     connections.census.sample();
     if (!store.notices.reconciled && connections.census.isLast) actors.notices.tell({ type: 'alone' });
-    // Copies keep a PoP busy too. Without clients, they would only slow themselves down.
+    // Replication keeps a PoP busy too. Without clients, it would only slow itself down.
     const share = traffic.rate(clock.monotonic()) > 0 ? capacity.clientShare : 0;
     actors.replicator.tell({ type: 'client-load', share });
   };

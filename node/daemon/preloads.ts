@@ -16,9 +16,9 @@ import { FINDINGS } from '../http/preload/findings-table.ts';
 import type { PreloadParts } from '../http/preload/parts.ts';
 import type { Store } from '../storage/storage.ts';
 
-/** Least bandwidth that is taken at once, bytes. It saves the copier a message for each packet. */
+/** Least bandwidth that is taken at once, bytes. It saves the replicator a message for each packet. */
 const TAKEN_MIN_BYTES = 256 * 1024;
-/** Pause after the copier has not replied, real ms. */
+/** Pause after the replicator has not replied, real ms. */
 const RETRY_MS = 1_000;
 
 interface Needs extends Pick<PreloadParts, 'sites' | 'streams' | 'peers' | 'puller'> {
@@ -36,7 +36,7 @@ export interface PreloadWiring extends Releasing {
   close(): void;
 }
 
-/** Connects releases to the edge and the disk of this PoP. */
+/** Connects preloads to the edge and the disk of this PoP. */
 export function wirePreloads(
   pop: Needs,
   config: Pick<Config, 'storage' | 'http'>,
@@ -69,7 +69,7 @@ export function wirePreloads(
   };
 }
 
-/** Takes the bandwidth for releases from that of the copier, in the order of the calls. */
+/** Takes the bandwidth for preloads from that of the replicator, in the order of the calls. */
 function pacing({ actors }: Needs, { clock }: World, closed: AbortSignal): Pace {
   let credit = 0;
   let last = Promise.resolve();

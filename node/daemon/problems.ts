@@ -61,7 +61,7 @@ export interface Examined
 
 /**
  * Returns all that is wrong with this PoP, in the order of `PROBLEMS`. Waits for nothing, so it works while an actor or
- * the disk hangs. The problems of the agreement need the reply of the `forecaster`.
+ * the disk hangs. The problems of consensus need the reply of the `forecaster`.
  */
 export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Problem[] {
   return [

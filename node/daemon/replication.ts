@@ -17,7 +17,7 @@ import type { PopBase } from './pop-base.ts';
 /** Reasons not to store a response that say nothing about the next one. */
 const BY_CHANCE = new Set(['partial', 'cookie', 'unchanged', 'overload']);
 
-/** Creates the puller, which also replaces damaged replicas with copies from other PoPs. */
+/** Creates the puller, which also replaces damaged replicas with intact ones from other PoPs. */
 export function createPuller(
   config: Pick<Config, 'storage' | 'p2p'>,
   { store, sites, peers, streams, transfers, network, audience, fetchTimes, operator }: PopBase,

@@ -15,7 +15,7 @@ interface Parts extends Pick<PopBase, 'operator' | 'sites' | 'store' | 'waits'> 
   readonly fronts: ClusterFronts;
 }
 
-/** Sets the sites with which a PoP serves clients: those of its charter, or those of a trial. */
+/** Sets the sites with which a PoP serves clients: those of its charter, or those of a canary. */
 export class ServedSites {
   readonly #pop: Parts;
   readonly #log: Log;
@@ -40,7 +40,7 @@ export class ServedSites {
     this.#queue(() => purgeChangedSites(sites, store, actors.notices));
   }
 
-  /** Serves the sites of a trial, or without them those of the charter. DNS, certificates and peers see no trial. */
+  /** Serves the sites of a canary, or without them those of the charter. DNS, certificates and peers see no canary. */
   try(sites: readonly Site[] | undefined): void {
     const { operator, store } = this.#pop;
     if (sites) {

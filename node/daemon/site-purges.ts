@@ -59,7 +59,7 @@ export async function purgeChangedSites(
   }
 }
 
-/** Has the sites purged after a trial that gives them other keys, because purges and writes name those keys meanwhile. */
+/** Purges the sites after a canary that changes their cache keys, because purges and writes use those meanwhile. */
 export async function forgetKeyRules(
   standing: readonly Site[],
   tried: readonly Site[],

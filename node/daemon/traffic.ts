@@ -6,7 +6,7 @@ import { isFromStore } from '../http/cache/source.ts';
 /** Seconds over which the rate is averaged. */
 const RATE_SECONDS = 60;
 
-/** Requests for resources since the start: where their misses went, and what copies have saved. */
+/** Requests for resources since the start: where their misses went, and what replication has saved. */
 export class Traffic {
   readonly #perSecond = new Float64Array(RATE_SECONDS);
   readonly #utility: Pick<ReplicaUtility, 'missMs'>;
@@ -15,9 +15,9 @@ export class Traffic {
   peerFills = 0;
   originFills = 0;
   mirroredHits = 0;
-  /** Estimate of the waiting time that first hits on copies saved, real ms. */
+  /** Estimate of the waiting time that first hits on proactive replicas saved, real ms. */
   savedMs = 0;
-  /** Estimate of the bytes that a cache without copies and peers would have fetched from origins. */
+  /** Estimate of the bytes that a cache without replication and peers would have fetched from origins. */
   plainOriginBytes = 0;
 
   constructor(utility: Pick<ReplicaUtility, 'missMs'>, events: Events) {

@@ -8,7 +8,7 @@ const USUAL_FILES_MAX = 1_024;
 export interface FileOwner extends Pick<ExtentFile, 'load'> {
   /** Absent for a file that is still being written. */
   readonly stamp?: FileStamp | undefined;
-  /** Set if another thread has lent the file. */
+  /** Set if another thread owns the file. */
   readonly markUnverified?: Uint8Array;
   /** Called after the last `release`. */
   close(): void;

@@ -10,12 +10,25 @@ import type { World } from '../../../protocol/core/ports/world.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { type CountedResponses, PERIOD_MS, RecentCounts } from './recent-counts.ts';
 
+// The canary of `presage apply`. A signed charter (the cluster's configuration) spreads to all PoPs, so a mistake in it
+// would break a site everywhere. One PoP therefore serves its real clients with the new sites first.
+//
+// An operator changes the origin of a shop to a server that returns 502. The command reserves the PoP (a hold), and
+// sends it the new sites. Four times per second, the PoP compares the shop's responses with those before the change and
+// with the predicted effect. Errors rise, so it rolls back, and the command reports why. A canary that passes keeps
+// serving until the charter with its sites takes effect, which confirms it.
+//
+// - A canary exists only in memory. DNS, certificates and peers keep using the active charter.
+// - Only one run of `apply` holds a PoP at a time.
+// - Rollback does not depend on the command. It also happens `HOLD_MS` after the last call, and `CANARY_LIMIT_MS` after
+//   the start.
+
 /** Time after its last call at which a run of `apply` counts as dead, real ms. */
 export const HOLD_MS = 10_000;
-/** Time after which a trial without a confirmation ends in any case, real ms. */
+/** Time after which a canary without a confirmation ends in any case, real ms. */
 const CANARY_LIMIT_MS = 58_000;
 /** Interval between two verdicts, real ms. */
-const JUDGE_MS = 250;
+const REVIEW_MS = 250;
 /** Time after which a request without a response counts as stuck, real ms. */
 const STUCK_MS = 3_000;
 const STEP_REQUESTS = 100;
@@ -46,26 +59,23 @@ interface Hold {
   readonly run: string;
   /** Monotonic ms. */
   until: number;
-  trial?: CanaryRun;
+  canary?: CanaryRun;
 }
 
-/**
- * A PoP's part in `presage apply`: it predicts the effect of new sites, is held by one run at a time, and tries the sites
- * on its clients. A trial exists only in memory. It ends when clients suffer, or when the run falls silent.
- */
+/** A PoP's part in `presage apply`: predicts the effect of new sites, and serves them as a canary. */
 export class Canary {
   readonly #deps: CanaryDeps;
   readonly #counts: RecentCounts;
-  #standing: readonly Site[];
+  #active: readonly Site[];
   #hold: Hold | undefined;
-  /** The trial whose sites are being served. */
+  /** The canary whose sites are being served. */
   #serving: CanaryRun | undefined;
   #cancel: () => void = () => undefined;
 
   constructor(deps: CanaryDeps) {
     this.#deps = deps;
     this.#counts = new RecentCounts(deps);
-    this.#standing = deps.standing();
+    this.#active = deps.standing();
     this.#schedule();
   }
 
@@ -75,27 +85,27 @@ export class Canary {
     const periods = [...this.#counts.periods, this.#counts.open()];
     return {
       effect: await this.#predict(next, requests ?? sample.requests()),
-      traffic: figuresIn(periods, changedSites(this.#standing, next)).requests,
-      unreachable: await unreachable(this.#standing, next),
+      traffic: figuresIn(periods, changedSites(this.#active, next)).requests,
+      unreachable: await unreachable(this.#active, next),
     };
   }
 
-  /** Reserves this PoP for `run`, or extends that. Returns the state of its trial. Throws `CHANGE_BUSY`. */
+  /** Reserves this PoP for `run`, or extends that. Returns the state of its canary. Throws `CHANGE_BUSY`. */
   hold(run: string): CanaryReport | null {
     const now = this.#deps.clock.monotonic();
     this.#expire(now);
     this.#hold ??= { run, until: now };
     if (this.#hold.run !== run) throw new PresageError('CHANGE_BUSY', 'another `presage apply` is running');
     this.#hold.until = now + HOLD_MS;
-    return this.#hold.trial?.report ?? null;
+    return this.#hold.canary?.report ?? null;
   }
 
-  /** Throws `CHANGE_BUSY` unless `run` holds this PoP, and has no trial here that has not passed. */
+  /** Throws `CHANGE_BUSY` unless `run` holds this PoP, and has no canary here that has not passed. */
   checkHold(run: string): void {
     this.#expire(this.#deps.clock.monotonic());
     if (this.#hold?.run !== run)
       throw new PresageError('CHANGE_BUSY', 'the PoP is no longer held for this change');
-    const report = this.#hold.trial?.report;
+    const report = this.#hold.canary?.report;
     if (report && report.state !== 'passed')
       throw new PresageError('CHANGE_BUSY', report.reasons[0] ?? 'the canary has not ended');
   }
@@ -109,9 +119,9 @@ export class Canary {
   /** Starts to serve clients with `next`. Does nothing if `run` has done so before. Throws `CHANGE_BUSY`. */
   async try(run: string, next: readonly Site[], durationMs: number): Promise<void> {
     const { clock, log, sample, serve } = this.#deps;
-    const before = this.#standing;
+    const before = this.#active;
     const expected = await this.#predict(next, sample.requests());
-    if (before !== this.#standing) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
+    if (before !== this.#active) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
     const hold = this.hold(run) ? undefined : this.#hold;
     if (!hold) return;
     this.#counts.close();
@@ -119,7 +129,7 @@ export class Canary {
     const old = new Sites({ sites: before });
     const moved = next.filter((site) => hasNewRoutes(old.ofId(site.id), site));
     const none = figuresIn([], sites);
-    hold.trial = {
+    hold.canary = {
       next,
       sites,
       stuckBefore: this.#stuck(moved.map(({ id }) => id)),
@@ -134,24 +144,24 @@ export class Canary {
         reasons: [],
       },
     };
-    this.#serving = hold.trial;
+    this.#serving = hold.canary;
     sample.isPaused = true;
     log.info('canary of a new charter started', { sites, durationMs });
     serve(canarySites(before, next, run));
     this.#schedule();
   }
 
-  /** Call this when another charter has taken effect. It ends a trial. */
+  /** Call this when another charter has taken effect. It ends a canary. */
   replaced(): void {
     const standing = this.#deps.standing();
-    const changed = changedSites(this.#standing, standing);
-    const trial = this.#serving;
-    this.#standing = standing;
-    const isConfirmed = trial !== undefined && changedSites(trial.next, standing).length === 0;
+    const changed = changedSites(this.#active, standing);
+    const canary = this.#serving;
+    this.#active = standing;
+    const isConfirmed = canary !== undefined && changedSites(canary.next, standing).length === 0;
     if (isConfirmed) this.#deps.log.info('canary confirmed');
     else this.#fail(['another charter has taken effect']);
     this.#counts.forget(changed);
-    // The responses of a confirmed trial are the past of the next one.
+    // The responses of a confirmed canary are the baseline of the next one.
     this.#counts.close(isConfirmed ? [] : changed);
     this.#serving = undefined;
     this.#deps.sample.isPaused = false;
@@ -163,7 +173,7 @@ export class Canary {
 
   /** Works in steps, because clients must not wait for it. */
   async #predict(next: readonly Site[], requests: readonly SampledRequest[]): Promise<Effect> {
-    const [before, after] = [new Sites({ sites: this.#standing }), new Sites({ sites: next })];
+    const [before, after] = [new Sites({ sites: this.#active }), new Sites({ sites: next })];
     const effects: Effect[] = [];
     for (let at = 0; at < requests.length; at += STEP_REQUESTS) {
       effects.push(effectOf(before, after, requests.slice(at, at + STEP_REQUESTS)));
@@ -174,24 +184,24 @@ export class Canary {
 
   #schedule(): void {
     this.#cancel();
-    this.#cancel = this.#deps.clock.after(this.#serving ? JUDGE_MS : PERIOD_MS, () => {
+    this.#cancel = this.#deps.clock.after(this.#serving ? REVIEW_MS : PERIOD_MS, () => {
       if (this.#serving) this.#review(this.#serving);
       else this.#counts.close();
       this.#schedule();
     });
   }
 
-  #review(trial: CanaryRun): void {
+  #review(canary: CanaryRun): void {
     const now = this.#deps.clock.monotonic();
-    const elapsedMs = Math.round(now - trial.startedAt);
-    const { sites, expected, stuckBefore } = trial;
+    const elapsedMs = Math.round(now - canary.startedAt);
+    const { sites, expected, stuckBefore } = canary;
     const during = this.#counts.open();
-    const isFinal = elapsedMs >= trial.durationMs;
+    const isFinal = elapsedMs >= canary.durationMs;
     const stuck = this.#stuck([...stuckBefore.keys()]);
     for (const [site, count] of stuck) stuck.set(site, Math.max(0, count - (stuckBefore.get(site) ?? 0)));
     const reasons = judge({ sites, periods: this.#counts.periods, during, stuck, expected, isFinal });
     const state = isFinal ? 'passed' : 'running';
-    trial.report = { ...trial.report, state, elapsedMs, during: figuresIn([during], sites) };
+    canary.report = { ...canary.report, state, elapsedMs, during: figuresIn([during], sites) };
     if (reasons.length > 0) this.#fail(reasons);
     else if (elapsedMs >= CANARY_LIMIT_MS) this.#fail(['it was not confirmed in time']);
     else this.#expire(now);
@@ -208,15 +218,15 @@ export class Canary {
     this.#hold = undefined;
   }
 
-  /** Goes back to the charter in effect, if a trial is being served. */
+  /** Rolls back to the charter in effect, if a canary is being served. */
   #fail(reasons: string[]): void {
-    const trial = this.#serving;
-    if (!trial) return;
+    const canary = this.#serving;
+    if (!canary) return;
     const { log, sample, serve } = this.#deps;
     this.#serving = undefined;
-    trial.report = { ...trial.report, state: 'failed', reasons };
+    canary.report = { ...canary.report, state: 'failed', reasons };
     serve(undefined);
-    this.#counts.close(trial.sites);
+    this.#counts.close(canary.sites);
     sample.isPaused = false;
     log.warn('canary of a new charter rolled back', { reasons });
   }

@@ -12,7 +12,7 @@ export interface CountedResponses {
   readonly sample: RequestSample;
 }
 
-/** Divides the counts of a PoP's responses into periods, with which a trial is compared. */
+/** Divides the counts of a PoP's responses into periods, with which a canary is compared. */
 export class RecentCounts {
   readonly #counted: CountedResponses;
   #periods: Map<string, CanaryFigures>[] = [];

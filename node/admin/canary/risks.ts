@@ -20,7 +20,7 @@ export interface Assessment {
   readonly warnings: string[];
 }
 
-/** Judges a change by the sites themselves, and by what the PoPs predict. */
+/** Finds the risks of a change, from its sites and from the effects that the PoPs predict. */
 export function assess(
   before: readonly Site[],
   after: readonly Site[],

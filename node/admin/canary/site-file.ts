@@ -17,7 +17,7 @@ import { type ChangePlan, NO_PREVIEW, planOf } from './plan.ts';
 
 type Table = Explained['table'];
 
-/** Exists from the start of a trial until the file is loaded. A restart must not load what a trial has not confirmed. */
+/** Exists from the start of a canary until the file is loaded. A restart must not load unconfirmed sites. */
 const UNCONFIRMED_FILE = 'unconfirmed.json';
 const table = v.record(v.string(), v.unknown());
 const UNCONFIRMED = v.pipe(v.string(), v.parseJson(), v.object({ written: table, inEffect: table }));
@@ -51,7 +51,7 @@ export class SiteFile {
     return this.#problems;
   }
 
-  /** Goes back to the earlier sites, if the file is still as it was in a trial without a confirmation. */
+  /** Rolls back to the earlier sites, if the file is still as it was in an unconfirmed canary. */
   async restore(): Promise<void> {
     const saved = v.safeParse(UNCONFIRMED, await readFile(this.#unconfirmed, 'utf8').catch(() => ''));
     if (!saved.success) return;

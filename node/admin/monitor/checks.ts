@@ -86,7 +86,7 @@ export async function clusterChecks(parts: Needs, wanted: string | undefined): P
   };
 }
 
-/** Adds up the reports of PoPs. A trial without any request has a row, too. `silentAt` counts the PoPs without a report. */
+/** Adds up the reports of PoPs. A shadow rule without requests has a row, too. `silentAt` counts missing reports. */
 export function summarize(
   sites: readonly Site[],
   reports: readonly RuleReport[],
@@ -108,7 +108,7 @@ export function summarize(
   };
 }
 
-/** Adds up what the PoPs have compared of a trial, and what not. */
+/** Adds up the PoPs' coverage of a rule in shadow mode. */
 function extentOf(rules: readonly Rule[], reports: readonly RuleReport[], silent: number) {
   const all = reports.flatMap(({ covered }) => covered ?? []);
   const union = (list: 'paths' | 'rules' | 'uncomparedExamples') => [

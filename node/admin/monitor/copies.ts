@@ -14,7 +14,7 @@ const BEST_FIRST: readonly Copy['state'][] = ['ahead', 'held', 'pulling', 'missi
 
 const unknown = (label: string): Copy => ({ state: 'unknown', label, copiedAt: null, usedAt: null });
 
-/** Returns how long before its first request a copy arrived, ms. */
+/** Returns how long before its first request a replica arrived, ms. */
 const leadOf = (report: ReplicationReport | undefined): number | undefined =>
   report?.state === 'ahead' && report.copied && report.used
     ? Math.max(0, report.used.at - report.copied.at)
@@ -36,7 +36,7 @@ export const copyIn = (region: string, placements: readonly Placement[]): Copy =
     .map(copyAt)
     .sort((a, b) => BEST_FIRST.indexOf(a.state) - BEST_FIRST.indexOf(b.state))[0] ?? unknown('no PoP');
 
-/** Returns the most notable fact about the copies of a resource, in a sentence. */
+/** Returns the most notable fact about the replicas of a resource, in a sentence. */
 export function answerOf(name: string, placements: readonly Placement[]): string {
   const having = (state: Copy['state']) => placements.filter(({ report }) => report?.state === state);
   const namesOf = (list: readonly Placement[]) => listed(list.map(({ pop }) => pop.name));
@@ -49,7 +49,7 @@ export function answerOf(name: string, placements: readonly Placement[]): string
   if (missing.length > 0) return `${name} is missing at ${namesOf(missing)}: ${missing[0]?.report?.detail}.`;
   const [best] = ahead.toSorted((a, b) => (leadOf(b.report) ?? 0) - (leadOf(a.report) ?? 0));
   const leadMs = leadOf(best?.report);
-  // After a purge, the file has had requests before. Only the copy is certain to have had none.
+  // After a purge, the file has had requests before. Only the replica is certain to have had none.
   if (leadMs)
     return `A replica of ${name} was at ${best?.pop.name} ${span(leadMs)} before a client needed it.`;
   if (best) return `A replica of ${name} is ready at ${namesOf(ahead)}, before a client needs it.`;

@@ -18,17 +18,25 @@ import { type MonitorSurvey, Recorder, type RecorderInput, type RecorderMessage 
 import { ReplicationLog } from './replication-log.ts';
 import { SiteReporter } from './site-reporter.ts';
 
+// Monitoring without a central server. An operator needs to see the whole cluster from any PoP, most of all when
+// another one is down. Each PoP therefore gossips a short report, every five seconds in a small cluster, and records
+// those of all others (recorder.ts). Details of sites, checks and single resources are queried from peers on demand.
+//
+// nyc1 loses power. `presage overview` and the dashboard on fra1 show it as lost, with its last report and the PoP that
+// takes over its clients. Its traffic history is still available, because fra1 has recorded it.
+//
+// - The result is this PoP's view, and needs no quorum. During a partition, two PoPs can show different states.
+// - A report is current for three intervals. An older one is shown only for a lost PoP.
+// - The recorder has a supervisor outside the tree of the PoP, so its failures restart nothing else.
+
 /** Longest wait for the recorder, which may still be loading its history, and for its last write, real ms. */
 const LOAD_MS = 60_000;
 const STOP_MS = 5_000;
 
-/**
- * Shows the state of the cluster to operators. Its actor has a supervisor outside the tree of the PoP, because its
- * failures must restart nothing else.
- */
+/** Shows the state of the cluster to operators. */
 export class Monitor {
   readonly #parts: MonitorParts;
-  readonly #copies: ReplicationLog;
+  readonly #replications: ReplicationLog;
   readonly #sites: SiteReporter;
   readonly #actor: ActorRef<RecorderMessage>;
   readonly #supervisor: Supervisor;
@@ -41,15 +49,15 @@ export class Monitor {
     const { actors, events, streams, log } = parts;
     const { system } = actors;
     this.#parts = parts;
-    this.#copies = new ReplicationLog(parts);
-    this.#unsubscribe = events.subscribe((event) => this.#copies.record(event as PopEvent));
+    this.#replications = new ReplicationLog(parts);
+    this.#unsubscribe = events.subscribe((event) => this.#replications.record(event as PopEvent));
     streams.handle(COPIES_PROTOCOL, (_from, keys) => this.#describe(keys));
     this.#sites = new SiteReporter(parts);
     streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
     streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
     system.run<RecorderMessage, RecorderInput>(this.#actor, (context) => {
-      const recorder = new Recorder(parts, this.#copies, this.#sites, context);
+      const recorder = new Recorder(parts, this.#replications, this.#sites, context);
       this.#recorder = recorder;
       return recorder;
     });
@@ -100,7 +108,8 @@ export class Monitor {
     await this.#supervisor.stop(STOP_MS);
   }
 
-  readonly #describe = (keys: Key16[]) => Promise.all(keys.map((key16) => this.#copies.describe(key16)));
+  readonly #describe = (keys: Key16[]) =>
+    Promise.all(keys.map((key16) => this.#replications.describe(key16)));
 
   #survey(): Promise<MonitorSurvey> {
     return this.#actor.ask((reply) => ({ type: 'survey', reply }), LOAD_MS);

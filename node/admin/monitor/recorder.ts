@@ -23,7 +23,7 @@ const INTERVAL_MS = 5_000;
 const INTERVAL_PER_POP_MS = 200;
 const FIRST_REPORT_MS = 2_000;
 /** Number of intervals for which a report is current. */
-const PATIENCE = 3;
+const CURRENT_INTERVALS = 3;
 const RECENT_MS = 15 * 60_000;
 
 export interface MonitorSurvey {
@@ -53,7 +53,7 @@ export class Recorder implements Behavior<RecorderInput> {
   readonly #context: ActorContext<RecorderInput>;
   readonly #archive: Archive;
   readonly #reporter: Reporter;
-  readonly #copies: ReplicationLog;
+  readonly #replications: ReplicationLog;
   readonly #sites: SiteReporter;
   readonly #members: MonitoredPops;
   readonly #removed: PopId[] = [];
@@ -74,7 +74,7 @@ export class Recorder implements Behavior<RecorderInput> {
     this.#context = context;
     this.#archive = new Archive(store.database);
     this.#reporter = new Reporter(parts);
-    this.#copies = copies;
+    this.#replications = copies;
     this.#sites = sites;
     this.#members = new MonitoredPops((pop, member) => {
       if (member)
@@ -143,7 +143,7 @@ export class Recorder implements Behavior<RecorderInput> {
   }
 
   get #maxWaitMs(): number {
-    return PATIENCE * this.#intervalMs;
+    return CURRENT_INTERVALS * this.#intervalMs;
   }
 
   /** A failed step only leaves a gap in the record. */
@@ -189,7 +189,7 @@ export class Recorder implements Behavior<RecorderInput> {
 
   *#report(): Steps {
     const { clock, gossip, peers } = this.#parts;
-    const report = yield* wait(this.#reporter.next(this.#copies.bursts()));
+    const report = yield* wait(this.#reporter.next(this.#replications.bursts()));
     this.#members.reported(peers.self, report, clock.now() + this.#maxWaitMs);
     // Peers would penalize this PoP for a report that they reject, so it is validated first.
     yield* wait(gossip.publish(REPORT_TOPIC, v.parse(popReport, report)));

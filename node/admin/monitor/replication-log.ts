@@ -23,7 +23,7 @@ const FAILURES = {
 
 type Needs = Pick<MonitorParts, 'actors' | 'clock' | 'puller' | 'store'>;
 
-/** Remembers recent bursts and copies at this PoP, and describes the state of a resource here. */
+/** Remembers recent bursts and replications at this PoP, and describes the state of a resource here. */
 export class ReplicationLog {
   readonly #parts: Needs;
   readonly #copies = new BoundedMap<Key16, Pick<ReplicationReport, 'copied' | 'used'>>(COPIES_MAX);

@@ -2,7 +2,7 @@ import type { ForecastExplanation } from '../../../actors/demand/forecaster.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { counted, decimal, span } from '../../platform/terminal.ts';
 import { listed } from '../../platform/wording.ts';
-import { COPY_REASONS } from '../rpc/methods/explain.ts';
+import { REPLICATION_REASONS } from '../rpc/methods/explain.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
 import type { Placement } from './copies.ts';
 import { type MonitorParts, realTime } from './parts.ts';
@@ -10,7 +10,7 @@ import type { Signs } from './resources.ts';
 
 type Story = Spread['story'];
 
-/** Maximum number of first requests for copies in a story. */
+/** Maximum number of first requests for replicas in a story. */
 const USES_MAX = 3;
 
 const earliest = (events: Story, count: number): Story =>
@@ -29,7 +29,7 @@ export function storyOf(
     text: `First requests reported to all PoPs, from ${region}.`,
   }));
   const story = [...signEvents(parts, key16, signs), ...copyEvents(placements)];
-  // Requests are reported at the end of an epoch. After a burst or a copy, they are no news.
+  // Requests are reported at the end of an epoch. After a burst or a replication, they are no news.
   story.push(...earliest(firstRequests, 1).filter((first) => story.every(({ at }) => first.at <= at)));
   const expected = decided?.agreed?.regions.reduce((sum, region) => sum + region.expected / 1000, 0);
   if (expected) {
@@ -72,7 +72,7 @@ function copyEvents(placements: readonly Placement[]): Story {
     const where = listed(group.map(({ name }) => name));
     return {
       at: Math.min(...group.map(({ at }) => at)),
-      text: `Replicated to ${where} because of ${COPY_REASONS[kind]}. The predicted chance of a request was ${chance} %.`,
+      text: `Replicated to ${where} because of ${REPLICATION_REASONS[kind]}. The predicted chance of a request was ${chance} %.`,
     };
   });
   const uses = placements.flatMap(({ pop, report }) => {

@@ -20,6 +20,17 @@ import type { PurgeNetworks } from './networks.ts';
 import { headersOf, type RemoteRequest, secretOf } from './request.ts';
 import { readVarnishPurge } from './varnish.ts';
 
+// Purges over HTTP. Content management systems already have plugins for Varnish and Fastly, so this API accepts their
+// requests, and translates them into calls of the RPC method `purge`.
+//
+// A plugin sends `PURGE /news/` with its token to one PoP. That PoP issues the purge, and waits up to `WAIT_MS` for the
+// acknowledgments of the others. It responds with 200, or with 202 and the names of the missing PoPs. Requests with
+// `Fastly-Key` get 200 in both cases.
+//
+// - A token purges only its own site.
+// - A sender in `purge.networks` needs no token for Varnish's methods. Fastly's routes always need one.
+// - Each sender has a rate limit. It is charged for a whole request before any of its purges is issued.
+
 /** Maximum number of surrogate keys in a request. Magento sends as many as fit into 7,680 bytes. */
 const KEYS_MAX = 4_096;
 const BODY_BYTES_MAX = 512 * 1024;
@@ -82,8 +93,8 @@ export class PurgeApi {
   readonly #deps: PurgeApiDeps;
   readonly #buckets = new BoundedMap<string, TokenBucket>(BUCKETS_MAX);
   readonly #limit: ReturnType<typeof declareLimit>;
-  /** Strangers have a budget of their own, so that they cannot hide the mistakes of a plugin. */
-  readonly #logBudgets: Record<'strangers' | 'senders', TokenBucket>;
+  /** Unauthenticated senders have their own budget, so that they cannot hide the mistakes of a plugin. */
+  readonly #logBudgets: Record<'unauthenticated' | 'senders', TokenBucket>;
 
   constructor(deps: PurgeApiDeps) {
     this.#deps = deps;
@@ -92,7 +103,10 @@ export class PurgeApi {
       used: () => highest(this.#buckets.values(), (bucket) => bucket.used(deps.clock.monotonic())),
     });
     const now = deps.clock.monotonic();
-    this.#logBudgets = { strangers: new TokenBucket(LOG_RATE, now), senders: new TokenBucket(LOG_RATE, now) };
+    this.#logBudgets = {
+      unauthenticated: new TokenBucket(LOG_RATE, now),
+      senders: new TokenBucket(LOG_RATE, now),
+    };
   }
 
   /** Handles a request to `purge.listen`. */
@@ -229,7 +243,7 @@ export class PurgeApi {
     const { code } = error;
     metrics.count('errors_total', { code });
     // Most plugins ignore the response, so only the log tells the operator that content was not purged.
-    if (this.#logBudgets[code === 'PURGE_TOKEN' ? 'strangers' : 'senders'].take(clock.monotonic())) {
+    if (this.#logBudgets[code === 'PURGE_TOKEN' ? 'unauthenticated' : 'senders'].take(clock.monotonic())) {
       const [host, path] = [headers.get('host')?.slice(0, 255), target.split('?', 1)[0]?.slice(0, 255)];
       log.warn('a remote purge was refused', { address, method, host, path, error });
     }

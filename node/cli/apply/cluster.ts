@@ -26,14 +26,14 @@ import type { ApplyTarget, Committed } from './target.ts';
 const HOLDERS = 3;
 /** Timeout of a call that a PoP answers at once, ms. */
 const BRIEF_MS = 8_000;
-/** Requests in the last minute with which a PoP has enough traffic for a trial. */
+/** Requests in the last minute with which a PoP has enough traffic for a canary. */
 const ENOUGH_TRAFFIC = 600;
 
 export interface ClusterChange {
   readonly run: string;
   readonly file: string;
   readonly table: Record<string, unknown>;
-  /** Name of the PoP for the trial. */
+  /** Name of the canary PoP. */
   readonly on: string | undefined;
 }
 
@@ -51,7 +51,7 @@ type Replied<Reply> = { readonly pop: FoundPop; readonly reply: Reply };
 const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
   answers.flatMap((answer) => (answer.error ? [] : [answer]));
 
-/** Changes the charter of a cluster. The signed charter leaves this machine only after its trial. */
+/** Changes the charter of a cluster. The signed charter leaves this machine only after its canary. */
 export class ClusterTarget implements ApplyTarget {
   readonly #link: Link;
   readonly #signer: CharterSigner;
@@ -232,7 +232,7 @@ export class ClusterTarget implements ApplyTarget {
   }
 }
 
-/** Returns the PoP on which a trial shows the most, and of those with enough traffic the one with the fewest clients. */
+/** Returns the most informative PoP for a canary. Among those with enough traffic, it has the fewest clients. */
 function chooseTrier(previews: readonly Replied<Preview>[]): FoundPop | undefined {
   const evidence = ({ effect, traffic, unreachable }: Preview) =>
     traffic === 0 ? 0 : 1 + effect.shifts.length + unreachable.length;

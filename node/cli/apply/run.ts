@@ -8,7 +8,20 @@ import { HOLD_MS } from '../../admin/canary/canary.ts';
 import type { ChangePlan } from '../../admin/canary/plan.ts';
 import type { ApplyTarget, Committed } from './target.ts';
 
-/** Intervals at which the hold is extended, and the trial is watched, ms. */
+// The rollout of a configuration change, as the operator's machine drives it. A valid file can still break a site, and
+// two operators can overwrite each other's changes. `ApplyTarget` hides whether a cluster or a standalone PoP is
+// changed.
+//
+// `presage apply charter.toml` takes a hold, which is a lock that expires unless it is extended. It then (1) compares
+// the file with the active configuration, (2) predicts the effect on recent requests, (3) runs a canary on one PoP, and
+// (4) commits the change and collects acknowledgments. admin/canary/canary.ts is the PoP's side.
+//
+// - A dry run takes no hold, and ends after step 2. A risk also ends a run there, unless `--force` is given.
+// - Only changes to sites get a canary. `--force` does not skip it; `--now` does.
+// - A canary that is interrupted, restarts or stops replying has failed, and nothing is committed.
+// - A missing acknowledgment does not undo a commit. The outcome is then `incomplete`.
+
+/** Intervals at which the hold is extended, and the canary is watched, ms. */
 const EXTEND_MS = HOLD_MS / 4;
 const WATCH_MS = 500;
 
@@ -16,12 +29,12 @@ export interface ApplyRunOptions {
   readonly clock: Clock;
   readonly dryRun: boolean;
   readonly force: boolean;
-  /** Undefined for no trial. */
+  /** Undefined for no canary. */
   readonly canaryMs: number | undefined;
   /** Longest wait for another run, ms. */
   readonly waitMs: number;
   readonly requests: readonly SampledRequest[] | undefined;
-  /** Ends a trial. */
+  /** Ends a canary. */
   readonly signal: AbortSignal;
 }
 
@@ -67,7 +80,7 @@ export async function runChange(
     return await steps(target, options, progress);
   } finally {
     stopExtending?.();
-    // A hold that arrives after the release would keep the next run waiting.
+    // A hold that arrives after `close` would keep the next run waiting.
     await extended;
     await target.close();
   }
@@ -86,7 +99,7 @@ async function steps(
   if (plan.risks.length > 0 && !options.force) return { outcome: 'refused', ...result, trial: null };
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
-  // 3: the trial.
+  // 3: the canary.
   const { canaryMs } = options;
   const trial =
     changesSites && canaryMs !== undefined ? await runCanary(target, canaryMs, options, progress) : null;

@@ -6,7 +6,7 @@ import { type RpcClient, rpcClient } from '../../admin/rpc/client.ts';
 import type { TomlFile } from '../../config/toml.ts';
 import type { ApplyTarget, Committed } from './target.ts';
 
-/** Changes a standalone PoP on this machine. A file other than its own replaces that after the trial. */
+/** Changes a standalone PoP on this machine. A file other than its own replaces that after the canary. */
 export class StandaloneTarget implements ApplyTarget {
   readonly #client: RpcClient;
   readonly #run: string;

@@ -20,14 +20,14 @@ export interface ApplyTarget {
   plan(
     requests: readonly SampledRequest[] | undefined,
   ): Promise<ChangePlan & { readonly version: number | null }>;
-  /** Starts the trial, and returns the name of its PoP. */
+  /** Starts the canary, and returns the name of its PoP. */
   try(durationMs: number): Promise<string>;
-  /** Returns null if the PoP has forgotten the trial. */
+  /** Returns null if the PoP has forgotten the canary. */
   watch(): Promise<CanaryReport | null>;
   /** Puts the file into effect. If it is unchanged, only helps PoPs that lag behind. */
   commit(): Promise<Committed>;
   /** Renews the certificates of the PoPs that are due, and returns their names. */
   renew(): Promise<readonly string[]>;
-  /** Ends the hold, and a trial that was not confirmed. Never throws. */
+  /** Ends the hold, and a canary that was not confirmed. Never throws. */
   close(): Promise<void>;
 }

@@ -6,7 +6,7 @@ import type { CanaryRun, RunResult } from './run.ts';
 
 /** Maximum number of lines of one list. `--json` has all. */
 const LINES_MAX = 60;
-/** Fewest requests from which a trial says something. */
+/** Minimum number of requests for a meaningful canary. */
 const TELLING_REQUESTS = 20;
 
 const number = (count: number): string => count.toLocaleString('en');
@@ -48,7 +48,7 @@ export function planLines(
   ];
 }
 
-export function trialLines({ pop, state, elapsedMs, before, during, reasons }: CanaryRun): string[] {
+export function canaryLines({ pop, state, elapsedMs, before, during, reasons }: CanaryRun): string[] {
   if (state === 'failed')
     return [`The canary on ${pop} failed after ${span(elapsedMs)}:`, ...indented(reasons)];
   if (during.requests === 0)

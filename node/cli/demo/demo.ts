@@ -23,7 +23,7 @@ export interface DemoOptions {
   readonly speed?: number;
   /** Number of PoPs, 5 by default. */
   readonly pops?: number;
-  /** Disables agreement, for comparison: every PoP plans from its own forecasts. */
+  /** Disables consensus, for comparison: every PoP plans from its own forecasts. */
   readonly ownForecasts?: boolean;
   /** Random by default. The report includes the seed. */
   readonly seed?: number;
@@ -43,7 +43,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const DEFAULT_POPS = 5;
 /** Duration of the null load, ms of demand time. */
 const NULL_LOAD_MS = 8 * 3_600_000;
-/** Default limit for the duration of the load, real seconds. Startup and the trials add about 15 s. */
+/** Default limit for the duration of the load, real seconds. Startup and the drills add about 15 s. */
 const LOAD_SECONDS = 110;
 /** Maximum duration of the load, real seconds. */
 const MAX_LOAD_SECONDS = 225;

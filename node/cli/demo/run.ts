@@ -18,7 +18,7 @@ import { LOOPBACK, places, roundTripMs } from './load/places.ts';
 import type { DemoFindings, MirrorRecord, RunOptions } from './report/report.ts';
 import type { View } from './report/view.ts';
 
-/** One run of the demo: starts the origin, the cluster and the clients, plays the load, then runs the trials. */
+/** One run of the demo: starts the origin, the cluster and the clients, plays the load, then runs the drills. */
 export class DemoRun {
   readonly #options: RunOptions;
   readonly #signal: AbortSignal;
@@ -150,7 +150,7 @@ export class DemoRun {
 
   async #drills({ pops }: DemoCluster, clients: DemoClients) {
     const { load, seed } = this.#options;
-    // The live event is over, so the trials use the other files.
+    // The live event is over, so the drills use the other files.
     const traffic = load.requests.filter(({ path }) => load.files.get(path)?.publishedMs === undefined);
     const { path, tag, tagged, restartPath } = drillTargets(load.files, traffic);
     const change = (changed: string) => this.#origin.remote.change(changed);

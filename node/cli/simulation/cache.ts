@@ -5,7 +5,7 @@ export class SimulatedCache {
   /** Stored resources in no particular order. */
   readonly stored: number[] = [];
   readonly order: EvictionOrder;
-  /** Copies that were ordered and have not arrived. They take no storage yet. */
+  /** Replicas that were ordered and have not arrived. They take no storage yet. */
   readonly ordered = new Set<number>();
   readonly #places: Int32Array;
   readonly #readyAt: Float64Array;

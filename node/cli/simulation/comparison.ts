@@ -28,7 +28,7 @@ const POLICIES: readonly string[] = [
 
 /**
  * Groups of policies that one thread replays in order, slowest group first. `threshold-push` follows `presage`, whose
- * copied bytes are its budget.
+ * replicated bytes are its budget.
  */
 const JOBS: readonly (readonly string[])[] = [
   ['presage', 'threshold-push'],

@@ -32,7 +32,7 @@ const WINDOW = {
 
 /**
  * The forecaster of the daemon in a replay, in which each PoP is a region. Correct PoPs with the same summaries propose
- * the same numbers, so one stands for all, and for their agreement. Times are in seconds.
+ * the same numbers, so one stands for all, and for their consensus. Times are in seconds.
  */
 export class Forecasts {
   readonly #outlook: Outlook;

@@ -50,7 +50,7 @@ export class Foresight {
     if (trace.published) this.#families[pop]?.requested(keyOf(resource), now);
   }
 
-  /** The kinds of copies that were made. */
+  /** The kinds of replication that took place. */
   contributions(): Contribution[] {
     const sums = COPY_KINDS.map((kind) => ({ kind, copies: 0, bytes: 0, uses: 0, usedBytes: 0, savedMs: 0 }));
     for (const utility of new Set([...this.#before.keys(), ...this.#pops])) {

@@ -37,13 +37,13 @@ export const REACTIVE_POLICIES: readonly Policy[] = [
 ];
 
 const DAY_S = 86_400;
-/** Minimum daily requests of a popular resource, and the maximum share of storage for one day's copies. */
+/** Minimum daily requests of a popular resource, and the maximum share of storage for one day's replicas. */
 const POPULAR_REQUESTS = 10;
 const POPULAR_SHARE = 0.1;
 
 /**
- * Copies yesterday's most requested content to every PoP. In a log of less than four days, a "day" is a quarter of the
- * log.
+ * Replicates yesterday's most requested content to every PoP. In a log of less than four days, a "day" is a quarter of
+ * the log.
  */
 export class PopularityPush implements Policy {
   readonly name = 'popularity-push';
@@ -73,10 +73,10 @@ export class PopularityPush implements Policy {
   }
 }
 
-/** Copy everything up to a size to every PoP once it has been requested `requests` times. */
+/** Replicate everything up to a size to every PoP once it has been requested `requests` times. */
 export interface Threshold {
   readonly requests: number;
-  /** Size of the largest resource that is copied, bytes. */
+  /** Size of the largest resource that is replicated, bytes. */
   readonly size: number;
 }
 
@@ -105,17 +105,17 @@ export class ThresholdPush implements Policy {
 /** Largest threshold to try. A resource with more requests has already reached nearly every PoP. */
 const THRESHOLD_REQUESTS_MAX = 200;
 
-/** What a threshold would have done, had all copies arrived immediately. */
+/** What a threshold would have done, had all replicas arrived immediately. */
 export interface ThresholdOutcome extends Threshold {
-  /** First requests at a PoP that would have found a copy. */
+  /** First requests at a PoP that would have found a replica. */
   readonly saved: number;
   readonly copiedBytes: number;
   readonly usedBytes: number;
 }
 
 /**
- * The thresholds that would have saved the most first requests from a miss, with at most `budget` bytes of copies.
- * `limited` copies the smallest resources first, and `plain` those of any size.
+ * The thresholds that would have saved the most first requests from a miss, with at most `budget` bytes of replicas.
+ * `limited` replicates the smallest resources first, and `plain` those of any size.
  */
 export function bestThresholds(trace: Trace, budget: number): Record<'limited' | 'plain', ThresholdOutcome> {
   const { pops, sizes } = trace;
@@ -159,7 +159,7 @@ const NEVER = 0xffff_ffff;
 
 /**
  * Knows all future requests. It evicts the resource whose next request is furthest away, weighted by size and latency,
- * and copies each fetched resource to every PoP that will need it.
+ * and replicates each fetched resource to every PoP that will need it.
  */
 export class Oracle implements Policy {
   readonly name = 'oracle';

@@ -136,7 +136,7 @@ export class PresagePolicy implements Policy {
     });
   }
 
-  /** Counts the request first, so that the new response is not the one with the least worth. */
+  /** Counts the request first, so that the new response is not the one with the lowest utility. */
   requested(index: number, replay: Replay): void {
     const { trace, now } = replay;
     const resource = trace.resource[index] ?? 0;
@@ -184,8 +184,8 @@ export class PresagePolicy implements Policy {
   }
 
   /**
-   * Copies the parts of a page when the first of them is requested. The daemon starts as it sends the page, and is thus
-   * ahead of the browser by a round trip and the time of parsing, less its own work.
+   * Replicates the parts of a page when the first of them is requested. The daemon starts as it sends the page, and is
+   * thus ahead of the browser by a round trip and the time of parsing, less its own work.
    */
   #prefetch(pop: number, page: number, requested: number, replay: Replay): void {
     const { trace, options, now } = replay;

@@ -18,9 +18,22 @@ import {
 } from './sources.ts';
 import type { Trace } from './trace.ts';
 
+// The trace-driven cache simulator behind `presage simulate`. It estimates from an access log what Presage would gain
+// over policies such as LRU with an origin shield. Hit ratios alone would favor replicating everything, so it also
+// models latency, bandwidth and unused bytes.
+//
+// A client requests a file at PoP 0, and the policy replicates it to PoP 1, where it will arrive in two seconds. A
+// request there after one second is no hit: it waits for the transfer, or goes to the origin if that is faster. A
+// request after three seconds is a hit, and counts as an avoided cold miss.
+//
+// - Time comes from the log. No daemon runs, and only the sizes of bodies are kept.
+// - The replications to one PoP queue for its bandwidth, and take storage only when they arrive.
+// - Concurrent misses at a PoP are collapsed, and none of them counts as a hit.
+// - Replicated bytes count as wasted unless a client requests them before their eviction.
+
 /** Capacities, distances and settings of the replayed PoPs. */
 export interface ReplayOptions extends SourcesOptions, DisruptionOptions {
-  /** Bytes per second that a PoP may spend on copies. */
+  /** Bytes per second that a PoP may spend on replication. */
   readonly bandwidth: number;
   /** Time between two exchanges of summaries, s. Default: that of the charter. */
   readonly epochS?: number;
@@ -50,12 +63,12 @@ export interface Policy {
   emptied?(kind: Disruption['kind'], pop: number, lost: readonly number[], replay: Replay): void;
 }
 
-/** What the copies of one kind have done at all PoPs, since the end of the warm-up. */
+/** Effect of one kind of replication at all PoPs, since the end of the warm-up. */
 export interface Contribution {
   readonly kind: ReplicationKind;
   readonly copies: number;
   readonly bytes: number;
-  /** Copies that a client requested, their size, and the time of the misses that they replaced. */
+  /** Replicas that a client requested, their size, and the time of the misses that they replaced. */
   readonly uses: number;
   readonly usedBytes: number;
   readonly savedMs: number;
@@ -66,12 +79,12 @@ export interface PolicyOutcome {
   /** Share of the requests that did not wait. One that waits for the fetch of another is no hit. */
   readonly hitRatio: number;
   readonly byteHitRatio: number;
-  /** First requests for a resource at a PoP that were misses, and those for which a copy was stored. */
+  /** First requests for a resource at a PoP that were misses, and those for which a replica was stored. */
   readonly coldMisses: number;
   readonly coldMissesAvoided: number;
   readonly originBytes: number;
   readonly peerBytes: number;
-  /** Bytes that were copied before a client requested them at that PoP, and those that none requested before their eviction. */
+  /** Bytes that were replicated ahead of demand, and those that no client requested before their eviction. */
   readonly prefetchedBytes: number;
   readonly wastedBytes: number;
   readonly latencyMs: {
@@ -80,7 +93,7 @@ export interface PolicyOutcome {
     readonly p95: number;
     readonly p99: number;
   };
-  /** What the copies have done, by their reason. Only Presage tells. */
+  /** Effect of proactive replication, by reason. Only Presage's policies report it. */
   readonly contributions?: readonly Contribution[];
   /** Missing without disruptions. */
   readonly aftermath?: Aftermath;
@@ -104,7 +117,7 @@ export class Totals {
   readonly aftermath = { requests: 0, hits: 0, ms: 0 };
 }
 
-/** Something that happens between two requests, such as the arrival of a copy. */
+/** Something that happens between two requests, such as the arrival of a replica. */
 interface Event {
   readonly at: number;
   run(): void;
@@ -124,9 +137,9 @@ export class Replay {
   readonly #events: Event[] = [];
   /** For each PoP, the end of the hour after its last disruption, s. */
   readonly #disruptedUntil: Float64Array;
-  /** For each PoP, the time at which all ordered copies will have been sent, s. */
+  /** For each PoP, the time at which all ordered replicas will have been sent, s. */
   readonly #busyUntil: Float64Array;
-  /** For each PoP, the copies that no client has requested yet. */
+  /** For each PoP, the replicas that no client has requested yet. */
   readonly #unused: readonly Set<number>[];
   /** For each resource and PoP: 1 if the PoP has received a request for the resource. */
   readonly #requested: Uint8Array;
@@ -176,7 +189,7 @@ export class Replay {
   }
 
   /**
-   * Starts to copy a resource to a PoP, after the copies that this PoP ordered before. With `neededSince`, the copy has
+   * Starts to replicate a resource to a PoP, after its earlier transfers. With `neededSince`, the transfer has
    * begun at that time, and takes the way of a miss, because a client is about to request it.
    */
   copy(pop: number, resource: number, neededSince?: number): void {
@@ -251,7 +264,7 @@ export class Replay {
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
     const size = trace.sizes[resource] ?? 0;
-    // A copy that was evicted before this request has served nobody.
+    // A replica that was evicted before this request has served nobody.
     const isCopied = this.#unused[pop]?.delete(resource) && this.has(pop, resource);
     const waitMs = this.#obtain(pop, resource, size);
     const isHit = waitMs === undefined;
@@ -294,7 +307,7 @@ export class Replay {
     return ms;
   }
 
-  /** A client does not queue behind a slow copy, but asks the origin. Returns how long it waits, ms. */
+  /** A client does not queue behind a slow replication, but asks the origin. Returns how long it waits, ms. */
   #raceCopy(pop: number, resource: number, leftMs: number): number {
     const size = this.trace.sizes[resource] ?? 0;
     if (leftMs <= fetchMs(this.sources.origin(pop), size)) return leftMs;

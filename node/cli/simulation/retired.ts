@@ -11,9 +11,9 @@ interface Rule {
 
 /** Fields of `simulate --json` that are kept only for programs written against an earlier release. */
 export interface RetiredFields {
-  /** The best rules that copy to every PoP after `k` requests, for the bytes that Presage copied. */
+  /** The best rules that replicate to every PoP after `k` requests, for the bytes that Presage replicated. */
   readonly hindsight: { readonly plain: Rule; readonly limited: Rule & { readonly sizeLimit: number } };
-  /** The bytes that Presage copied. `openBytes` is 0, because a copy counts as unused until a client requests it. */
+  /** The bytes that Presage replicated. `openBytes` is 0, because a replica is unused until a client requests it. */
   readonly mirrors: { readonly usedBytes: number; readonly unusedBytes: number; readonly openBytes: number };
 }
 

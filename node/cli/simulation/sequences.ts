@@ -11,11 +11,11 @@ import type { Replay } from './replay.ts';
 /** Time for which the daemon collects requests before it looks at them, s. */
 const BATCH_S = 0.1;
 
-/** Does for the replayed PoPs what the tracker does in the daemon. Each has its own trails, and questions take time. */
+/** Simulates the daemon's tracker. Each PoP has its own request sequences, and queries to peers take time. */
 export class ReplayedSequences {
   readonly #replay: Replay;
   readonly #pops: readonly Utility[];
-  /** A PoP that is replaced gets a new `Utility`, and so loses its trails. */
+  /** A PoP that is replaced gets a new `Utility`, and so loses its request sequences. */
   readonly #sequences = new WeakMap<Utility, RequestSequences<number, number>>();
   readonly #batches: readonly SequenceStep<number>[][];
 

@@ -36,7 +36,7 @@ export class ReplayWorker {
     return outcomes;
   }
 
-  /** `budget`: bytes that `threshold-push` may copy. */
+  /** `budget`: bytes that `threshold-push` may replicate. */
   #create(name: string, budget: number): Policy {
     const { trace } = this.#task;
     switch (name) {

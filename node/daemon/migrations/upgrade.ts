@@ -14,6 +14,18 @@ import { type Migration, type MigrationWorld, rawTable, rewrite } from './migrat
 import { OldPurges } from './purges.ts';
 import { migrateResponses } from './responses.ts';
 
+// Migration of the data directory at startup. Discarding an old directory would send all traffic to the origin and
+// forget acknowledged purges. A cache may fill most of its disk, so it is converted in place.
+//
+// A PoP of the first release is upgraded. `checkFormat` finds data without a format number, and `migrate` converts
+// blobs, responses, purges and demand history. The power fails halfway. The next start still finds no number, and runs
+// the steps again.
+//
+// - Every step recognizes the work that it has done, and the format is recorded last.
+// - A directory with a newer format is refused.
+// - The earlier release cannot take over afterwards, so the daemon runs `preflight` first.
+// - The PoP serves no client before the migration has ended.
+
 /**
  * Returns whether the data directory needs `migrate`, and otherwise records its format. Throws `STORE_FORMAT` if this
  * release cannot read it.
@@ -46,10 +58,7 @@ async function isOfFirstRelease(dataDir: string, database: Database): Promise<bo
   return !isLater && (await meta.get('incarnation')) !== undefined;
 }
 
-/**
- * Converts a data directory of the first release in place. Every step recognizes the work that it has done, and the
- * format is recorded last, so the next start continues after a crash. Throws `CONFIG_INVALID` or `STORE_*`.
- */
+/** Converts a data directory of the first release in place. Throws `CONFIG_INVALID` or `STORE_*`. */
 export async function migrate(
   config: Pick<Config, 'dataDir' | 'storage' | 'http' | 'cluster'>,
   identity: Identity,
@@ -73,12 +82,12 @@ export async function migrate(
     const purges = await OldPurges.read(migration);
     const blobs = await OldBlobs.open(migration);
     await blobs.convertLarge();
-    // The responses are judged by the old purges, so those are replaced afterwards.
+    // The responses are checked against the old purges, so those are replaced afterwards.
     await migrateResponses(migration, purges, blobs);
     await blobs.removeSmall();
     await purges?.migrate();
     await migrateDemand(migration);
-    // The agreement is hashed and signed, so it starts again. The other tables have no successor.
+    // The consensus state is hashed and signed, so it starts again. The other tables have no successor.
     for (const name of ['agreement', 'tags', 'textRecords', 'renamedBlobs'] as const)
       await rewrite(rawTable(database, name), rawTable(database, name), () => null);
   } catch (error) {

@@ -12,6 +12,18 @@ import { FAMILY_NONE, FAMILY_V4, HEADER_BYTES, type Query, RCODE } from './query
 import type { FoundRecords, Resolution } from './resolution.ts';
 import { FLAG_AA, type ResponseWriter } from './response-writer.ts';
 
+// Authoritative GeoDNS. Most records of a zone are static, but the address of a site depends on where the client is and
+// which PoPs can serve it. The routing table makes that choice; this file turns it into records.
+//
+// A resolver queries A for www.example.net, with the client subnet 203.0.113.0/24 (ECS). The name belongs to a site,
+// and the subnet to the region `us`. The table picks nyc1, so the answer has its addresses and a short TTL. The ECS
+// scope states for which clients the resolver may reuse it. Without ECS, the resolver's own address selects the region.
+//
+// - Composing is synchronous: a query never waits for the disk or a peer.
+// - A static record of the queried type takes precedence over routing.
+// - If no PoP can be picked, the response is SERVFAIL, and not a denial that resolvers would cache.
+// - DNSSEC signatures are made on demand and cached. Denials are compact (RFC 9824).
+
 /** Maximum number of CNAME records to follow within our zones. */
 const MAX_CHAIN = 8;
 /** Maximum number of a PoP's addresses in one response. */

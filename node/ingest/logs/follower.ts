@@ -4,6 +4,17 @@ import * as v from 'valibot';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { LINE_LENGTH_MAX, textOf } from './lines.ts';
 
+// Follows an access log, like `tail -F` with a saved position. Hits at a cache in front of the PoP never reach Presage,
+// so they are counted from its log. Lost or repeated lines would distort the demand.
+//
+// logrotate renames access.log to access.log.1, and nginx keeps writing to it until it reopens its logs. The next poll
+// finds a new inode at the path. It reads both files, until the old one has been idle for `LINGER_MS`. With
+// `copytruncate`, the inode stays, so the rotated file is found by its first bytes instead.
+//
+// - An incomplete last line waits for its newline, unless it fills the buffer.
+// - Positions are saved after the lines are delivered, so a crash can repeat the lines of one poll.
+// - A truncation, or a file that has disappeared during a restart, is reported as a gap.
+
 /** Maximum number of reads per file and poll, so that a backlog cannot overflow the receiver. */
 const READS_MAX = 16;
 /** Time for which a rotated file is still read after its last line, ms. Its writer reopens the log with a delay. */

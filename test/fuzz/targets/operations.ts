@@ -1,4 +1,4 @@
-import { planLines, trialLines } from '../../../node/cli/apply/text.ts';
+import { canaryLines, planLines } from '../../../node/cli/apply/text.ts';
 import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import { figuresOf } from '../../../protocol/admin/canary/verdict.ts';
 import { TALLIED } from '../../../protocol/admin/monitoring/response-counts.ts';
@@ -119,7 +119,7 @@ export const operationTargets: readonly Target[] = [
     'change-trial',
     HOLD_CALL.reply,
     [{ state: 'passed', elapsedMs: 9, before: figures, during: figures, reasons: ['5xx'] }],
-    (report) => report && trialLines({ ...report, pop }),
+    (report) => report && canaryLines({ ...report, pop }),
   ),
   codecTarget(
     'tokens-call',

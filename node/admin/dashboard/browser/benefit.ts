@@ -10,7 +10,7 @@ import { topOf, type Values } from './shapes.ts';
 type Rates = NonNullable<History['steps'][number]>;
 type Measure = (rates: Rates) => number;
 
-/** A figure with and without mirroring. */
+/** A figure with and without replication. */
 interface Comparison {
   readonly title: string;
   readonly actual: Measure;
@@ -59,7 +59,7 @@ const SPANS = {
 };
 const MARKERS_MAX = 3;
 
-/** Three charts that compare the traffic of the cluster, or of one PoP, with an estimate of it without mirroring. */
+/** Three charts that compare the traffic of the cluster, or of one PoP, with an estimate of it without replication. */
 export function benefitSection(overview: Overview, pop?: string): Markup {
   const traffic = query('history', { spanMs: display.spanMs, ...(pop && { pop }) });
   const options = Object.entries(SPANS).map(

@@ -23,7 +23,7 @@ const SPOT_COLUMNS: readonly Column[] = [
   ['Differed', 'named'],
 ];
 
-/** The rules in trial and the spot checks of a site. Without one, those of all sites that need a look. */
+/** The rules in shadow mode and the spot checks of a site. Without one, those of all sites that need attention. */
 export function checkSections(site?: string): MarkupContent {
   const { result } = query('checks', site === undefined ? {} : { site });
   if (!result) return false;

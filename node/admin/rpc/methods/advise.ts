@@ -135,7 +135,7 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
       .filter((proposal) => !isTried(proposal, site))
       .slice(0, rows)
       .map((proposal) => ({
-        ...withTrial(appendable(describe(proposal, site), candidateOf(site))),
+        ...inShadowMode(appendable(describe(proposal, site), candidateOf(site))),
         ...sharesOf(proposal.cost),
       })),
   };
@@ -143,15 +143,15 @@ function adviceFor(site: Site, record: SiteRecord, rows: number, now: number): S
 
 type Description = Pick<SiteAdvice['proposals'][number], 'preset' | 'toml' | 'notes'>;
 
-/** The requests under a trial still wait, so they would lead to the same proposal again. */
+/** Requests that match a rule in shadow mode still wait, so they would lead to the same proposal again. */
 function isTried(proposal: RuleProposal, { trial }: Site): boolean {
   if (!trial || !('path' in proposal)) return false;
   const tried = trial.rules.flatMap(({ path = [] }) => path);
   return trial.preset !== undefined || proposal.path.every((path) => tried.includes(path));
 }
 
-/** Only a trial compares the clients of all PoPs, so nothing is proposed as a live rule. */
-function withTrial(description: Description): Description & { trialToml: string } {
+/** Only shadow mode compares the clients of all PoPs, so nothing is proposed as a live rule. */
+function inShadowMode(description: Description): Description & { trialToml: string } {
   const toml = description.toml.replace(/^(?:preset = |\[\[).*/gm, '$&\ntrial = true');
   return { ...description, toml, trialToml: toml };
 }

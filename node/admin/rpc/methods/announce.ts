@@ -6,7 +6,7 @@ import { boolean, count, instant, named, text } from '../results/fields.ts';
 import { type Naming, namedResource, regionOf } from '../results/names.ts';
 import { method } from './method.ts';
 
-/** Expected requests by default: enough for a copy at every PoP of a large cluster. */
+/** Expected requests by default: enough for a replica at every PoP of a large cluster. */
 const EXPECTED_REQUESTS = 1_000;
 /** Longest wait until the announcement is on disk, real ms. */
 const WRITE_MS = 10_000;

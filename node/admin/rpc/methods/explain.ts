@@ -103,7 +103,7 @@ export const explain = method({
     const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
     const uncacheable = daemon.edge.fills.cacheability.whyUncacheable(key16);
     const state = { isHeld: held !== undefined, isAlone: !identity.membership };
-    // What cannot be stored has no worth, and is never copied.
+    // An uncacheable response has no utility, and is never replicated.
     const utility =
       held || !(uncacheable || rules?.action) ? store.replicas.explainUtility(key16) : undefined;
     return {
@@ -299,7 +299,7 @@ const targetSteps = (
     };
   });
 
-export const COPY_REASONS: Readonly<Record<ReplicationKind, string>> = {
+export const REPLICATION_REASONS: Readonly<Record<ReplicationKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   dependencies: 'a package that needs it',
@@ -319,7 +319,7 @@ const REFUSALS: Readonly<Record<ReplicationRefusal, string>> = {
   'not-worth-its-bytes': 'it would save too little time for its size',
 };
 
-/** The worth, compared with the last evicted response, and whether a copy is worth its space. */
+/** The utility, compared with the last evicted response, and whether it justifies replication. */
 function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isAlone }: State): Step[] {
   if (!explanation) return [];
   const { requestsPerHour, savedMs, bytes, utility, lastEvicted, copy } = explanation;
@@ -337,7 +337,7 @@ function utilitySteps(explanation: UtilityExplanation | undefined, { isHeld, isA
   if (!copy || (isAlone && !isHeld && copy.kind === 'demand')) return steps;
   const { kind, refusal } = copy;
   const [chance, trust] = [figure(copy.chance), figure(copy.trust)];
-  const reason = isAlone && kind === 'demand' ? 'earlier demand' : COPY_REASONS[kind];
+  const reason = isAlone && kind === 'demand' ? 'earlier demand' : REPLICATION_REASONS[kind];
   const because = `because of ${reason} (chance ${chance}, trust ${trust})`;
   return [
     ...steps,

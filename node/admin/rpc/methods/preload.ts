@@ -236,7 +236,7 @@ export const preloadShow = method({
   result: progress,
 
   async run(params, daemon: Needs) {
-    // A peer may know the release, or a newer revision of it.
+    // A peer may know the preload, or a newer revision of it.
     const reports = await daemon.releases.collect(wellFormed(params.id));
     return progressOf(daemon, partsOf(await daemon.releases.all(), params.id), reports);
   },
@@ -335,7 +335,7 @@ function wellFormed(given: string): string {
   return given;
 }
 
-/** Returns the releases with an id, one for each site. Throws `RELEASE_UNKNOWN`. */
+/** Returns the preloads with an id, one for each site. Throws `RELEASE_UNKNOWN`. */
 function partsOf(preloads: readonly Preload[], given: string): [Preload, ...Preload[]] {
   const parts = preloads.filter((preload) => preload.id === given);
   const [first, ...others] = parts.sort((a, b) => (a.site < b.site ? -1 : 1));

@@ -331,8 +331,8 @@ export const status = method({
 /** Asks the other PoPs only if there is something to show, because scripts call `status` often. */
 function checksOf({ monitor, operator }: Needs, own: readonly Problem[]): Promise<CheckResults> | undefined {
   const all = [...own, ...(monitor?.peerProblems().flatMap(({ problems }) => problems) ?? [])];
-  const hasTrial = operator.charters.current().sites.some(({ trial }) => trial);
-  return hasTrial || all.some(({ code }) => code === 'SHARED_WRONGLY') ? monitor?.checks() : undefined;
+  const hasShadowRules = operator.charters.current().sites.some(({ trial }) => trial);
+  return hasShadowRules || all.some(({ code }) => code === 'SHARED_WRONGLY') ? monitor?.checks() : undefined;
 }
 
 function firstLines({ failingSites: failing, problems, lacks, cluster, now }: Status): string[] {

@@ -88,7 +88,7 @@ function findingLines({ pattern, responses, what, parts, examples, remedy }: Fin
   ];
 }
 
-/** Returns what a trial has compared, and what not. A daemon of an older release sends none of it. */
+/** Returns the coverage of a rule in shadow mode. A daemon of an older release sends none of it. */
 function extentLines(row: ShadowRuleRow): string[] {
   if (!row.paths) return [];
   const {
@@ -122,7 +122,7 @@ function extentLines(row: ShadowRuleRow): string[] {
   ].filter((line) => line !== false);
 }
 
-function trialLines(row: ShadowRuleRow, findings: number): string[] {
+function shadowLines(row: ShadowRuleRow, findings: number): string[] {
   const { site, rule, verdict, requests, savedHits, savedMs, savedBytes, lostHits, compared, different } =
     row;
   const lost = lostHits > 0 ? `, and lost ${counted(lostHits, 'hit')}` : '';
@@ -145,10 +145,10 @@ const spotLines = (
   ...findings.flatMap(findingLines),
 ];
 
-/** Returns a paragraph for each rule. `isBrief` keeps the worst finding of a trial, and the live rules that need a look. */
+/** Returns a paragraph per rule. `isBrief` keeps a shadow rule's worst finding, and live rules that need attention. */
 export function printChecks(results: CheckResults | undefined, isBrief = false): string[] {
   if (!results) return [];
-  const paragraphs = results.trials.map((row) => trialLines(row, isBrief ? 1 : row.findings.length));
+  const paragraphs = results.trials.map((row) => shadowLines(row, isBrief ? 1 : row.findings.length));
   for (const row of results.spotChecks) {
     const findings = row.findings.filter(
       ({ isProblem, parts }) => isProblem || parts.includes('status') || !isBrief,

@@ -38,7 +38,7 @@ export const outlooks = list(
 );
 type Outlooks = v.InferOutput<typeof outlooks>;
 
-/** Compares a release that is about to start with the storage and bandwidth of each target PoP. */
+/** Compares a preload that is about to start with the storage and bandwidth of each target PoP. */
 export function outlooksOf(
   daemon: PreloadNeeds,
   parts: readonly { readonly terms: PreloadTerms; readonly site: Site }[],
@@ -73,7 +73,7 @@ function outlookOf(
   now: number,
 ) {
   const { room, bytesPerSecond } = report;
-  // A release that is repeated has some of its files already.
+  // A preload that is repeated has some of its files already.
   const begun = report.releases.map((one) => one.report);
   const needed = Math.max(0, sum(terms, 'bytes') - sum(begun, 'bytes'));
   const fits =

@@ -89,7 +89,7 @@ export const progress = v.object({
 });
 export type PreloadProgress = v.InferOutput<typeof progress>;
 
-/** Returns the `preloadFields` of the releases that have one id. */
+/** Returns the `preloadFields` of the preloads that have one id. */
 export function describePreload(daemon: PreloadNeeds, parts: readonly [PreloadTerms, ...PreloadTerms[]]) {
   const [{ id, region, at, until, issuer }] = parts;
   return {

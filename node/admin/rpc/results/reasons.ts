@@ -48,7 +48,7 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   readonly uncacheable: Uncacheable | undefined;
   readonly result: ReplicationResult | undefined;
   readonly hasQuery: boolean;
-  /** Whether this PoP is in no cluster, so that nothing is mirrored. */
+  /** Whether this PoP is in no cluster, so that nothing is replicated. */
   readonly isAlone?: boolean;
   /** Names of the unknown request headers for whose values responses are stored. */
   readonly unkeyed?: readonly string[];

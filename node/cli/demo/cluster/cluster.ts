@@ -18,7 +18,7 @@ export interface ClusterOptions {
   readonly time: DemandTime;
   readonly epochMs: number;
   readonly storageBytes: number;
-  /** Whether the PoPs run agreement. Otherwise, each plans from its own forecasts. */
+  /** Whether the PoPs run consensus. Otherwise, each plans from its own forecasts. */
   readonly agree: boolean;
 }
 

@@ -19,7 +19,7 @@ export interface LayoutOptions {
   readonly time: DemandTime;
   readonly epochMs: number;
   readonly storageBytes: number;
-  /** Whether to write a founders document, which enables agreement. Default: true. */
+  /** Whether to write a founders document, which enables consensus. Default: true. */
   readonly founders?: boolean;
 }
 

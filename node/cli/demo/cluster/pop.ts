@@ -28,7 +28,7 @@ export interface DemoPopState {
   readonly epoch: number;
 }
 
-/** Bytes that a PoP copied for one reason, and the part that its clients requested. */
+/** Bytes that a PoP replicated for one reason, and the part that its clients requested. */
 export interface ReplicationTotals {
   readonly kind: string;
   readonly bytes: number;

@@ -14,7 +14,7 @@ export interface DrillTargets {
 /** Maximum number of files that are checked after the purge by surrogate key. */
 const TAG_FILES = 4;
 
-/** Chooses popular files for the trials. If a load has few files, the trials share them. */
+/** Chooses popular files for the drills. If a load has few files, the drills share them. */
 export function drillTargets(
   files: ReadonlyMap<string, DemoFile>,
   requests: readonly { readonly path: string }[],

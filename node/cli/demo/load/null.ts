@@ -10,7 +10,7 @@ const pathOf = (index: number): string => `/object/${index}.bin`;
 
 /**
  * Generates independent, uniform requests over a large catalogue. Past requests do not predict future ones, so
- * mirroring is wasted. `durationMs` is demand time.
+ * replication is wasted. `durationMs` is demand time.
  */
 export function nullLoad(options: {
   readonly seed: number;

@@ -9,9 +9,9 @@ export interface HeldPromise {
   readonly why: string;
 }
 
-/** On the null load, mirrored bytes stay below this share of the bytes served. */
+/** On the null load, replicated bytes stay below this share of the bytes served. */
 const NULL_MIRRORED_SHARE = 0.1;
-/** Maximum unused share of the mirrored bytes. It is high, because a short run ends before many copies are used. */
+/** Maximum unused share of the replicated bytes. It is high, because a short run ends before many replicas are used. */
 const UNUSED_SHARE = 0.75;
 
 type Check = (facts: DemoReport) => HeldPromise;

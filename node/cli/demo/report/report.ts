@@ -18,25 +18,25 @@ export interface RunOptions {
   readonly storageBytes: number;
   /** Length of an epoch, real ms. */
   readonly epochMs: number;
-  /** `own`: every PoP plans from its own forecasts, without agreement. */
+  /** `own`: every PoP plans from its own forecasts, without consensus. */
   readonly planning: 'agreed' | 'own';
 }
 
-/** A copy that arrived at the PoP with the address `pop`. `at` is real Unix ms. */
+/** A replica that arrived at the PoP with the address `pop`. `at` is real Unix ms. */
 export interface MirrorRecord extends Pick<EventData['mirror'], 'source'> {
   readonly pop: string;
   readonly path: string;
   readonly at: number;
 }
 
-/** The raw data of a run. Requests, copies and fetches are those of the load, without the trials. */
+/** The raw data of a run. Requests, replicas and fetches are those of the load, without the drills. */
 export interface DemoFindings extends RunOptions {
   readonly results: readonly ClientResult[];
   readonly mirrors: readonly MirrorRecord[];
   readonly copies: readonly ReplicationTotals[];
   readonly fetches: readonly OriginFetch[];
   readonly lateness: Lateness;
-  /** Bytes that PoPs pulled from each other, for copies and misses. */
+  /** Bytes that PoPs pulled from each other, for replication and misses. */
   readonly peerBytes: number;
   /** Disk space that the fullest PoP used at the end of the load. */
   readonly storedBytes: number;
@@ -64,7 +64,7 @@ export function report({ load, results, mirrors, copies, fetches, ...run }: Demo
   const reactive = replayedCost(served, run.storageBytes, false);
   const cooperative = replayedCost(served, run.storageBytes, true);
   const pairs = Map.groupBy(served, pairOf);
-  // A copy counts only if the PoP reported it and the first client there saw a hit.
+  // A replica counts only if the PoP reported it and the first client there saw a hit.
   const inTime = mirrors.filter((mirror) => {
     const first = pairs.get(pairOf(mirror))?.[0];
     return first?.hit === true && first.doneAt >= mirror.at;
