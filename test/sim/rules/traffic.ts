@@ -197,7 +197,8 @@ export class Traffic {
     const { history, clock } = this.#stage;
     const site = running?.sites.ofHost(resource.host);
     if (!running || !site) throw new Error(`no PoP serves ${resource.host}`);
-    const change: Change = { resource, at: clock.now };
+    // The origin may already have responded in this millisecond.
+    const change: Change = { resource, at: clock.now + 0.5 };
     history.changes.push(change);
     const { purges } = running.store;
     const prefix = canonicalPrefix(resource.host, path, keyingOf(site));
