@@ -105,7 +105,7 @@ export class Stripping {
     const wasHit = stale !== undefined && stale.lifetimeMs > 0 && stale.status < 300 && !stale.isUnconfirmed;
     if (isMatched || wasHit) return { isPersonal };
     if (clock.monotonic() < (this.#folders.get(folderOf(resolved))?.pausedUntil ?? 0)) return 'alone';
-    if (isAllowed && !marker) return { isPersonal };
+    if (isAllowed && hasCookies && !marker) return { isPersonal };
     const variant = variantHashOf(marker?.names ?? [], lines);
     const expected = withheld.find((one) => one.variant === variant && one.status < 300);
     return expected ? { isPersonal, expected } : 'unchanged';

@@ -264,3 +264,11 @@ describe('stripCookies', () => {
     expect(senders()).toEqual([MEMBER.cookie]);
   });
 });
+
+it('stripCookies neither changes nor repeats a first request that has no cookies', async () => {
+  const personal: Handler = ({ url }, response) =>
+    void response.writeHead(200, { 'cache-control': 'private' }).end(url);
+  const { get, origin } = await begin(personal, `${STRIP}\nkey.query = []`);
+  expect(await get({}, '/page?v=1')).toBe('/page?v=1');
+  expect(origin.seen).toHaveLength(1);
+});
