@@ -180,7 +180,9 @@ export class Edge {
     return bound.at(-1) as Endpoint;
   }
 
-  /** Reports the open listeners. They determine the port in redirects, and the scheme of the first copies. */
+  /**
+   * Reports the open listeners. They determine the port in redirects, and the scheme of the first background requests.
+   */
   servesOn(listeners: readonly ListenerSpec[]): void {
     const secure = listeners.filter((listener) => listener.secure);
     this.#parts.delivery.tlsPort = secure.find((listener) => 'port' in listener)?.port;
@@ -232,7 +234,10 @@ export class Edge {
     return this.core.context.stored(replica);
   }
 
-  /** Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be copied for an hour. */
+  /**
+   * Forgets what was learned under earlier rules. Otherwise, a URL with a new lifetime would not be replicated for an
+   * hour.
+   */
   rulesChanged(site: SiteId): void {
     this.fills.cacheability.forget(site);
     this.core.context.partials.forget(site);

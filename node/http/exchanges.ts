@@ -13,7 +13,7 @@ import { type ClientChannel, sendInterim } from './delivery/delivery.ts';
 import { abortStalled } from './delivery/stalled-responses.ts';
 import { hasBody } from './messages/messages.ts';
 
-/** An exchange, with the members that only delivery and reports may use. */
+/** An exchange, with the properties that only delivery and reports may use. */
 export interface OpenExchange extends Exchange, ClientChannel {
   /** Set if a cache in front has sent the request. */
   readonly pendingLease: PendingLease | undefined;

@@ -47,7 +47,9 @@ export class Reports {
     this.witness = new SiteObserver(context.deps.clock);
   }
 
-  /** Returns the reply to deliver. Advice and trials compare the bodies of some, which are gone after the delivery. */
+  /**
+   * Returns the reply to deliver. Advice and shadow mode compare the bodies of some, which are gone after the delivery.
+   */
   watched(exchange: OpenExchange, reply: Reply): Reply {
     this.#context.noticeSidecar(exchange.resolved, { status: reply.status, headers: reply.fields });
     this.witness.received(reply, exchange.startedAt);
@@ -102,7 +104,8 @@ export class Reports {
       });
     }
     this.witness.served(client, requested, served, now);
-    const mirrored = stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfCopy(stored.replica);
+    const mirrored =
+      stored !== undefined && kind !== 'revalidated' && this.#isFirstUseOfReplica(stored.replica);
     this.recorder.finished({
       head: request.head,
       client,
@@ -184,7 +187,7 @@ export class Reports {
     if (code !== 'CANCELLED') this.#context.deps.metrics.count('edge_refused_total', { code });
   };
 
-  #isFirstUseOfCopy(replica: Replica): boolean {
+  #isFirstUseOfReplica(replica: Replica): boolean {
     if (replica.source === 'client' || this.#used.has(replica)) return false;
     this.#used.add(replica);
     // A replica becomes a new object each time that it is read from disk.
@@ -192,7 +195,7 @@ export class Reports {
   }
 }
 
-/** With the size of a range, a large resource would look cheap to copy. */
+/** With the size of a range, a large resource would look cheap to replicate. */
 function sizeOf({ body, fields }: Reply): number | undefined {
   return body.size ?? parseContentRange(firstOf(fields, 'content-range'))?.size;
 }

@@ -40,9 +40,9 @@ export interface PlainWait extends Omit<Wait, 'site' | 'key' | 'field'> {
   readonly fields: Fields;
 }
 
-type Judging = Pick<EdgeContext, 'options'> & { readonly deps: Pick<EdgeContext['deps'], 'demand'> };
+type WaitContext = Pick<EdgeContext, 'options'> & { readonly deps: Pick<EdgeContext['deps'], 'demand'> };
 
-export function waitOf(context: Judging, exchange: OpenExchange, reply: Reply): PlainWait {
+export function waitOf(context: WaitContext, exchange: OpenExchange, reply: Reply): PlainWait {
   const { method, hasAuthorization, lines } = exchange.request;
   const cookies = lines('cookie');
   return {
@@ -84,7 +84,7 @@ export function openWait(
   );
 }
 
-function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Reply): Reason {
+function reasonOf({ options, deps }: WaitContext, exchange: OpenExchange, reply: Reply): Reason {
   const { request, resolved } = exchange;
   const { fields, source } = reply;
   const { why, detail } = source;
@@ -95,13 +95,13 @@ function reasonOf({ options, deps }: Judging, exchange: OpenExchange, reply: Rep
   if (why === 'request') return 'reload';
   // Only the second fetch of a URL is due to cookies.
   if (source.marker && !source.isCollapsed) return 'cookie';
-  // The fill has already judged the response.
+  // The fill has already determined whether the response can be stored.
   if (detail === 'private' || (detail === 'no-store' && request.directives.empty)) return 'no-store';
   const usual = why === 'stale' ? 'expired' : 'first';
   const hasCookie = request.lines('cookie').length > 0;
   if (source.isReusable && !hasCookie) return usual;
 
-  // A range or a 304 has the terms of the whole response.
+  // A range or a 304 has the cache policy of the whole response.
   const status = reply.status === 206 || reply.status === 304 ? 200 : reply.status;
   const rule = ruleOf(resolved.site, resolved.effectiveRules, resolved.key, options.heuristic);
   const { refusal, lifetimeMs, isExplicit, names } = cachePolicyOf(

@@ -31,7 +31,7 @@ const isRead = (method: string | undefined): boolean => method === 'GET' || meth
 const isForwarded = ({ kind }: Source): boolean =>
   kind === 'miss' || kind === 'pass' || kind === 'revalidated';
 
-/** Collects from the responses of an edge the evidence by which sites and the clock are judged. Times are monotonic ms. */
+/** Collects evidence of misconfigured sites and of a wrong clock from responses. Times are monotonic ms. */
 export class SiteObserver {
   readonly sites = new BoundedMap<string, SiteEvidence>(2 * SITES_MAX);
   readonly hosts = new BoundedMap<string, Host>(HOSTS_MAX);

@@ -6,7 +6,7 @@ import type { Client } from './client.ts';
 import type { Permit } from './quotas.ts';
 import type { ResolvedRequest } from './request.ts';
 
-/** The reason why a request passes by the cache. */
+/** The reason why a request bypasses the cache. */
 export type Bypass =
   'method' | 'upgrade' | 'body' | 'not-allowed' | 'signed-in' | 'ambiguous-url' | 'rule' | 'authorize';
 

@@ -279,7 +279,7 @@ export class EdgeRequest {
     return clientHeadersOf(this.lines);
   }
 
-  /** Returns the client's address as the origin gets it, or nothing, as `clientAddress` says. */
+  /** Returns the client's address as the origin gets it, or nothing, depending on `clientAddress`. */
   statedAddress(isNeverShared = false): readonly string[] {
     const { clientAddress = true } = this.resolved?.effectiveRules.settings ?? {};
     const isStated = clientAddress === 'passed' ? isNeverShared || this.#isRestored : clientAddress;

@@ -62,7 +62,7 @@ export interface PeerFill {
       readonly use: PeerUse;
       readonly source: ReplicaSource;
       readonly signal: AbortSignal;
-      /** Resolves when a copy may receive `bytes` more; absent if a client waits. */
+      /** Resolves when a replication may receive `bytes` more; absent if a client waits. */
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;

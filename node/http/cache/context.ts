@@ -91,7 +91,7 @@ export class EdgeContext {
     return prefetchesFromOrigin(site) || (site.prefetch !== false && this.deps.cluster?.hasPeers() === true);
   }
 
-  /** Judges an origin response for a resource. `now` is real Unix ms. */
+  /** Returns the cache policy of an origin response. `now` is real Unix ms. */
   cachePolicyOf(
     { site, effectiveRules, key }: Pick<Resolved, 'site' | 'effectiveRules' | 'key'>,
     response: ResponseHead,
@@ -122,7 +122,7 @@ export class EdgeContext {
     return made;
   }
 
-  /** Ends the lifetime of a file if the response is its signature, checksum or compressed copy. */
+  /** Ends the lifetime of a file if the response is its sidecar, such as a signature or a checksum. */
   noticeSidecar(resolved: Resolved, response: ResponseHead): void {
     const file = this.#sidecars.learn(resolved, response);
     if (file === undefined) return;
@@ -255,7 +255,7 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly waits?: Pick<WaitLedger, 'open'>;
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
-  /** Whether a resource was copied, and no request for it has been counted yet. */
+  /** Whether a resource was replicated or prefetched, and no request for it has been counted yet. */
   readonly isUnusedCopy?: (key16: Key16) => boolean;
   /** Receives resources that clients will probably request next. */
   readonly prefetch: (parts: readonly Part[]) => void;

@@ -11,8 +11,8 @@ import type { StoredResponse } from './stored-response.ts';
 /** A response to a front, which may not cache it unless it gets a lease. */
 export interface PendingLease {
   /**
-   * Adds the terms for the front to a head. Call it when the head is written, so that each purge either prevents the
-   * lease or recalls it. Only a response that is exactly `stored` gets a lease.
+   * Adds the lease headers for the front to a head. Call it when the head is written, so that each purge either
+   * prevents the lease or ends it. Only a response that is exactly `stored` gets a lease.
    */
   mark(status: number, head: readonly string[], stored: StoredResponse | undefined): string[];
   /** Reports that nothing more will be written. */

@@ -43,7 +43,7 @@ export interface ServedRequest {
   readonly size: number;
   readonly status: number;
   readonly hit: HitKind;
-  /** Whether this is the first use of a mirrored replica on this PoP. */
+  /** Whether this is the first use of a proactive replica on this PoP. */
   readonly mirrored: boolean;
   /** Arrival time of the request, demand ms. */
   readonly at: number;
@@ -55,7 +55,7 @@ export interface ServedRequest {
    */
   readonly shareable: boolean;
   readonly query: boolean;
-  /** Whether the client waited for its own request to the origin, so that no copy saved it anything. */
+  /** Whether the client waited for its own request to the origin, so that replication saved it no time. */
   readonly askedOrigin?: boolean;
   /** Number of similar requests that this report stands for; 1 by default. `mirrored` applies only to the first. */
   readonly count?: number | undefined;

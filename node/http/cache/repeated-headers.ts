@@ -26,10 +26,10 @@ interface Deps {
 const hostOf = (key: string): string => key.slice(0, key.indexOf('/'));
 
 /**
- * Chooses the headers of clients that Presage repeats in its own requests.
+ * Chooses the headers of clients that Presage repeats in background requests.
  *
  * Many origins use a header without naming it in Vary. If all clients ask for German, a plain cache still works, but a
- * refresh without Accept-Language would store English. So an own request repeats, in this order of preference:
+ * refresh without Accept-Language would store English. So a background request repeats, in this order of preference:
  * 1. the request that has filled the cache, or loaded the page
  * 2. the usual request of this PoP's clients for the same type of file, or else for the host
  * 3. the usual request at another PoP
@@ -90,10 +90,11 @@ export class RepeatedHeaders {
   }
 
   /**
-   * Like `fieldsFor`, for a copy. A picture or a video names its own site in Referer, unless clients name another for its
-   * type. The Referer that is usual for pages, a search engine or none, would get the origin's "no hotlinks" picture.
+   * Like `fieldsFor`, for replication. A picture or a video names its own site in Referer, unless clients name another
+   * for its type. The Referer that is usual for pages, a search engine or none, would get the origin's "no hotlinks"
+   * picture.
    */
-  fieldsForCopy(site: Site, key: string, isHttps: boolean, clientHeaders?: string): Fields {
+  fieldsForReplication(site: Site, key: string, isHttps: boolean, clientHeaders?: string): Fields {
     const fields = this.fieldsFor(site, key, clientHeaders);
     const type = typeOf(key);
     const isKnown = clientHeaders !== undefined || (this.#usual.of(type) && firstOf(fields, 'referer'));

@@ -8,7 +8,7 @@ import type { ResponseHead } from '../semantics/variants.ts';
 /** Maximum number of files that are remembered, and length of their URLs. */
 const FILES_MAX = 16_384;
 const LENGTH_MAX = 512;
-/** The ending that a signature, a checksum, a map of blocks or a compressed copy adds to the name of its file. */
+/** The suffix that a sidecar adds to the name of its file: a signature, checksum, block map or compressed form. */
 const SIDECAR =
   /\.(?:asc|sig|sign|gpg|minisig|sigstore|prov|zsync|blockmap|torrent|meta4|metalink|bai|crai|csi|tbi|fai|(?:md5|sha\d{1,3})(?:sum)?|gz|br|zst|xz|bz2)$/;
 
@@ -24,9 +24,9 @@ export class Sidecars {
     return this.#files.size > 0 && this.#files.has(withoutQuery(key));
   }
 
-  /** Returns the key of the file if the response is the first twin of it. */
+  /** Returns the key of the file if the response is its first sidecar. */
   learn({ key, effectiveRules }: Resolved, { status, headers }: ResponseHead): ResourceKey | undefined {
-    // A twin must exist, or any client could take the lifetime from any file.
+    // The sidecar must exist, or any client could force the revalidation of any file.
     if (effectiveRules.settings.lifetime?.[200] !== 0 || (status !== 200 && status !== 304)) return undefined;
     const sidecar = withoutQuery(key);
     const file = sidecar.replace(SIDECAR, '');

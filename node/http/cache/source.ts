@@ -10,7 +10,7 @@ import type { StoredResponse } from './stored-response.ts';
  * - `peer`: from another PoP
  * - `miss`: from the origin
  * - `pass`: proxied from the origin, without storing a replica
- * - `none`: the PoP refused the request, failed, or responded as a rule says
+ * - `none`: the PoP refused the request, failed, or sent the fixed response of a rule
  */
 export const CACHE_RESULTS = ['hit', 'miss', 'stale', 'revalidated', 'peer', 'pass', 'none'] as const;
 export type CacheResult = (typeof CACHE_RESULTS)[number];

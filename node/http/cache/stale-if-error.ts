@@ -27,7 +27,7 @@ export class StaleIfErrorPolicy {
       return false;
     // An old error is no better than the present one.
     if (isFailure(stored.status)) return false;
-    // It was never a hit, so nothing says that it suits a client with cookies.
+    // Such a response is never a hit, so nothing shows that it is right for a client with cookies.
     const isOnlyRevalidated = stored.lifetimeMs === 0 && stored.limits.ifError === undefined;
     if (isOnlyRevalidated && lines && hasPersonalCookies(lines, stored.names)) return false;
     const seconds = this.limitOf(stored);

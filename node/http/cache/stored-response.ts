@@ -24,7 +24,7 @@ import { type Fields, firstOf, linesOf, membersOf } from '../semantics/fields.ts
 import { type Heuristic, initialAge, type StaleLimits } from '../semantics/freshness.ts';
 import { type SearchVariance, searchVariance } from '../semantics/search-variance.ts';
 import { clearanceOf } from '../semantics/unkeyed.ts';
-import { suits, variantFor } from '../semantics/variants.ts';
+import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
 
 /** The settings of a site that shape its stored responses. */
@@ -88,7 +88,7 @@ export class StoredResponse {
   readonly isReusable: boolean;
   /** Whether an older release has stored it, and it must not be used yet; see `Confirmations`. */
   readonly isUnconfirmed: boolean;
-  /** Whether it has no lifetime because of a twin. Threads and peers do not know that, so they must not get it. */
+  /** Whether it has no lifetime because of a sidecar. Threads and peers do not know that, so they must not get it. */
   readonly followsSidecar: boolean;
   /** Time of the last use on this PoP; 0 before the first. */
   usedAt = 0;
@@ -135,7 +135,7 @@ export class StoredResponse {
     const isOmitted = ([name]: Fields[number]) => policy.omit.includes(name);
     this.fields = headers.some(isOmitted) ? headers.filter((field) => !isOmitted(field)) : headers;
     this.isReusable = isReusable(policy, replica.variant, this.fields);
-    // A slice is reached only through its head. The other origins judge each client anyway, or know none.
+    // A slice is reached only through its head. The other origins authorize each client anyway, or see none.
     const isExempt =
       sliceOf(replica.key) || effectiveRules.settings.authorize || actsInOwnName(effectiveRules.settings);
     this.isUnconfirmed = replica.rules < SHARING_RULES && !isExempt;
@@ -148,7 +148,7 @@ export class StoredResponse {
   selectedBy(lines: RequestLines): boolean {
     if (!this.fitsRules) return false;
     if (this.isParticular) return variantFor(lines, this, this.names) === this.replica.variant;
-    return this.#matches(lines) && suits(lines, this, this.names) && this.#isClearedFor(lines);
+    return this.#matches(lines) && mayServeCommon(lines, this, this.names) && this.#isClearedFor(lines);
   }
 
   #isClearedFor(lines: RequestLines): boolean {

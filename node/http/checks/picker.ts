@@ -9,8 +9,8 @@ import type { Resolved } from '../admission/request.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { BODY_BYTES_MAX, traitsOfRequest } from './samples.ts';
 
-/** Requests that trials compare. Above this rate they take a sample, so that they cannot overload a PoP. */
-export const TRIED_RATE: Rate = { perSecond: 200, burst: 5_000 };
+/** Rate of requests that shadow mode compares. Above it, requests are sampled, so that the PoP is not overloaded. */
+export const SHADOW_RATE: Rate = { perSecond: 200, burst: 5_000 };
 /** Hits whose traits are read, which takes about as long as serving them. */
 const LOOK_RATE: Rate = { perSecond: 100, burst: 5_000 };
 /** Hits that a thread leaves to the main thread, which decides whether they are checked. */
@@ -27,11 +27,13 @@ export interface Chooser {
   chooses(admitted: Admitted, stored: StoredResponse, now: number): boolean;
 }
 
-/** Takes the few hits that a trial or a spot check needs off the fast path. Each thread has one. Creates no promise. */
+/**
+ * Takes the few hits that shadow mode or a spot check needs off the fast path. Each thread has one. Creates no promise.
+ */
 export class Picker {
   readonly #chooser: Chooser;
   readonly #looks = new TokenBucket(LOOK_RATE, 0);
-  readonly #shadowed = new TokenBucket(TRIED_RATE, 0);
+  readonly #shadowed = new TokenBucket(SHADOW_RATE, 0);
   readonly #isTried = new WeakMap<Resolved, boolean>();
   #restsUntil: number;
 

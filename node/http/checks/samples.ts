@@ -91,7 +91,7 @@ export const asWhole = ({ status, headers }: ResponseHead): ResponseHead => ({
   headers,
 });
 
-/** Whether the origin turns a client away. */
+/** Whether the origin refuses a client. */
 export const isRefusal = (status: number): boolean => status === 401 || status === 403;
 
 /** Prepares a response for comparisons. A redirect gets the `removed` parameters back, so they do not count. Never rejects. */

@@ -10,13 +10,13 @@ import { firstOf } from '../semantics/fields.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 import { isRefusal, traitsOfRequest } from './samples.ts';
 import { comparedOf, count, type Shadowed } from './shadow-requests.ts';
-import type { Judged, Shadow, Shadows } from './shadows.ts';
+import type { Evaluated, Shadow, Shadows } from './shadows.ts';
 
 /** Maximum numbers of shadows with differences that wait for their explanation, and of the differences of one. */
 const UNEXPLAINED_MAX = { shadows: 512, differences: 8 };
 
-/** What the client of a request has really got. */
-export interface ReceivedResponse extends Judged {
+/** The response that the client has received under the live rules. */
+export interface ReceivedResponse extends Evaluated {
   readonly source: Source;
   /** Demand ms. */
   readonly at: number;

@@ -15,9 +15,9 @@ import { fetchSample, type Recorded } from './origin-samples.ts';
 import { asWhole, HASHED_BYTES_MAX, isRefusal, sampleOf, traitsOfRequest } from './samples.ts';
 import { compare, enterUncompared, explain, type ReceivedResponse, wasHit } from './shadow-comparisons.ts';
 import { comparedOf, count, type Shadowed } from './shadow-requests.ts';
-import type { Judged, Shadows } from './shadows.ts';
+import type { Evaluated, Shadows } from './shadows.ts';
 
-/** Budgets of a PoP: for shadows, for the requests that only a trial sends, and for the bytes that it hashes. */
+/** Budgets of a PoP in shadow mode: for shadow entries, for additional origin requests, and for hashed bytes. */
 const FILL_RATE: Rate = { perSecond: 20, burst: 2_000 };
 const REQUEST_RATE: Rate = { perSecond: 5, burst: 500 };
 const BYTE_RATE: Rate = { perSecond: 2 * HASHED_BYTES_MAX, burst: 64 * HASHED_BYTES_MAX };
@@ -28,8 +28,9 @@ const PAUSE_MS = 600_000;
 const PAUSED_MAX = 4_096;
 
 /**
- * Fills shadows with what the live rule would share: the response to a request without the cookies, parameters and unknown
- * headers that select no variant. If all clients send `?w=200` and the key omits it, none of their own responses shows that.
+ * Fills shadow entries with what the live rule would share: the response to a request without the cookies, parameters
+ * and unknown headers that select no variant. If all clients send `?w=200` and the key omits it,
+ * none of their own responses shows that.
  *
  * A client's own response is used if its request had nothing to remove. Otherwise the origin gets a second request, but only
  * after a response that the rule would have stored, and never with credentials. It takes the route of the live rules.
@@ -41,7 +42,7 @@ export class ShadowFills {
   readonly #fills = new TokenBucket(FILL_RATE, 0);
   readonly #requests = new TokenBucket(REQUEST_RATE, 0);
   readonly #active = new Set<Cancellation>();
-  /** By the candidate of a site, so that a corrected trial starts without pauses. Times are monotonic ms. */
+  /** Each pause names its version of the site, so that corrected rules start without pauses. Times are monotonic ms. */
   readonly #paused = new BoundedMap<Key16, { readonly site: object; readonly until: number }>(PAUSED_MAX);
 
   constructor(context: EdgeContext, shadows: Shadows) {
@@ -49,8 +50,12 @@ export class ShadowFills {
     this.#shadows = shadows;
   }
 
-  /** Judges a response under the rules in trial, and frees its body. Never rejects. */
-  async judge({ request, resolved }: Shadowed, response: Recorded, ticket: FetchTicket): Promise<Judged> {
+  /** Evaluates a response under the rules in shadow mode, and frees its body. Never rejects. */
+  async evaluate(
+    { request, resolved }: Shadowed,
+    response: Recorded,
+    ticket: FetchTicket,
+  ): Promise<Evaluated> {
     const { clock } = this.#context.deps;
     const { body } = response;
     this.bytes.spend(clock.monotonic(), Math.min(body.length, HASHED_BYTES_MAX));
@@ -71,7 +76,7 @@ export class ShadowFills {
     const own = detached(clientRequest(this.#context, { ...live, request, resolved }));
     const shared = sharedForm(own, received);
     if (whyNotStored(shared, received.policy)) return unstorable(shadowed, received, this.#shadows);
-    // The origin says that the cookies matter which a preset would remove.
+    // The response varies by cookies that a preset would remove.
     const { names } = received.policy;
     if (names.includes('cookie') && hasPersonalCookies(own.lines, names))
       return count(shadowed, { unstorable: 1 });
@@ -112,7 +117,7 @@ export class ShadowFills {
     const isStored = isUsable && !whyNotStored(shared, fetched.policy);
     if (isStored) await this.#store(shadowed, shared, fetched);
     else if (isAnonymous) {
-      // A client whose cookies were removed in vain gets its own response. But a missing parameter may be the cause.
+      // The live rule would repeat the request with its cookies. But the cause may also be a missing parameter.
       if (request.removedParameters.length > 0 && fetched.status !== received.status)
         enterUncompared(shadowed);
       return false;
@@ -128,7 +133,7 @@ export class ShadowFills {
     return isStored;
   }
 
-  async #fetch(shadowed: Shadowed, shared: UpstreamRequest): Promise<Judged | undefined> {
+  async #fetch(shadowed: Shadowed, shared: UpstreamRequest): Promise<Evaluated | undefined> {
     if (this.#active.size >= ACTIVE_MAX || !this.#requests.take(this.#context.deps.clock.monotonic()))
       return void count(shadowed, { skipped: 1 });
     const ticket = this.#shadows.ticket(shadowed.resolved);
@@ -143,10 +148,10 @@ export class ShadowFills {
     );
     this.#active.delete(signal);
     noteFetched(shadowed, response !== undefined);
-    return response && this.judge(shadowed, response, ticket);
+    return response && this.evaluate(shadowed, response, ticket);
   }
 
-  async #store(shadowed: Shadowed, { lines }: UpstreamRequest, response: Judged): Promise<void> {
+  async #store(shadowed: Shadowed, { lines }: UpstreamRequest, response: Evaluated): Promise<void> {
     noteFetched(shadowed, true);
     if (!this.#fills.take(this.#context.deps.clock.monotonic())) return count(shadowed, { skipped: 1 });
     await this.#shadows.store(lines, traitsOfRequest(shadowed.request, response.policy.names), response);
@@ -158,7 +163,7 @@ function noteFetched({ records, resolved }: Shadowed, isAnswered: boolean): void
 }
 
 /** Returns a request without the cookies and unknown headers that select no variant of a response. */
-function sharedForm(own: UpstreamRequest, { headers, policy }: Judged): UpstreamRequest {
+function sharedForm(own: UpstreamRequest, { headers, policy }: Evaluated): UpstreamRequest {
   const { stripCookies } = own.resolved.effectiveRules.settings;
   return withoutCookies(withoutUnkeyed(own, headers), stripCookies ? [] : policy.names);
 }
@@ -177,7 +182,7 @@ function answers(
   return keepsCookies && !request.isReduced && unkeyedNames(request.lines, received).length === 0;
 }
 
-/** Counts a response that the rules in trial would not have stored. */
+/** Counts a response that the rules in shadow mode would not have stored. */
 function unstorable(shadowed: Shadowed, received: ReceivedResponse, shadows: Shadows): void {
   const { request, resolved, records } = shadowed;
   const { status, policy } = received;

@@ -11,7 +11,7 @@ import type { Reply } from '../cache/reply.ts';
 import { changesOf } from '../proxy/changes.ts';
 import { codingOf, type Fields } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
-import { TRIED_RATE } from './picker.ts';
+import { SHADOW_RATE } from './picker.ts';
 import { asWhole, BODY_BYTES_MAX, Recording } from './samples.ts';
 import { enter, type ReceivedResponse, ShadowComparisons } from './shadow-comparisons.ts';
 import { ShadowFills } from './shadow-fills.ts';
@@ -33,7 +33,7 @@ export class ShadowMode {
   readonly #shadows: Shadows;
   readonly #fills: ShadowFills;
   readonly #comparisons: ShadowComparisons;
-  readonly #budget = new TokenBucket(TRIED_RATE, 0);
+  readonly #budget = new TokenBucket(SHADOW_RATE, 0);
   /** The last task of each resource. They run in turn, so that a crowd causes one fill. */
   readonly #tasks = new Map<Key16, Promise<void>>();
   #waiting = 0;
@@ -62,9 +62,9 @@ export class ShadowMode {
     count(shadowed, { requests: 1 });
     if (action) acted(shadowed, action, reply);
     const usesCache = !action && (live.bypass ?? 'rule') === 'rule' && request.method === 'GET';
-    const saysNothing = source.kind === 'none' || isDistress(status) || status === 412 || status === 416;
+    const isInconclusive = source.kind === 'none' || isDistress(status) || status === 412 || status === 416;
     // Under `authorize`, the origin would still refuse this client.
-    if (!usesCache || saysNothing || hasEvents(fields) || (request.needsForwardAuth && status >= 400))
+    if (!usesCache || isInconclusive || hasEvents(fields) || (request.needsForwardAuth && status >= 400))
       return reply;
     const recording = this.#recordingFor(live, fields);
     if (recording) return this.#recorded(shadowed, reply, recording, startedAt);
@@ -120,8 +120,10 @@ export class ShadowMode {
           bytes: sent.bytes,
           waitMs: (sent.headAt ?? startedAt) - startedAt,
         };
-        const judged = this.#fills.judge(shadowed, response, ticket);
-        this.#inTurn(resolved.key16, async () => this.#serve(shadowed, { ...(await judged), ...delivery }));
+        const evaluated = this.#fills.evaluate(shadowed, response, ticket);
+        this.#inTurn(resolved.key16, async () =>
+          this.#serve(shadowed, { ...(await evaluated), ...delivery }),
+        );
       },
     };
   }
@@ -144,7 +146,7 @@ export class ShadowMode {
   }
 }
 
-/** Judges a request that the rules in trial would keep from the cache. */
+/** Records a request that the rules in shadow mode would bypass, or answer with a fixed response. */
 function acted(shadowed: Shadowed, action: Action, { status, source }: Reply): void {
   if (action.kind === 'bypass') {
     if (source.kind === 'hit' || source.kind === 'stale') count(shadowed, { lostHits: 1 });

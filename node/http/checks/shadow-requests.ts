@@ -9,15 +9,15 @@ import type { Exchange } from '../admission/exchange.ts';
 import type { ResolvedRequest } from '../admission/request.ts';
 import { Resolver, type ResolverDeps } from '../admission/resolver.ts';
 
-/** A request as the rules in trial would treat it. */
+/** A request as the rules in shadow mode would treat it. */
 export interface Shadowed extends ResolvedRequest {
   readonly action: Action | undefined;
-  /** Those of the trials that affect it. */
+  /** The records of the rules in shadow mode that affect the request. */
   readonly records: readonly RuleRecord[];
   readonly live: Exchange;
 }
 
-/** Returns a resolver for the sites as they would be if their trials were switched on. */
+/** Returns a resolver for the sites as they would be if their rules in shadow mode were live. */
 export function candidateResolver(deps: ResolverDeps): Resolver {
   const site = (host: string): Site | undefined => {
     const live = deps.site(host);
@@ -42,14 +42,14 @@ export function asShadowed(live: Exchange, resolver: Resolver, ledger: CheckLedg
   const { effectiveRules } = resolved;
   const action = actionOf(effectiveRules, ruledRequest({ request, resolved, client: live.client }));
   request.shape(effectiveRules.settings, !action);
-  const trialsOf = (rules: readonly CompiledRule[]) =>
+  const shadowRulesOf = (rules: readonly CompiledRule[]) =>
     rules.flatMap(({ written }) => shadowOfRule(site, written) ?? []);
-  const names = trialsOf(
+  const names = shadowRulesOf(
     action ? [action.rule] : [...effectiveRules.sources.map(({ rule }) => rule), ...effectiveRules.limiters],
   );
   if (!action && resolved.key !== key && site.trial?.preset) names.push(site.trial.preset.name);
-  // Exceptions are judged together with the rule from which they except.
-  if (!action && (names.length > 0 || live.action)) names.push(...trialsOf(effectiveRules.bypassers));
+  // A bypass rule is evaluated together with the rule to which it makes an exception.
+  if (!action && (names.length > 0 || live.action)) names.push(...shadowRulesOf(effectiveRules.bypassers));
   const records = [...new Set(names)].map((rule) => ledger.recordOf({ site: site.id, rule, isTrial: true }));
   return { request, resolved, action, records, live };
 }

@@ -18,9 +18,10 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { type ResponseHead, variantFor } from '../semantics/variants.ts';
 import { type RequestLines, variantOf } from '../semantics/vary.ts';
 
-// A shadow is what a rule in trial stores in place of a response: an ordinary replica with the real headers, whose body is
-// the fingerprint of the real one. The real cache selects, ages, purges, announces and transfers it, so a trial sees what
-// the live rule would do. For example, an office fills `/staff` at one PoP, and an outsider's 403 at another differs from it.
+// A shadow entry is what a rule in shadow mode stores in place of a response: an ordinary replica with the real
+// headers, whose body is the fingerprint of the real one. The real cache selects, ages, purges, announces and transfers
+// it, so it shows what the live rule would do. For example, an office fills `/staff` at one PoP, and an outsider's 403
+// at another differs from it.
 //
 // No client can get a shadow, because no request has its key (`shadowKey`). No body is stored, or sent to a peer.
 
@@ -51,17 +52,17 @@ const BODY = v.pipe(
 );
 
 export interface Shadow extends Selected, Omit<CheckSample, 'text'> {
-  /** Those of the request that has filled it. */
+  /** The traits of the request that has filled the entry. */
   readonly traits: Traits;
 }
 
-/** A response as the rules in trial judge it. */
-export interface Judged extends ResponseHead, Omit<CheckSample, 'text'> {
+/** A response with its cache policy under the rules in shadow mode. */
+export interface Evaluated extends ResponseHead, Omit<CheckSample, 'text'> {
   readonly policy: CachePolicy;
   readonly ticket: FetchTicket;
 }
 
-/** Stores and finds shadows. Each `Resolved` is a resource under the rules in trial. */
+/** Stores and finds shadow entries. Each `Resolved` is a resource under the rules in shadow mode. */
 export class Shadows {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;
@@ -103,7 +104,7 @@ export class Shadows {
   }
 
   /** Stores the shadow of the response to a request. Throws `STORE_*`. */
-  async store(lines: RequestLines, traits: Traits, response: Judged): Promise<void> {
+  async store(lines: RequestLines, traits: Traits, response: Evaluated): Promise<void> {
     const { limits, deps } = this.#context;
     const { status, fingerprint, policy, ticket } = response;
     const [now, at] = [deps.clock.now(), deps.demand.now()];
@@ -111,7 +112,7 @@ export class Shadows {
       ...policy.omit,
       ...LEFT_OUT,
     ]);
-    // If two PoPs fill at once with different responses, the catalogue must see two versions, whatever the origin's ETag says.
+    // If two PoPs fill at once with different responses, the catalogue must see two versions, even with equal ETags.
     const headers: Fields = [
       ...fields,
       ['etag', `"${hash('sha256', JSON.stringify(fingerprint), 'base64url')}"`],

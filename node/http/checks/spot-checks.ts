@@ -160,7 +160,7 @@ export class SpotChecks implements Chooser {
     check.record.counts.requests += 1;
     const actual = await fetchSample(this.#context, unchangedRequest(this.#context, exchange), LIMIT);
     // A replacement may fail. The difference is counted by then.
-    void Promise.resolve(actual && this.#judge(check, actual))
+    void Promise.resolve(actual && this.#compare(check, actual))
       .catch(() => undefined)
       .then(() => {
         this.#active -= 1;
@@ -208,7 +208,7 @@ export class SpotChecks implements Chooser {
   }
 
   /** Counts and lists a difference before it seeks the cause, so that a failed control cannot hide it. */
-  async #judge(check: Check, response: Recorded): Promise<void> {
+  async #compare(check: Check, response: Recorded): Promise<void> {
     const { resolved, stored, network, traits, refill, record } = check;
     // The body may have been evicted. Its head can still differ.
     const body = await Recording.of(this.#context.read(stored.replica)).catch(() => undefined);
@@ -238,7 +238,7 @@ export class SpotChecks implements Chooser {
     const control = await this.#control(check);
     if (!control) return undefined;
     const { status } = actual.fingerprint;
-    // The origin turns this address away, with or without its cookies, while the cache serves it.
+    // The origin refuses this address, with or without its cookies, while the cache serves it.
     if (isRefusal(status) && status === control.fingerprint.status && held.fingerprint.status < 400)
       return { cause: 'request', traits: [] };
     if (isInconclusive(check, control)) return undefined;
@@ -286,10 +286,10 @@ export class SpotChecks implements Chooser {
   }
 
   /** Fetches a response again, without conditions: its validator may have missed the change. */
-  async #replace({ replica }: StoredResponse, asked: UpstreamRequest): Promise<void> {
+  async #replace({ replica }: StoredResponse, outgoing: UpstreamRequest): Promise<void> {
     const { index } = this.#context.deps;
     this.#schedules.get(replica.site)?.spend();
-    const next = await this.#fills.complete(fillFor('renewal', asked, { staleIfError: true }));
+    const next = await this.#fills.complete(fillFor('renewal', outgoing, { staleIfError: true }));
     if (next?.variant !== replica.variant) await index.drop(replica.key16, replica.variant);
   }
 
@@ -307,6 +307,6 @@ export class SpotChecks implements Chooser {
 const echoesOf = ({ resolved, removed }: Check): readonly string[] =>
   resolved.effectiveRules.settings.key?.query ? [] : removed;
 
-/** Whether a firewall may have turned a control away, which says nothing about the page. */
+/** Whether a firewall may have blocked a control request, which then proves nothing about the page. */
 const isInconclusive = ({ stored }: Check, { fingerprint: { status } }: CheckSample): boolean =>
   status >= 400 && ![404, 410, stored.status].includes(status);

@@ -46,7 +46,7 @@ export interface PeerFillDeps {
   /** Whether purges are reconciled with the peers. */
   reconciled(): boolean;
   readonly location?: Pick<Location, 'ownersOf'>;
-  /** Whether a client can get a replica from its keeper without this PoP storing it. */
+  /** Whether a client can get a replica from its owner without this PoP storing it. */
   readonly passesThrough?: (replica: Replica) => boolean;
 }
 
@@ -149,8 +149,8 @@ export class PeerSources implements PeerFill {
   }
 
   /**
-   * Asks the keeper of a file in this location, whatever the catalogue says, which lists only a part of a large store. The
-   * PoP after it was the keeper before the location grew.
+   * Asks the owner of a file in this location without consulting the catalogue, which lists only a part of a large
+   * store. The PoP after it was the owner before the location grew.
    */
   async #fromLocation(miss: Miss, owners: readonly PopId[], size: number): ReturnType<Puller['pull']> {
     const { puller, peers, replicas, passesThrough } = this.#deps;
@@ -303,12 +303,12 @@ export class PeerSources implements PeerFill {
 const usesFetchers = ({ options, site }: Miss): boolean =>
   !options.holdersOnly && (site.shield !== 'off' || options.use === 'always');
 
-/** Whether a copy is for a client that is about to request it. */
+/** Whether a resource is fetched for a client that is about to request it. */
 const isPart = ({ pace, use }: Options): boolean => pace !== undefined && use === 'if-faster';
 
 /**
  * Asks for the body in the first reply, except where that would be wasted: the slices of a download are requested ahead, a
- * refresh usually has the body already, and a site that verifies copies may refuse the offer.
+ * refresh usually has the body already, and a site that verifies replicas may refuse the offer.
  */
 function pullOf({ site, request, options }: Miss, size: number): Pull {
   const isWasted = options.isBulk || options.use !== 'if-faster' || (site.verify ?? 'none') !== 'none';

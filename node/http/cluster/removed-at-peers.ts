@@ -20,7 +20,7 @@ interface Deps {
   readonly catalogue: Pick<Catalogue, 'peers'>;
 }
 
-/** Asks the peers all at once, because after a purge the catalogue no longer says who stores a file. */
+/** Asks the peers all at once, because after a purge the catalogue no longer lists the PoPs that store a file. */
 export const removedAtPeers = ({ streams, peers, audience, puller, catalogue }: Deps): RemovedAtPeers =>
   async function* ({ site, key16 }, options) {
     if (!audience.allowsSelf(site)) return;
@@ -42,7 +42,7 @@ export const removedAtPeers = ({ streams, peers, audience, puller, catalogue }: 
       open.delete(pop);
       if (!isKept) continue;
       owners.push(pop);
-      // A site that verifies copies needs the offers of two PoPs.
+      // A site that verifies replicas needs the offers of two PoPs.
       const from = owners.slice(site.verify === 'two' ? -2 : -1);
       yield (variant) =>
         puller

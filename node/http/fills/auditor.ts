@@ -18,9 +18,11 @@ import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
-/** Statuses that result from the range, the conditions or the rate of requests, and say nothing about the resource. */
+/**
+ * Statuses that result from the range, the conditions or the rate of requests, and prove nothing about the resource.
+ */
 const INCONCLUSIVE = new Set([206, 304, 412, 416, 429]);
-/** The part of a variant key for guests, which any request without a client selects. */
+/** The part of a variant key for anonymous clients, which any background request selects. */
 const WITHOUT_COOKIES = /(?<=^|\n)cookie\n-\n/;
 
 /**
@@ -107,11 +109,11 @@ export class Auditor {
     const clientHeaders = replica.clientHeaders ?? clientHeadersOf(request.lines);
     const repeated = this.#context.repeated.fieldsFor(site, replica.key, clientHeaders);
     const fields = fieldsSelecting(common.replace(WITHOUT_COOKIES, ''), repeated);
-    const madeUp = (own: Fields) => backgroundRequest(this.#context.via, site, replica, own);
-    if (fields && common === replica.variant) return madeUp(fields);
+    const requestWith = (own: Fields) => backgroundRequest(this.#context.via, site, replica, own);
+    if (fields && common === replica.variant) return requestWith(fields);
     // A response that does not allow CORS is particular to the Origin of its request, which identifies no client.
     const origins: Fields = request.lines(FACTS.crossOrigin).map((origin) => ['origin', origin]);
-    const crossOrigin = fields && madeUp([...fields, ...origins]);
+    const crossOrigin = fields && requestWith([...fields, ...origins]);
     if (crossOrigin && this.#selects(crossOrigin, replica)) return crossOrigin;
     return isSelected ? request : undefined;
   }

@@ -8,7 +8,7 @@ import type { FillRequest, Uncacheable } from './fill.ts';
 
 /** Maximum number of resources, and of patterns, that are remembered. */
 const REMEMBERED_MAX = 16_384;
-/** How long requests for a resource pass by the cache after a response could not be reused, real ms. */
+/** How long requests for a resource bypass the cache after a response could not be reused, real ms. */
 const PASS_MS = 60_000;
 /** How long a success that could not be reused is remembered, real ms. Unlike an error, it seldom ends soon. */
 const REMEMBER_MS = 3_600_000;
@@ -19,11 +19,13 @@ const CREDIT = -64;
 /** Number of similar URLs in a row whose responses show how long a further one takes. */
 const SIMILAR_MIN = 3;
 
-/** Stands for all unknown headers. Responses to them stop prefetches and copies, but not the collapsing of others. */
+/**
+ * Stands for all unknown headers. Responses to them stop prefetches and replication, but not the collapsing of others.
+ */
 const ANY_HEADERS = '*';
 
-type UpstreamRequest = Pick<FillRequest, 'resolved' | 'lines'>;
-type Resource = Pick<UpstreamRequest['resolved'], 'key' | 'key16'>;
+type KeyedRequest = Pick<FillRequest, 'resolved' | 'lines'>;
+type Resource = Pick<KeyedRequest['resolved'], 'key' | 'key16'>;
 
 interface Streak {
   readonly site: SiteId;
@@ -70,18 +72,18 @@ export class Cacheability {
   }
 
   /** Records a response that others may reuse. `ms` is the time that the origin took to show that. */
-  reusable(asked: UpstreamRequest, status: number, ms: number): void {
-    const { resolved } = asked;
+  reusable(request: KeyedRequest, status: number, ms: number): void {
+    const { resolved } = request;
     const before = this.#timesOf(resolved);
     const isSample = status < 400 && !this.#reusable.has(resolved.key16);
-    this.#last.delete(idOf(asked));
+    this.#last.delete(idOf(request));
     this.#last.delete(resolved.key16 + ANY_HEADERS);
     this.#setStreak(resolved, CREDIT, isSample ? [...before.slice(1 - SIMILAR_MIN), ms] : before);
     this.wasReusable(resolved);
   }
 
   /** Records that a resource has had a response that others could reuse, which need not be its last one. */
-  wasReusable({ key16, site }: UpstreamRequest['resolved']): void {
+  wasReusable({ key16, site }: KeyedRequest['resolved']): void {
     this.#reusable.set(key16, site.id);
   }
 
@@ -95,28 +97,28 @@ export class Cacheability {
     return times.length < SIMILAR_MIN ? 0 : Math.min(...times);
   }
 
-  /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `asked`. */
-  notReusable(asked: UpstreamRequest, status: number): void {
+  /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `request`. */
+  notReusable(request: KeyedRequest, status: number): void {
     const at = this.#clock.monotonic();
-    const id = idOf(asked);
-    const site = asked.resolved.site.id;
+    const id = idOf(request);
+    const site = request.resolved.site.id;
     // Any client can provoke errors, with URLs that do not exist.
     const isSuccess = status < 400;
     this.#last.set(id, { site, at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
     if (!isSuccess) return;
-    if (id === asked.resolved.key16) this.refused(asked.resolved);
-    else this.#last.set(asked.resolved.key16 + ANY_HEADERS, { site, at, until: at + REMEMBER_MS });
+    if (id === request.resolved.key16) this.refused(request.resolved);
+    else this.#last.set(request.resolved.key16 + ANY_HEADERS, { site, at, until: at + REMEMBER_MS });
   }
 
   /** Counts a response against the pattern of its URL. */
-  refused(resolved: UpstreamRequest['resolved']): void {
+  refused(resolved: KeyedRequest['resolved']): void {
     this.#reusable.delete(resolved.key16);
     this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1), []);
   }
 
   /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
-  isPassed(asked: UpstreamRequest): boolean {
-    const last = this.#last.get(idOf(asked));
+  isPassed(request: KeyedRequest): boolean {
+    const last = this.#last.get(idOf(request));
     return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
   }
 
@@ -129,9 +131,9 @@ export class Cacheability {
     return this.#streakOf(resource) === CREDIT;
   }
 
-  /** Whether a request would probably wait in vain for the response to another one. */
-  skipsCollapsing(asked: UpstreamRequest): boolean {
-    return this.#isRemembered(idOf(asked)) || this.#streakOf(asked.resolved) >= STREAK.noCollapsing;
+  /** Whether a request probably could not use the response to another one. */
+  skipsCollapsing(request: KeyedRequest): boolean {
+    return this.#isRemembered(idOf(request)) || this.#streakOf(request.resolved) >= STREAK.noCollapsing;
   }
 
   /** Whether the last response for a resource could not be reused. */
@@ -139,7 +141,7 @@ export class Cacheability {
     return this.#isRemembered(key16);
   }
 
-  /** Whether a request without a client would probably be in vain. */
+  /** Whether the response to a background request would probably not be reusable. */
   isFutile(resource: Resource): boolean {
     const { key16 } = resource;
     return (
@@ -153,7 +155,7 @@ export class Cacheability {
     return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
   }
 
-  #setStreak({ key, site }: UpstreamRequest['resolved'], length: number, times: Streak['times']): void {
+  #setStreak({ key, site }: KeyedRequest['resolved'], length: number, times: Streak['times']): void {
     this.#streaks.set(patternOf(key), { site: site.id, length, times });
   }
 
@@ -166,7 +168,7 @@ export class Cacheability {
   }
 }
 
-const idOf = ({ resolved, lines }: UpstreamRequest): string => resolved.key16 + unknownPartOf(lines);
+const idOf = ({ resolved, lines }: KeyedRequest): string => resolved.key16 + unknownPartOf(lines);
 
 /**
  * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those

@@ -94,8 +94,8 @@ export class CommonVariants {
     if (this.#shadowed.has(id)) return undefined;
     this.#shadowed.set(id, true);
     deps.metrics.count('edge_refetched_total');
-    const asked = backgroundRequest(via, resolved.site, resolved, fields);
-    const request = fillFor('commonVariant', detached(asked, requester.network), { model, clearance });
+    const outgoing = backgroundRequest(via, resolved.site, resolved, fields);
+    const request = fillFor('commonVariant', detached(outgoing, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);
     if (common) this.#shadowed.delete(id);

@@ -39,7 +39,7 @@ export class Confirmations {
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   /** A response that is read from disk for each request is a new object each time, so these are found by name. */
-  readonly #asked = new Map<string, Promise<void>>();
+  readonly #pending = new Map<string, Promise<void>>();
   /** Each waiting claim has a waiting client, and those are limited. */
   readonly #turns = new FairQueue(CONCURRENT_MAX, Number.POSITIVE_INFINITY);
 
@@ -53,16 +53,16 @@ export class Confirmations {
     const { stored } = stale;
     const { key16, variant } = stored.replica;
     const isFresh = reuseOf(stale, exchange.request, this.#context.deps.demand.now()) === 'fresh';
-    const asked = isFresh && this.#requestFor(exchange, stored);
+    const outgoing = isFresh && this.#requestFor(exchange, stored);
     // An ordinary miss then replaces the response.
-    if (!asked) return { why: 'stale', stale };
+    if (!outgoing) return { why: 'stale', stale };
     const name = key16 + variant;
-    if (!this.#asked.has(name))
-      this.#asked.set(
+    if (!this.#pending.has(name))
+      this.#pending.set(
         name,
-        this.#settle(asked, stored, () => this.#asked.delete(name)),
+        this.#settle(outgoing, stored, () => this.#pending.delete(name)),
       );
-    await this.#asked.get(name);
+    await this.#pending.get(name);
     return this.#cache.lookUp(exchange);
   }
 
@@ -77,13 +77,13 @@ export class Confirmations {
   }
 
   /** Never rejects. */
-  async #settle(asked: UpstreamRequest, stored: StoredResponse, forget: () => void): Promise<void> {
+  async #settle(outgoing: UpstreamRequest, stored: StoredResponse, forget: () => void): Promise<void> {
     const { index, clock } = this.#context.deps;
     const { replica } = stored;
     const { key, key16, site, variant, configHash, headers, requestedAt, receivedAt } = replica;
     // A purge that arrives in the meantime must still apply afterwards.
     const ticket = index.begin(key, key16, site, configHash);
-    const isConfirmed = await this.#ask(asked, stored).catch(() => undefined);
+    const isConfirmed = await this.#ask(outgoing, stored).catch(() => undefined);
     if (isConfirmed === undefined) return void clock.after(RETRY_MS, forget);
     const written = isConfirmed
       ? index.refresh(ticket, replica, headers, requestedAt, receivedAt)
@@ -93,9 +93,9 @@ export class Confirmations {
   }
 
   /** Throws if the origin fails. */
-  async #ask(asked: UpstreamRequest, stored: StoredResponse): Promise<boolean> {
+  async #ask(outgoing: UpstreamRequest, stored: StoredResponse): Promise<boolean> {
     const { origin, clock } = this.#context.deps;
-    const { resolved, path, headers } = asked;
+    const { resolved, path, headers } = outgoing;
     // A server that compresses while it sends would answer a range with other bytes.
     const isLarge =
       stored.file || (stored.replica.size > HEAD_BYTES && codingOf(stored.headers) === 'identity');
@@ -116,7 +116,7 @@ export class Confirmations {
         signal,
       });
       if (isDistress(response.status)) throw new PresageError('ORIGIN_UNREACHABLE');
-      return outlives(resolved, stored, response) || (await this.#isSame(asked, stored, response));
+      return outlives(resolved, stored, response) || (await this.#isSame(outgoing, stored, response));
     } finally {
       response?.body.destroy();
       claim?.release();

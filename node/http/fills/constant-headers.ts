@@ -16,7 +16,7 @@ interface Attempts {
   running: Promise<unknown> | undefined;
 }
 
-/** Decides for which unknown headers a request without them is worth trying. It is not for API keys or request ids. */
+/** Decides for which unknown headers a request without them may pay off. It does not for API keys or request ids. */
 export class ConstantHeaders {
   readonly #clock: Clock;
   readonly #records = new BoundedMap<string, Attempts>(REMEMBERED_MAX);

@@ -16,7 +16,7 @@ const PAGE_TYPE = /^[^;]*(?:html|css|javascript|xml)\s*(?:;|$)/i;
  */
 export type End = 'certain' | 'likely' | 'doubtful';
 
-/** An origin that states a lifetime or a validator speaks of a complete body. A rule cannot know. */
+/** A lifetime or a validator from the origin implies a finite body. A lifetime from a rule does not. */
 export function endOf({ headers, length, body }: OriginResponse, { isRuled }: CachePolicy): End {
   if (length !== undefined || body.whole || !isRuled) return 'certain';
   const type = firstOf(headers, 'content-type') ?? '';

@@ -4,26 +4,26 @@ import type { PeerUse } from '../cache/cluster.ts';
 import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type PurposeTraits } from './purposes.ts';
 
-/** Returns a fill. Its details say only what differs from case to case. */
+/** Returns the parameters of a fill. `details` overrides the defaults. */
 export function fillFor(
   purpose: Purpose,
-  asked: UpstreamRequest,
+  request: UpstreamRequest,
   details?: Partial<FillDetails>,
 ): FillRequest {
-  // All members are named, because adding one to a copy is many times slower than replacing one.
+  // All properties are named, because adding one to a copy is many times slower than replacing one.
   return {
     purpose,
-    resolved: asked.resolved,
-    path: asked.path,
-    requester: asked.requester,
-    lines: asked.lines,
-    headers: asked.headers,
-    hasAuthorization: asked.hasAuthorization,
-    needsForwardAuth: asked.needsForwardAuth,
-    directives: asked.directives,
-    isBackground: asked.isBackground,
-    isRestored: asked.isRestored,
-    uncollapsed: asked.uncollapsed || PURPOSES[purpose].collapsing === 'off',
+    resolved: request.resolved,
+    path: request.path,
+    requester: request.requester,
+    lines: request.lines,
+    headers: request.headers,
+    hasAuthorization: request.hasAuthorization,
+    needsForwardAuth: request.needsForwardAuth,
+    directives: request.directives,
+    isBackground: request.isBackground,
+    isRestored: request.isRestored,
+    uncollapsed: request.uncollapsed || PURPOSES[purpose].collapsing === 'off',
     stored: undefined,
     staleIfError: false,
     source: 'client',
@@ -67,7 +67,7 @@ export function requiredStatusOf({
   model = stored,
 }: FillRequest): number | undefined {
   const { status } = PURPOSES[purpose];
-  // These are own requests. The origin may refuse them and still serve clients.
+  // These are background requests. The origin may refuse them and still serve clients.
   if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
   // Any other status may be due to the credentials of this client.
   return status === 200 || needsForwardAuth ? 200 : undefined;

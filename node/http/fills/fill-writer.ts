@@ -177,7 +177,7 @@ export class FillWriter {
       });
       // Index its No-Vary-Search rule now, so that equivalent URLs hit immediately.
       const parsed = stored && this.#context.stored(stored, resolved.site);
-      // The main thread must see the first use of a copy.
+      // The main thread must see the first use of a proactive replica.
       if (parsed && source === 'client' && !fill.invalidated) this.#context.threads?.stored(parsed);
       await this.#limitVariants(resolved.key16);
       // The invalidated response was stored only for readers that had fallen behind the memory window.

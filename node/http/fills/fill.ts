@@ -51,7 +51,7 @@ export class Fill {
   ticket: FetchTicket;
   /** Surrogate keys of the response, once its head has arrived. */
   tags: readonly string[] | undefined;
-  /** Delays a copy, so that it takes no more than its share of the bandwidth, until a client waits for it. */
+  /** Throttles a replication to its share of the bandwidth, until a client waits for it. */
   readonly pace: Pace | undefined;
   readonly #awaited = Promise.withResolvers<void>();
 
@@ -83,7 +83,7 @@ export class Fill {
     this.#awaited.resolve();
   }
 
-  /** Whether a body that may be endless is expected to end, or does so before the patience is over. */
+  /** Whether a body that may be endless is expected to end, or does so before the lock timeout. */
   async provesFinite(): Promise<boolean> {
     if (this.ending || this.lockTimeout.expectsDelay) return true;
     return (await this.lockTimeout.within(this.done)) !== undefined || this.ending;
@@ -118,11 +118,13 @@ export interface UpstreamRequest {
 export interface Stripped {
   /** See `hasPersonalCookies`. */
   readonly isPersonal: boolean;
-  /** The response that it must get, unless the URL has been shared before or a rule vouches for it. */
+  /** The response that it must get, unless the URL has been shared before or `stripCookies` applies. */
   readonly expected?: Marker['withheld'][number];
 }
 
-/** Why the response to a stripped request is of no use: it cannot be shared, differs from the marker, or says nothing. */
+/**
+ * Why the response to a stripped request is of no use: it cannot be shared, differs from the marker, or proves nothing.
+ */
 export type Discarded = 'refused' | 'different' | 'inconclusive';
 
 /** The circumstances of one fill, which its purpose cannot know. */
@@ -132,7 +134,7 @@ export interface FillDetails {
   /** Whether the stored response may be served if the origin fails. */
   readonly staleIfError: boolean;
   readonly source: ReplicaSource;
-  /** Whether other PoPs have been asked in vain, or cannot have a suitable response. */
+  /** Whether other PoPs were already asked, or cannot have a matching response. */
   readonly skipsPeers: boolean;
   readonly interim: OriginRequest['interim'];
   readonly stripped: Stripped | undefined;
@@ -144,7 +146,7 @@ export interface FillDetails {
   readonly isArriving?: boolean;
   /** Whether other PoPs have sliced the file. */
   readonly isSliced?: boolean;
-  /** Set for copies, for which no client waits. */
+  /** Set for replication and prefetches, for which no client waits. */
   readonly replication?: Pick<
     ReplicationOptions,
     'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced'

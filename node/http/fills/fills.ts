@@ -125,7 +125,7 @@ export class Fills {
         begun,
         request,
       );
-      return this.#judge(begun, request, obtained);
+      return this.#validate(begun, request, obtained);
     });
     if (!request.replication) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
@@ -189,9 +189,9 @@ export class Fills {
         fill.waiters.add(peer);
         fill.hurry();
         const outcome = await fill.lockTimeout.within(fill.outcome);
-        const isDoubtful =
+        const mayBeEndless =
           outcome?.kind === 'streaming' && (outcome.end === 'doubtful' || outcome.lifetimeMs === 0);
-        if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
+        if (!outcome || (mayBeEndless && !(await fill.provesFinite()))) {
           fill.waiters.remove(peer);
           throw new PresageError('ORIGIN_TIMEOUT', 'the response may be for one client only');
         }
@@ -271,28 +271,28 @@ export class Fills {
     return fill;
   }
 
-  /** See `Cacheability.expectedMs`. Presage makes up requests only for responses that it expects to share. */
+  /** See `Cacheability.expectedMs`. Presage sends background requests only for responses that it expects to share. */
   #expectedMs({ resolved, stored, isBackground, stripped }: FillRequest): number {
     const isFixed = sliceOf(resolved.key) || namedHashOf(resolved.key);
     const isShareable = isBackground || stripped?.expected || (stored?.lifetimeMs ?? 0) > 0 || isFixed;
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
-  async #judge(fill: Fill, request: FillRequest, obtained: Obtained): Promise<FillOutcome> {
+  async #validate(fill: Fill, request: FillRequest, obtained: Obtained): Promise<FillOutcome> {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
     const { response } = obtained.fetched;
     if (this.#servesStale(request, response.status)) return this.#conclude(fill, request, obtained);
-    const judged = await this.stripping.judge(request, stripped, response);
-    if (typeof judged !== 'string')
+    const validated = await this.stripping.validate(request, stripped, response);
+    if (typeof validated !== 'string')
       return this.#conclude(fill, request, {
         ...obtained,
-        fetched: { ...obtained.fetched, response: judged },
+        fetched: { ...obtained.fetched, response: validated },
       });
     this.withdraw(fill);
     this.cacheability.explain(fill.key16, 'cookie');
-    if (judged === 'refused') dropIfWithdrawn(this.#context, request, response.status);
-    return { kind: 'discarded', why: judged };
+    if (validated === 'refused') dropIfWithdrawn(this.#context, request, response.status);
+    return { kind: 'discarded', why: validated };
   }
 
   /** Returns the stored response for a client whose fill has got an error. */
@@ -440,7 +440,7 @@ export class Fills {
   }
 }
 
-/** Whether the origin has confirmed the client's own copy. That says nothing about what may be stored. */
+/** Whether the origin has confirmed the client's own copy. That does not show whether the response may be stored. */
 const isUpToDate = ({ status }: Fetched['response']): boolean => status === 304;
 
 const groupOf = (key16: Key16): number => hash32(key16) % CHANGE_GROUPS;

@@ -38,7 +38,7 @@ export interface GrowthDeps {
 
 /**
  * Follows files that grow, such as logs and recordings. A range past the known end is evidence of that, whatever the
- * lifetime says, so the origin is asked: by one request at a time, and at a limited rate.
+ * lifetime is, so the origin is asked: by one request at a time, and at a limited rate.
  */
 export class Growth {
   readonly #context: EdgeContext;
@@ -60,7 +60,7 @@ export class Growth {
   /** Returns `found`, or a newer reply if the request has a range past its end. Throws `HTTP_*` or `ORIGIN_*`. */
   async follow(exchange: Exchange, found: Reply): Promise<Reply> {
     const isGrowing = this.growingSize(exchange.resolved.key16) !== undefined;
-    return this.#doubtedSize(exchange, found, isGrowing) === undefined
+    return this.#unverifiedSize(exchange, found, isGrowing) === undefined
       ? found
       : this.#settle(exchange, found);
   }
@@ -72,7 +72,7 @@ export class Growth {
     let isCounted = false;
     for (let reply = found; ; reply = await this.#deps.find(exchange)) {
       const isGrowing = this.growingSize(resolved.key16) !== undefined;
-      const size = this.#doubtedSize(exchange, reply, isGrowing);
+      const size = this.#unverifiedSize(exchange, reply, isGrowing);
       if (size === undefined) return reply;
       const checks = this.#files.get(resolved.key16) ?? {
         bucket: new TokenBucket(CHECKS, clock.monotonic()),
@@ -99,7 +99,7 @@ export class Growth {
   }
 
   /** Returns the size of the file in a reply, if the origin may have more of what the request asks for. */
-  #doubtedSize({ request }: Exchange, reply: Reply, isGrowing: boolean): number | undefined {
+  #unverifiedSize({ request }: Exchange, reply: Reply, isGrowing: boolean): number | undefined {
     const { file, fields, body, source } = reply;
     const size = file?.size ?? (reply.status === 200 && !body.isPassed ? body.size : undefined);
     if (size === undefined || !reachesPast(request.range ?? '', size, isGrowing)) return undefined;

@@ -27,7 +27,7 @@ export function hashCheckOf(key: string, { status, headers, length }: OriginResp
   const isCoded = codingOf(headers) !== 'identity';
   const pieces: Buffer[] = [];
   let received = 0;
-  const judge = (): boolean | undefined => {
+  const verify = (): boolean | undefined => {
     // A bucket may label a compressed layer with Content-Encoding, so the hash can be that of either form.
     if (state.copy().digest('hex') === named.hex) return true;
     if (!isCoded) return false;
@@ -39,9 +39,9 @@ export function hashCheckOf(key: string, { status, headers, length }: OriginResp
       state.update(piece);
       received += piece.length;
       if (isCoded && received <= DECODED_BYTES_MAX) pieces.push(piece);
-      return received !== length || isCoded || judge() === true;
+      return received !== length || isCoded || verify() === true;
     },
-    end: judge,
+    end: verify,
   };
 }
 

@@ -44,7 +44,7 @@ export class LockTimeout {
     this.#schedule();
   }
 
-  /** Reports that another PoP has waited for the origin in vain. Returns false if this fill should wait for it anyway. */
+  /** Reports that the lock timeout has expired at another PoP. Returns false if this fill should wait for it anyway. */
   spentAtPeer(): boolean {
     this.#startedAt ??= this.#createdAt;
     this.#schedule();

@@ -102,9 +102,9 @@ export class Manifests {
    * Returns the checked content of a manifest whose URL names its digest, or the response of a failing registry. Returns
    * `undefined` if it is not to be had.
    */
-  async read(asked: UpstreamRequest, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
+  async read(outgoing: UpstreamRequest, pulling: Pulling): Promise<Buffer | OriginResponse | undefined> {
     const { index } = this.#context.deps;
-    const { key, key16 } = asked.resolved;
+    const { key, key16 } = outgoing.resolved;
     const ofReplica = (replica: Replica) => contentOf(key, replica.headers, this.#context.read(replica));
     // The hash proves the content, so any variant of any age will do.
     for (const replica of await index.load(key16)) {
@@ -112,7 +112,7 @@ export class Manifests {
       if (content) return content;
     }
     // Other requests may wait for the tag, so the fill must outlive this client.
-    const { fill, leader } = this.#fills.join(fillFor(PURPOSE_OF[pulling], detached(asked)));
+    const { fill, leader } = this.#fills.join(fillFor(PURPOSE_OF[pulling], detached(outgoing)));
     const outcome = await fill.outcome;
     switch (outcome.kind) {
       case 'stored':
@@ -132,11 +132,11 @@ export class Manifests {
 
   /** Docker and containerd never GET a tag. It must be stored all the same, for a time when the registry fails. */
   #storeTagOf(manifest: Key16): void {
-    const asked = this.#resolved.get(manifest);
+    const outgoing = this.#resolved.get(manifest);
     this.#resolved.delete(manifest);
     // The origin client counts failures, and the next client tries again.
-    if (asked)
-      this.#fills.complete(fillFor('resolution', asked, { skipsPeers: true })).catch(() => undefined);
+    if (outgoing)
+      this.#fills.complete(fillFor('resolution', outgoing, { skipsPeers: true })).catch(() => undefined);
   }
 }
 

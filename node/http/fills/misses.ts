@@ -72,10 +72,10 @@ export class Misses {
   /** Revalidates a stale response in the background. Never rejects. */
   async revalidate(exchange: Exchange, stale: Selected): Promise<void> {
     // The client has got the response for requests without cookies, so that is the one to renew.
-    const asked = withoutCookies(clientRequest(this.#context, exchange), stale.stored.names);
+    const outgoing = withoutCookies(clientRequest(this.#context, exchange), stale.stored.names);
     const details = { stored: stale.stored, staleIfError: this.#context.stalePolicy.allows(stale.stored) };
     // The origin client counts failures, and the next request tries again.
-    await this.#fills.complete(fillFor('revalidation', detached(asked), details)).catch(() => undefined);
+    await this.#fills.complete(fillFor('revalidation', detached(outgoing), details)).catch(() => undefined);
   }
 
   /** Revalidates a response with the client's own range. That costs the origin no more than the client would. */
@@ -214,25 +214,25 @@ export class Misses {
     const stripped = typeof way === 'object' ? way : undefined;
     const isUnchanged = way === 'unchanged' || way === 'alone';
     const whole = (isUnchanged ? unchangedRequest : clientRequest)(this.#context, exchange);
-    const asked = stripped ? withoutCookies(whole) : whole;
+    const outgoing = stripped ? withoutCookies(whole) : whole;
     // A 304 does not prove that this client would get the body that another one has got.
     const mayDiffer =
       isUnchanged || stripped?.expected || (request.hasAuthorization && miss.stale?.stored.lifetimeMs === 0);
     const stale = mayDiffer ? undefined : miss.stale;
-    const isShared = !asked.uncollapsed;
+    const isShared = !outgoing.uncollapsed;
     const unsliced = this.#outcomes.unsliced.get(resolved.key16);
     const growingSize = this.growth.growingSize(resolved.key16);
     // A file that keeps growing would be fetched whole again and again.
     const takesWhole = unsliced === 'fetch' && isShared && (growingSize ?? 0) <= SLICE_BYTES;
     const isFirstRange = request.range !== undefined && !stale && (!takesWhole || isUnchanged);
-    // Skip peers if this exact URL was just uncacheable. They may have a copy from before.
+    // Skip peers if this exact URL was just uncacheable. They may have an older replica.
     const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
     const isAlone =
       way === 'alone' ||
       miss.uncollapsed ||
-      cacheability.skipsCollapsing(asked) ||
+      cacheability.skipsCollapsing(outgoing) ||
       (isFirstRange && unsliced === 'pass');
-    const own = isAlone ? { ...asked, uncollapsed: true } : asked;
+    const own = isAlone ? { ...outgoing, uncollapsed: true } : outgoing;
     const details = {
       stored: stale?.stored,
       staleIfError: this.#context.stalePolicy.allows(miss.stale?.stored, request.lines),

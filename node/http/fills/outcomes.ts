@@ -22,7 +22,7 @@ import { isWithheld } from '../semantics/cache-policy.ts';
 import { parseRanges, rangeIn } from '../semantics/ranges.ts';
 import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
-import { suits, variantFor } from '../semantics/variants.ts';
+import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import type { Discarded, Fill, FillOutcome, FillRequest, Streaming, Unfilled } from './fill.ts';
 import { extentOf } from './fill-request.ts';
@@ -61,7 +61,7 @@ export interface Miss {
   uncollapsed: boolean;
   /** The fill for which the request has waited too long. */
   overdue?: Fill | undefined;
-  /** Set once the origin has got the request without its cookies, in vain. */
+  /** Set once the response to the request without cookies has been discarded. */
   discarded?: Discarded;
   marker?: Source['marker'];
 }
@@ -105,8 +105,8 @@ export class Outcomes {
     if (overtaken) return overtaken;
     const outcome = await (leader ? fill.outcome : fill.lockTimeout.within(fill.outcome));
     // A client that joins an endless stream would start in its past.
-    const isDoubtful = outcome?.kind === 'streaming' && outcome.end === 'doubtful' && joined.late;
-    if (!outcome || (isDoubtful && !(await fill.provesFinite()))) {
+    const mayBeEndless = outcome?.kind === 'streaming' && outcome.end === 'doubtful' && joined.late;
+    if (!outcome || (mayBeEndless && !(await fill.provesFinite()))) {
       fill.waiters.remove(miss.exchange.permit);
       miss.uncollapsed = true;
       miss.overdue = fill;
@@ -116,7 +116,7 @@ export class Outcomes {
     switch (outcome.kind) {
       case 'discarded':
         if (leader) miss.discarded = outcome.why;
-        // Only the client's own response can tell whether the stored one still suits it.
+        // Only the client's own response can tell whether the stored one is still right for it.
         if (outcome.why !== 'inconclusive') miss.stale = undefined;
         return undefined;
       case 'stored':
@@ -142,7 +142,7 @@ export class Outcomes {
     );
   }
 
-  /** Takes the response that a request has stopped waiting for, if it comes before its own and suits it. */
+  /** Takes the response of the first fill after a lock timeout, if it arrives first and the request may share it. */
   async #ofOverdue(miss: Miss, { fill: own, wanted }: Joined, fill: Fill): Promise<Reply | undefined> {
     const { permit } = miss.exchange;
     miss.overdue = undefined;
@@ -275,7 +275,7 @@ export class Outcomes {
       miss.uncollapsed ||= variantOf(streaming.names, request.lines) === commonVariant(streaming.variant);
       return false;
     }
-    if (!isParticular(streaming.variant) && !suits(request.lines, head, streaming.names)) {
+    if (!isParticular(streaming.variant) && !mayServeCommon(request.lines, head, streaming.names)) {
       miss.uncollapsed = true;
       return false;
     }
@@ -371,7 +371,7 @@ export class Outcomes {
   }
 
   #ofFailure({ exchange, stale, why }: Miss, { error }: Of<'failed'>): Reply | undefined {
-    // The request has joined a copy that gave up without asking the origin.
+    // The request has joined a background fill that gave up without asking the origin.
     if (error.code === 'CONTENT_UNCACHEABLE' || error.code === 'CONTENT_FENCED') return undefined;
     const { stalePolicy, pop } = this.#context;
     // A purge, or a response from a peer, may have arrived during the failed request.

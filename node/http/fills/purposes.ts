@@ -1,6 +1,6 @@
 import type { PeerUse } from '../cache/cluster.ts';
 
-/** What follows from the reason for a fetch. */
+/** The behavior of a fill, which follows from its purpose. */
 export interface PurposeTraits {
   readonly peers: PeerUse | 'never';
   /** The only status that may be stored, so that an error cannot replace a response. `same` is that of the stored one. */
@@ -35,15 +35,17 @@ export const PURPOSES = {
   resolution: row('if-faster', 200, 'by-size', 'join'),
   /** A client has got a stale response, or one that could not be stored because of its cookies. */
   revalidation: row('never', 'any', 'by-size', 'join'),
-  /** The response to a POST is already arriving, and says that it also answers GET. */
+  /** The response to a POST is already arriving, and declares that it also answers GET. */
   posted: row('never', 'any', 'whole', 'off'),
   /** A client is about to request this part of a page, stream or package. */
   part: row('if-faster', 200, 'by-size', 'join'),
-  /** Clients will probably ask. A copy may be too early or lack one of their headers, so its error must not reach them. */
+  /** Proactive replication. It may be too early or lack a header of the clients, so its error must not reach them. */
   copy: row('preferred', 200, 'by-size', 'join', true),
-  /** The file lies ahead on the trail of an earlier visit. */
+  /** The file comes next in the request sequence of an earlier visit. */
   sequence: row('preferred', 200, 'by-size', 'join'),
-  /** A watched index names a new file. If its URL has its hash, it is fetched even if the origin judges clients. */
+  /**
+   * A watched index names a new file. If its URL has its hash, it is fetched even if the origin authorizes each client.
+   */
   published: row('preferred', 200, 'by-size', 'join', true),
   /** An operator has listed the file. */
   release: row('preferred', 200, 'by-size', 'join', true),

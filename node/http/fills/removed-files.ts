@@ -75,11 +75,11 @@ export class RemovedFiles {
   async #renewVariant(site: Site, replica: Replica): Promise<boolean> {
     const { deps, options } = this.#context;
     const stored = this.#context.stored(replica, site);
-    const asked = repeatedRequest(this.#context, site, replica);
-    if (!asked || !stored.isReusable || !this.#mayKeep(asked.resolved, stored)) return false;
+    const outgoing = repeatedRequest(this.#context, site, replica);
+    if (!outgoing || !stored.isReusable || !this.#mayKeep(outgoing.resolved, stored)) return false;
     if (deps.index.validity(replica) === 'valid' && stored.fresh(deps.demand.now())) return true;
     if (!options.makesOwnRequests) return false;
-    return (await this.#complete(fillFor('removal', asked, { stored }))) !== undefined;
+    return (await this.#complete(fillFor('removal', outgoing, { stored }))) !== undefined;
   }
 
   async #find(fill: Fill, request: FillRequest, fetched: Fetched): Promise<Obtained | undefined> {
@@ -124,7 +124,7 @@ export class RemovedFiles {
   #mayKeep(resolved: Resolved, stored: StoredResponse): boolean {
     const { index, demand } = this.#context.deps;
     const { replica, headers } = stored;
-    // Without a lifetime, the origin wants to judge each request.
+    // Without a lifetime, the origin wants to authorize each request.
     if (stored.lifetimeMs === 0 || stored.isUnconfirmed || !isFile(resolved, stored)) return false;
     if (!index.isTrusted(replica) || index.validity(replica) === 'gone') return false;
     const now = demand.now();

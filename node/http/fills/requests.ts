@@ -24,8 +24,9 @@ export const commonFields = (isHttps: boolean): Fields => [
   ['accept-encoding', COMMON_ENCODINGS],
 ];
 /**
- * The client that Presage states in its own requests: an address for documentation (RFC 5737), which is in no allow list.
- * Without one, the origin would judge the address of the PoP, and outsiders would get what only its network may see.
+ * The client that Presage states in background requests: an address for documentation (RFC 5737), which is in no allow
+ * list. Without one, the origin would check the address of the PoP, and outsiders would get what only its network may
+ * see.
  */
 const OWN_ADDRESS = '198.51.100.1';
 /** One field of a variant key that may be sent without a client, because it identifies none. */
@@ -40,7 +41,7 @@ export const isSelectable = memoized((variant) => variant.replace(NEGOTIATED, ''
  */
 export function fieldsSelecting(variant: string, repeated: Fields = []): Fields | undefined {
   if (!isSelectable(variant)) return undefined;
-  // Without Accept-Encoding, the origin sends a body that suits the same clients as a stored one without Vary.
+  // Without Accept-Encoding, the origin sends a body that is valid for the same clients as a stored one without Vary.
   const fields = new Map([...withoutFields(commonFields(false), 'accept-encoding'), ...repeated]);
   for (const [, name = '', value] of variant.matchAll(NEGOTIATED)) {
     if (value === undefined) fields.delete(name);
@@ -71,22 +72,25 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Upstrea
 /** Returns a client's request with the cookies and parameters that the rules remove. It still selects the same variant. */
 export function unchangedRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
   const { request, resolved } = exchange;
-  const asked = clientRequest(context, exchange);
-  if (!request.isReduced) return asked;
+  const outgoing = clientRequest(context, exchange);
+  if (!request.isReduced) return outgoing;
   const { allCookies } = request;
   const headers = forwarded(context, exchange, true, true).filter(([name]) => name !== 'cookie');
   if (allCookies !== '') headers.push(['cookie', allCookies]);
   return {
-    ...asked,
-    path: resolved.site.private ? asked.path : resolved.verbatim,
+    ...outgoing,
+    path: resolved.site.private ? outgoing.path : resolved.verbatim,
     headers,
     isRestored: true,
   };
 }
 
 /** Returns a request without the signal of its client, so that its fill outlives the client. */
-export const detached = (asked: UpstreamRequest, network = asked.requester.network): UpstreamRequest => ({
-  ...asked,
+export const detached = (
+  outgoing: UpstreamRequest,
+  network = outgoing.requester.network,
+): UpstreamRequest => ({
+  ...outgoing,
   requester: { network },
 });
 
@@ -134,15 +138,15 @@ export const headersForFetcher = (headers: Fields): string =>
 
 /**
  * Gives a request the address and the harmless headers that a peer has stated in `headersForFetcher`. The origin then
- * judges that peer's client. `variant` still decides what it names.
+ * authorizes that peer's client. `variant` still decides what it names.
  */
 export function onBehalfOfPeer(
   { via, repeated }: EdgeContext,
-  asked: UpstreamRequest,
+  outgoing: UpstreamRequest,
   variant: string,
   packed: string,
 ): UpstreamRequest {
-  const { site, key, host } = asked.resolved;
+  const { site, key, host } = outgoing.resolved;
   const stated = withoutFields(unpackHeaders(packed), 'via', ...CREDENTIALS, ...NARROWING);
   const address = stated.filter(([name, value]) => name === ADDRESS_FIELD && isAddress(value));
   const harmless = repeated.harmlessOf(
@@ -151,12 +155,12 @@ export function onBehalfOfPeer(
     endToEnd(stated.flat(), (name) => !isDropped(name, false)),
   );
   const fields = fieldsSelecting(variant, harmless) ?? [];
-  return { ...asked, headers: [...fields, ...address, ['via', via], ['x-forwarded-host', host]] };
+  return { ...outgoing, headers: [...fields, ...address, ['via', via], ['x-forwarded-host', host]] };
 }
 
-/** What sets some of Presage's own requests apart. */
+/** Options of a background request. */
 export interface Occasion {
-  /** Whether the operator has named the URL. The request then states no address, so the origin judges the PoP. */
+  /** Whether the operator has named the URL. The request then states no address, so the origin sees that of the PoP. */
   readonly isNamed?: boolean;
   /** Whether a client of a peer may wait. */
   readonly isAwaited?: boolean;

@@ -29,14 +29,14 @@ export class StreamingBody implements Follower {
   #isWriteLate = false;
   #cancelLate: (() => void) | undefined;
   /** The end of the last piece that a reader has taken from memory. Its connection may still use it. */
-  #leasedUntil = 0;
+  #inUseUntil = 0;
   /** Offset of the first piece that is still in memory, and of the end. */
   #from = 0;
   #end = 0;
   #state: 'open' | 'done' | 'failed' = 'open';
   #failure: PresageError | undefined;
   #storing = true;
-  /** Whether a reader, a copy or a peer waits for the stored blob. */
+  /** Whether a reader, a background fill or a peer waits for the stored blob. */
   #isAwaited = false;
   /** Whether any reader has started. */
   #attached = false;
@@ -75,7 +75,7 @@ export class StreamingBody implements Follower {
   whole(length: number | undefined): Buffer | undefined {
     const [first] = this.#pieces;
     if (first?.length !== length || this.#from > 0 || this.#failure) return undefined;
-    this.#leasedUntil = this.#end;
+    this.#inUseUntil = this.#end;
     return first;
   }
 
@@ -94,7 +94,7 @@ export class StreamingBody implements Follower {
     this.#spooled = extent;
     let at = this.#from;
     for (const piece of this.#trim(extent.length)) {
-      if (at >= this.#leasedUntil) recycle(piece);
+      if (at >= this.#inUseUntil) recycle(piece);
       at += piece.length;
     }
     this.#cancelLate?.();
@@ -235,7 +235,7 @@ export class StreamingBody implements Follower {
     let at = this.#from;
     for (const piece of this.#pieces) {
       if (start < at + piece.length) {
-        this.#leasedUntil = Math.max(this.#leasedUntil, at + piece.length);
+        this.#inUseUntil = Math.max(this.#inUseUntil, at + piece.length);
         return piece.subarray(start - at, end - at);
       }
       at += piece.length;

@@ -53,7 +53,7 @@ const EMPTY: Marker = { names: [], withheld: [], isMatched: false, pausedUntil: 
  */
 export type Way = 'keyed' | 'unchanged' | 'alone' | Stripped;
 
-/** Decides which requests lose their cookies, and judges their responses. */
+/** Decides which requests lose their cookies, and validates their responses. */
 export class Stripping {
   readonly #context: EdgeContext;
   readonly #cacheability: Cacheability;
@@ -112,7 +112,7 @@ export class Stripping {
   }
 
   /** Returns the response to a stripped request, if its client may get it. Throws `ORIGIN_*` if its body fails. */
-  async judge(
+  async validate(
     request: FillRequest,
     { isPersonal, expected }: Stripped,
     received: OriginResponse,
@@ -149,7 +149,7 @@ export class Stripping {
     response: OriginResponse,
   ): { ended?(bytes: number | undefined): void } | undefined {
     const { resolved, lines, isRestored, isAfterRefusal } = request;
-    // A file that is missing for everyone says nothing about cookies, and any client could name three of those.
+    // A file that is missing for everyone proves nothing about cookies, and any client could name three of those.
     if (isAfterRefusal && (response.status < 300 || response.status === 304)) this.#refused(resolved);
     if ((!isRestored && lines('cookie').length === 0) || isDistress(response.status)) return undefined;
     const policy = this.#cachePolicyOf(request, response);
@@ -237,7 +237,7 @@ const nameOf = ({ key16, effectiveRules }: Resolved): string =>
 
 const folderOf = ({ key }: Resolved): number => patternOf(withoutQuery(key));
 
-/** The cookies that `key.cookies` leaves in a request select its variant, whatever the origin says. */
+/** The cookies that `key.cookies` leaves in a request select its variant, even without `Vary: Cookie`. */
 const keyedNames = ({ effectiveRules }: Resolved, names: readonly string[]): readonly string[] =>
   effectiveRules.settings.key?.cookies ? ['cookie'] : names;
 

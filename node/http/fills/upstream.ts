@@ -44,7 +44,7 @@ export type Obtained =
   | Extract<FillOutcome, { kind: 'stored' }>
   | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
-/** Those on whose behalf an origin request is sent. */
+/** The fill or the single client for which an origin request is sent. */
 interface Sender extends Pick<Fill, 'ticket'> {
   readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
 }
@@ -71,7 +71,7 @@ export class Upstream {
     return this.#context.deps.index.begin(key, key16, site.id, effectiveRules.configHash);
   }
 
-  /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of a request in vain that no client has sent. */
+  /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of sending a futile background request. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
     const { index, demand, cluster } = this.#context.deps;
     let reserve: HedgedPull | undefined;
@@ -170,10 +170,10 @@ export class Upstream {
         const found = await pull(signal).catch(() => undefined);
         if (!found || !index.isTrusted(found.replica)) return undefined;
         const stored = this.#context.stored(found.replica, request.resolved.site);
-        const suits =
+        const isUsable =
           sliceOf(request.resolved.key) ||
           (stored.fresh(demand.now()) && !stored.isUnconfirmed && stored.selectedBy(request.lines));
-        if (!suits) return found.stored.then(() => undefined);
+        if (!isUsable) return found.stored.then(() => undefined);
         void found.stored.then((replica) => this.#auditor.sample(request, replica));
         return { ...found, kind: 'stored', how: 'peer' };
       },

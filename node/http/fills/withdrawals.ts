@@ -17,9 +17,9 @@ export function dropIfWithdrawn(context: EdgeContext, request: FillRequest, stat
   const { index, demand } = context.deps;
   if (!stored || !CONCLUSIVE.has(status) || stored.fresh(demand.now())) return;
   if (request.directives.has('no-store') || sliceOf(resolved.key)) return;
-  // An origin may refuse the requests that Presage makes up, and still serve clients.
+  // An origin may refuse background requests, and still serve clients.
   if (isOwnRequest(request)) return;
-  // What a signed-in client gets says nothing about the response for others.
+  // The response for a signed-in user proves nothing about the response for other clients.
   if (hasAuthorization || needsForwardAuth || isRestored || hasUnkeyedCookies(request, stored.names)) return;
   if (!stored.isParticular && unkeyedNames(lines, stored).length > 0) return;
   // If the write fails, the replica is still removed from memory.

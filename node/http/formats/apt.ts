@@ -10,11 +10,11 @@ import {
   sizeOf,
 } from './listing.ts';
 
-/** Maximum number of package lists in a release. Debian has about a hundred. */
+/** Maximum number of package lists in a `Release` file. Debian has about a hundred. */
 const LISTS_MAX = 4_096;
 /** The forms of a package list, the best first. Debian names the plain form, but does not ship it. The last three cannot be read. */
 const FORMS = ['.xz', '.gz', '.zst', '', '.bz2', '.lzma', '.lz4'];
-/** apt requests a list by the first of these hashes that the release states. */
+/** apt requests a list by the first of these hashes that the `Release` file states. */
 const HASHES = ['SHA512', 'SHA256'];
 const LIST = /^\s+([0-9a-fA-F]{64,128})\s+(\d+)\s+(?:\.\/)?(\S{1,256}\/)?Packages(\.\w+)?$/;
 const FIELD = /^(package|architecture|filename|size|sha256|sha512):(.*)/i;
@@ -23,7 +23,7 @@ const AS_APT = [['accept-encoding', 'identity']] as const;
 const ROOTS_MAX = 6;
 const SAMPLES_MAX = 2;
 
-/** What a release states about one form of a list. */
+/** The entry in a `Release` file for one form of a list. */
 interface Stated {
   readonly algorithm: string;
   readonly hex: string;

@@ -25,10 +25,10 @@ interface Element {
   readonly isEntry: boolean;
 }
 
-/** What is known about the entry that is being read. */
+/** The fields so far of the entry that is being read. */
 interface Entry {
   hasLink?: boolean;
-  /** The URL of a sitemap, or one that stands in for the link of a post. */
+  /** The URL of a sitemap, or the fallback for the link of a post. */
   reference?: string;
   modified?: string;
 }

@@ -24,7 +24,7 @@ export function* scanHtml(text: string, outline: Outline): Generator<void, void>
     else if (event.type === 'open') {
       const { name, attributes } = event;
       scanElement(name, attributes, outline);
-      // Only the `img` of a picture says whether browsers load it at once.
+      // Only the `img` of a picture determines whether browsers load it at once.
       if (name === 'source' && attributes.srcset && sources.length < CANDIDATES_MAX) sources.push(attributes);
       else if (name === 'img') {
         if (attributes.loading !== 'lazy') scanImage(attributes, sources, outline);

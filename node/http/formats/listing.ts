@@ -32,7 +32,7 @@ export interface Listed {
 /** Returns the status with which the origin of an index responds to HEAD for a URL. */
 export type Probe = (url: string) => Promise<number>;
 
-/** Whether a status means that the origin lacks a file. A bucket says 403 to those who may not list it. */
+/** Whether a status means that the origin lacks a file. A bucket sends 403 to clients that may not list it. */
 export const isLacking = (status: unknown): boolean => status === 403 || status === 404 || status === 410;
 
 export const malformed = (why: string): PresageError => new PresageError('INPUT_MALFORMED', why);

@@ -9,12 +9,12 @@ export function repomdParser(url: string): IndexParser {
     const { '@type': type = '', 'location@href': href } = data;
     const hash = hashOf(data['checksum@type'] ?? '', data.checksum);
     const facts = { hash, series: type, size: sizeOf(data.size), fields: UNCODED };
-    // A list without its hash in its name is revalidated each time, so a copy would save nothing.
-    const isCopied = /^(?:primary|filelists|updateinfo)$/.test(type) && hash && href?.includes(hash.hex);
+    // A list without its hash in its name is revalidated each time, so prefetching it would save nothing.
+    const isPrefetched = /^(?:primary|filelists|updateinfo)$/.test(type) && hash && href?.includes(hash.hex);
     const parser = (): IndexParser => primaryParser(root);
     return [
       ...(type === 'primary' ? listed(href, root, { ...facts, isIndex: true, parser }) : []),
-      ...(isCopied ? listed(href, root, facts) : []),
+      ...(isPrefetched ? listed(href, root, facts) : []),
     ];
   });
 }

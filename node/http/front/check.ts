@@ -9,7 +9,7 @@ import { requestHead } from './kinds/request.ts';
 import { LEASE_SLACK_MS } from './leases.ts';
 import { SHORT_LEASE_SECONDS } from './settings.ts';
 
-/** Longest wait for a recall or a log line, ms. */
+/** Longest wait for a downstream purge or a log line, ms. */
 const WAIT_MS = 8_000;
 const PAUSE_MS = 50;
 /** A front may need a moment to store a response. */
@@ -75,11 +75,11 @@ export class FrontCheck {
         ? `let the daemon write to ${settings.cache}, which must be the proxy_cache_path, without levels; keep the generated proxy_cache_key and "open_file_cache off"`
         : this.#reinstall;
     return this.#run('clearing', LASTING_SECONDS, remedy, async (test) => {
-      // An earlier recall that clears everything would hide a failure.
-      await this.#recalled();
+      // An earlier downstream purge that clears everything would hide a failure.
+      await this.#awaitPurges();
       const cached = await this.#cache(test);
       leases.purgeDownstream(test.lease?.tokens ?? []);
-      await this.#recalled();
+      await this.#awaitPurges();
       if ((await this.#get(test)) === cached)
         throw new Error('the front serves a response after its downstream purge');
       return 'a purged response is gone';
@@ -148,9 +148,9 @@ export class FrontCheck {
     }
   }
 
-  async #recalled(): Promise<void> {
+  async #awaitPurges(): Promise<void> {
     const { leases } = this.#front;
-    if (!(await leases.recalled(WAIT_MS)))
+    if (!(await leases.purgesConfirmed(WAIT_MS)))
       throw new Error(leases.failure ?? 'a downstream purge takes too long');
   }
 

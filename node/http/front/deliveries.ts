@@ -14,8 +14,8 @@ interface Delivery {
 }
 
 /**
- * Leased responses that the front may not have stored yet, so that a recall would miss them. HTTP has no receipts, but a
- * front has processed a response when it sends another request on the connection, or closes it.
+ * Leased responses that the front may not have stored yet, so that a downstream purge would miss them. HTTP has no
+ * receipts, but a front has processed a response when it sends another request on the connection, or closes it.
  */
 export class Deliveries {
   readonly #clock: Clock;

@@ -53,7 +53,9 @@ export class Front implements LeaseIssuer {
   readonly leases: Leases;
   /** By path. */
   readonly tests = new Map<string, TestResource>();
-  /** The reason why the last check failed. Until one passes, purges do not rely on recalls. */
+  /**
+   * The reason why the last check failed. Until one passes, the front gets only leases that need no downstream purge.
+   */
   checkFailure: string | undefined = 'it has not been checked yet';
   /** The reason why the log cannot be read. */
   logFailure: string | undefined;
@@ -74,7 +76,7 @@ export class Front implements LeaseIssuer {
     });
   }
 
-  /** Recalls what active purges match. A hashed prefix cannot be matched at the front, so it recalls its whole site. */
+  /** Forwards active purges to the front. It cannot match a hashed prefix, so a prefix purges its whole site there. */
   purged(purges: readonly PurgeNotice[]): void {
     this.leases.purgeDownstream(
       purges.map(({ body: { target } }) => (target.kind === 'prefix' ? target.site : target.scope)),
@@ -84,7 +86,7 @@ export class Front implements LeaseIssuer {
   async invalidate(key16: Key16): Promise<void> {
     if (!this.adapter.purger) return;
     this.leases.purgeDownstream([key16]);
-    if (this.leases.failure === undefined) await this.leases.recalled(INVALIDATE_MS);
+    if (this.leases.failure === undefined) await this.leases.purgesConfirmed(INVALIDATE_MS);
   }
 
   issue(message: HttpRequest, response: HttpResponse, sharedAs: Key16 | undefined): PendingLease {

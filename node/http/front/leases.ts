@@ -19,7 +19,7 @@ export interface LeasesDeps extends Pick<World, 'clock' | 'metrics'> {
   readonly deliveries: Pick<Deliveries, 'settle'>;
 }
 
-/** The ends of the last leases that can and cannot be recalled, monotonic ms. */
+/** The ends of the last leases that a downstream purge can and cannot end, monotonic ms. */
 interface Ends {
   recallable: number;
   fixed: number;
@@ -30,7 +30,7 @@ interface Ends {
  * the front of another PoP, the purge takes effect when the lease expires.
  */
 export class Leases {
-  /** The reason why the last recall failed, until one succeeds. */
+  /** The reason why the last downstream purge failed, until one succeeds. */
   failure: string | undefined;
   readonly #seconds: number;
   readonly #fixedSeconds: number;
@@ -39,9 +39,9 @@ export class Leases {
   readonly #indexLimit: Limit;
   readonly #ends: Ends;
   readonly #waiters = new Set<() => void>();
-  /** `#ends` at the last recall. Later leases are for responses that no purge has matched. */
+  /** `#ends` at the last downstream purge. Later leases are for responses that no purge has matched. */
   #purgedEnds: Ends;
-  /** Tokens for the next recall; undefined stands for all. */
+  /** Tokens for the next downstream purge; undefined stands for all. */
   #pending: Set<string> | undefined;
   #requested = 0;
   #confirmed = 0;
@@ -62,7 +62,7 @@ export class Leases {
     this.purgeDownstream([]);
   }
 
-  /** Grants at most the wanted lease, which will not be recalled. */
+  /** Grants at most the wanted lease, which ends only by expiry. */
   grantFixed(wanted: Lease): Lease {
     return this.#grant('fixed', { ...wanted, seconds: Math.min(wanted.seconds, this.#fixedSeconds) });
   }
@@ -74,7 +74,7 @@ export class Leases {
     return isPurgeable ? this.#grant('recallable', lease) : this.grantFixed(wanted);
   }
 
-  /** Lets recalls find a response. Returns false if there is no space. */
+  /** Lets downstream purges find a response. Returns false if there is no space. */
   track({ tokens, seconds }: Lease, name: string | undefined): boolean {
     const entry = { tokens, until: this.#endOf(seconds) };
     if (name === undefined || this.#index.add(name, entry, this.#deps.clock.monotonic())) return true;
@@ -98,8 +98,8 @@ export class Leases {
     this.purgeDownstream([]);
   }
 
-  /** Waits at most `waitMs` for the recalls so far, and returns whether the front has confirmed them. */
-  recalled(waitMs: number): Promise<boolean> {
+  /** Waits at most `waitMs` for the downstream purges so far, and returns whether the front has confirmed them. */
+  purgesConfirmed(waitMs: number): Promise<boolean> {
     const requested = this.#requested;
     if (this.#confirmed >= requested) return Promise.resolve(true);
     return new Promise((resolve) => {
@@ -119,7 +119,7 @@ export class Leases {
     const { clock } = this.#deps;
     const { recallable, fixed } = this.#purgedEnds;
     const deadline = clock.monotonic() + waitMs;
-    const isPurged = await this.recalled(Math.min(waitMs, recallable - clock.monotonic()));
+    const isPurged = await this.purgesConfirmed(Math.min(waitMs, recallable - clock.monotonic()));
     const end = isPurged ? fixed : Math.max(fixed, recallable);
     const leftMs = end - clock.monotonic();
     if (leftMs <= 0) return { state: isPurged ? 'recalled' : 'expired', reason: '' };
@@ -136,14 +136,14 @@ export class Leases {
     this.#isClosed = true;
   }
 
-  /** Sends one recall at a time. Purges that arrive meanwhile share the next one. */
+  /** Sends one downstream purge at a time. Purges that arrive meanwhile share the next one. */
   async #purgePending(purger: DownstreamPurger): Promise<void> {
     const { deliveries, metrics } = this.#deps;
     this.#isPurging = true;
     while (this.#confirmed < this.#requested && !this.#isClosed) {
       const [tokens, requested] = [this.#pending, this.#requested];
       this.#pending = new Set();
-      // Leases that are granted during the recall must stay in the index.
+      // Leases that are granted during the downstream purge must stay in the index.
       const names = this.#index.take([...(tokens ?? [])]);
       try {
         await deliveries.settle(tokens);

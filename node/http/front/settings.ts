@@ -11,7 +11,7 @@ import { varnish } from './kinds/varnish.ts';
 
 export const ADAPTERS: Readonly<Record<FrontKind, Adapter>> = { nginx, varnish, ats, lease: leaseOnly };
 
-/** Lease of a response that cannot be recalled. A purge waits for its end. */
+/** Lease of a response that cannot be purged from the front. A purge waits for its end. */
 export const SHORT_LEASE_SECONDS = 2;
 const LONG_LEASE_SECONDS = 60;
 

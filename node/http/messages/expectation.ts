@@ -1,6 +1,6 @@
 import { headerOf, type RequestHead } from './messages.ts';
 
-/** Size below which a body is cheaper to send in vain than a round trip to the origin, bytes. */
+/** Size below which sending a body that the origin rejects costs less than a round trip, bytes. */
 const SMALL_BYTES = 1024 * 1024;
 
 /** Returns who tells a client with `Expect: 100-continue` to send its body (RFC 9110 §10.1.1). */

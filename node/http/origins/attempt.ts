@@ -44,7 +44,9 @@ export function routed(request: OriginRequest): Routed {
   return copyOf(request, settings, originsOf(site, settings));
 }
 
-/** Names all members, so that requests from all callers have one shape. A spread would take as long as the parser. */
+/**
+ * Names all properties, so that requests from all callers have one shape. A spread would take as long as the parser.
+ */
 function copyOf(request: OriginRequest, settings: Settings, origins: readonly string[]) {
   return {
     site: request.site,

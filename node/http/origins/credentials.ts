@@ -41,7 +41,7 @@ export function withCredentials(secrets: Secrets, clock: Clock, send: Send): Sen
   };
   return (attempt) => {
     const { originAuth: auth, authorize } = attempt.settings;
-    // If the origin judges clients, no request that is passed on may get the rights of this PoP.
+    // If the origin authorizes each client, a proxied request must not get the credentials of this PoP.
     if (!auth?.kind || (authorize && !(attempt.fills && auth.secret))) return send(attempt);
     const { kind, secret } = auth;
     return secret && !(kind === 'registry' && isPing(attempt))

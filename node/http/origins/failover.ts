@@ -12,8 +12,8 @@ import { wasUnsent } from './failures.ts';
 import type { OriginHealth } from './health.ts';
 import type { OriginResponse } from './origin.ts';
 
-/** How much longer than usual a client waits if its request is the trial of an origin that hung, real ms. */
-const CANARY_MS = 250;
+/** How much longer than usual a client waits if its request probes an origin that hung, real ms. */
+const PROBE_MS = 250;
 /** Maximum number of versions of files, and of sign-ins, whose origin is remembered. */
 const SOURCES_MAX = 4_096;
 
@@ -47,7 +47,7 @@ export class Failover {
         this.#deps.metrics.count('origin_failovers_total', { site: request.site.id });
       try {
         const response = await (isRepeatable(request)
-          ? this.#whileWorthWaiting(origin, origins.slice(origins.indexOf(origin) + 1), request)
+          ? this.#sendUnlessHanging(origin, origins.slice(origins.indexOf(origin) + 1), request)
           : this.#watched(origin, withLazyBody(request)));
         if (unavailable) discard(unavailable);
         if (!isRepeatable(request) || !UNAVAILABLE.has(response.status))
@@ -60,7 +60,7 @@ export class Failover {
         throw error;
       }
     }
-    // The page of an origin, with its Retry-After, says more than an error of this PoP.
+    // The origin's error page, with its Retry-After, is more useful than an error of this PoP.
     if (unavailable) return unavailable;
     throw failure;
   }
@@ -70,14 +70,14 @@ export class Failover {
     const passed: string[] = [];
     for (const origin of origins) {
       const { isSkipped, hangs } = this.#health.of(origin);
-      if (!isSkipped || ((canMoveOn || !hangs) && this.#health.claimShadow(origin))) yield origin;
+      if (!isSkipped || ((canMoveOn || !hangs) && this.#health.claimProbe(origin))) yield origin;
       else passed.push(origin);
     }
     yield* passed.length === origins.length ? passed : passed.filter((one) => !this.#health.of(one).hangs);
   }
 
   /** Sends a request, and throws `ORIGIN_TIMEOUT` early if the origin hangs while one of the `later` ones does not. */
-  async #whileWorthWaiting(
+  async #sendUnlessHanging(
     origin: string,
     later: readonly string[],
     request: Routed,
@@ -96,10 +96,10 @@ export class Failover {
       return true;
     };
     const { isSkipped, hangs, responseMs = 0 } = this.#health.of(origin);
-    // A trial continues without its client, or an origin that has become slower could never return.
+    // A probe continues without its client, or an origin that has become slower could never return.
     const stopWatching =
       isSkipped && hangs
-        ? this.#deps.clock.after(CANARY_MS + responseMs, leave)
+        ? this.#deps.clock.after(PROBE_MS + responseMs, leave)
         : this.#health.onHang(origin, () => leave() && own.abort());
     const sent = this.#watched(origin, { ...request, signal: own.signal });
     try {

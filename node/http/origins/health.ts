@@ -12,14 +12,14 @@ const OUTAGES = { perSecond: 1 / 60, burst: 5 };
 /** Silence after which a cancelled request counts as a timeout, real ms. Clients may leave before any timeout. */
 const SILENT_MS = 10_000;
 /** Failures in a row after which clients get replicas and stale responses first. Unlike skipping, that risks nothing. */
-const DOUBTED_AFTER = 2;
-/** Time after which the last failure says nothing about an origin, real ms. */
+const FAILING_AFTER = 2;
+/** Time after which the last failure of an origin no longer counts, real ms. */
 const RECENT_MS = 3_600_000;
 /** Weight of a new measurement, as in TCP (RFC 6298). */
 const GAIN = 1 / 8;
 const UNREACHABLE = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_TIMEOUT', 'ORIGIN_TLS']);
 
-/** What this PoP has seen of one origin. */
+/** The health of one origin, as this PoP sees it. */
 export interface ServerHealth {
   /** Whether requests prefer the other origins of their list. */
   readonly isSkipped: boolean;
@@ -59,7 +59,10 @@ interface State {
   readonly onHang: Set<() => void>;
 }
 
-/** Judges origins by the requests of this PoP, and logs the start and the end of each outage. */
+/**
+ * Passive health checks: tracks how this PoP's requests to each origin end, and logs the start and the end of each
+ * outage.
+ */
 export class OriginHealth {
   readonly #deps: Pick<World, 'clock' | 'log'>;
   readonly #origins = new BoundedMap<string, State>(ORIGINS_MAX);
@@ -75,12 +78,12 @@ export class OriginHealth {
     return { isSkipped: failures >= FAILURES_MAX, hangs, failure, downSince: outage?.since, responseMs };
   }
 
-  /** Judges a list of origins, of which one that works is enough. */
+  /** Returns the condition of a list of origins. One working origin is enough. */
   conditionOf(origins: readonly string[]): Condition {
     let hangs = true;
     for (const origin of origins) {
       const state = this.#origins.get(origin);
-      if (!state || state.failures < DOUBTED_AFTER) return 'well';
+      if (!state || state.failures < FAILING_AFTER) return 'well';
       hangs &&= state.hangs;
     }
     return hangs ? 'hanging' : 'failing';
@@ -104,7 +107,7 @@ export class OriginHealth {
       const streak = this.#origins.get(origin)?.streak;
       if (!streak) return undefined;
       const { since, reason, at, length } = streak;
-      if (how === 'certainly' && (length < DOUBTED_AFTER || this.#deps.clock.now() - at > RECENT_MS))
+      if (how === 'certainly' && (length < FAILING_AFTER || this.#deps.clock.now() - at > RECENT_MS))
         return undefined;
       if (!latest || since > latest.since) latest = { since, reason };
     }
@@ -112,7 +115,7 @@ export class OriginHealth {
   }
 
   /** Whether the caller may try a skipped origin. One request in `SKIP_MS` may. */
-  claimShadow(origin: string): boolean {
+  claimProbe(origin: string): boolean {
     const state = this.#stateOf(origin);
     const now = this.#deps.clock.monotonic();
     if (now < state.retryAt) return false;

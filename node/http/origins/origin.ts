@@ -10,7 +10,7 @@ import type { SignIn } from '../messages/sign-in.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { OriginOptions } from './options.ts';
 
-/** The network of requests without a client, such as copies and refreshes. */
+/** The network of background requests, such as prefetches and refreshes. */
 export const OWN_NETWORK = 'self';
 
 export interface OriginRequest {

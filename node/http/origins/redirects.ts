@@ -20,7 +20,7 @@ const REMEMBERED_MS = 60_000;
 const REMEMBERED_MAX = 1_024;
 /** The only request headers that another host gets, besides `NARROWING`. Any other may be a credential. */
 const ANONYMOUS = new Set(['accept', 'accept-encoding', 'user-agent', 'sec-purpose', 'via']);
-/** Response headers with which another host would speak for the whole site. */
+/** Response headers with which another host could affect the whole site. */
 const OF_HOST = new Set([
   'alt-svc',
   'clear-site-data',
@@ -158,7 +158,7 @@ const redirectingTo = (url: URL, response: OriginResponse): OriginResponse => ({
 
 /**
  * Returns the response of the target as one for the client's URL. The redirect decides who may share it and for how
- * long, if it says so: a public file does not show that every client would have been sent there.
+ * long, if it has such headers: a public file does not show that every client would have been sent there.
  */
 function combined(attempt: Attempt, { url, redirect }: Target, response: OriginResponse): OriginResponse {
   const isPolicy = (name: string) => name === 'expires' || OTHER_CACHE_CONTROL.test(name);

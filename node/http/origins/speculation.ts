@@ -12,7 +12,7 @@ const REMEMBERED_MAX = 4_096;
 
 /**
  * Cloudflare takes `Sec-Purpose: prefetch` for the guess of a browser, and responds with 503 unless it has the file.
- * This repeats a made-up request without the field. The 503 of any other server is its way to decline, and stands.
+ * This repeats a background request without the field. A 503 from any other server is final.
  */
 export function withoutRefusedPurpose(clock: Clock, send: Send): Send {
   /** Monotonic ms. */
@@ -27,11 +27,11 @@ export function withoutRefusedPurpose(clock: Clock, send: Send): Send {
     }
     return send({ ...attempt, headers: attempt.headers.filter(([name]) => name !== 'sec-purpose') });
   }
-  return (attempt) => (isMadeUp(attempt) ? fetch(attempt) : send(attempt));
+  return (attempt) => (isBackground(attempt) ? fetch(attempt) : send(attempt));
 }
 
 /** A request on behalf of a peer has that peer's network. */
-const isMadeUp = (attempt: Attempt): boolean =>
+const isBackground = (attempt: Attempt): boolean =>
   firstOf(attempt.headers, 'sec-purpose') !== undefined &&
   ((attempt.network ?? OWN_NETWORK) === OWN_NETWORK ||
     firstOf(attempt.headers, 'user-agent')?.endsWith(PRODUCT) === true) &&

@@ -65,11 +65,11 @@ export class Dependencies {
   readonly #order: (from: Resolved, keys: readonly ResourceKey[], fields: Fields) => void;
   readonly #wanted = new BoundedMap<Key16, Wanted>(WANTED_MAX);
   readonly #waiting = new BoundedMap<Key16, () => Promise<void>>(WAITING_MAX);
-  /** Limits revalidations, as the copier limits copies. */
+  /** Limits revalidations, which are outside the budget of the replicator. */
   readonly #budgets = new PartBudgets();
   #active = 0;
 
-  /** `order` passes resources to the copier. */
+  /** `order` passes resources to the replicator. */
   constructor(
     context: EdgeContext,
     fills: Fills,
@@ -133,16 +133,16 @@ export class Dependencies {
   async #withSlices(resolved: Resolved, content: Content, { fields, accept }: Wanted): Promise<Content> {
     if (firstOf(content.headers, 'content-range') === undefined) return content;
     const context = this.#context;
-    const asked = backgroundRequest(context.via, resolved.site, resolved, [...fields, ...accept]);
+    const outgoing = backgroundRequest(context.via, resolved.site, resolved, [...fields, ...accept]);
     const stored = this.#lookup.select(
       resolved,
-      asked.lines,
+      outgoing.lines,
       await context.deps.index.load(resolved.key16),
     )?.stored;
     if (!stored) return content;
     return {
       ...context.contentOf(stored.replica),
-      read: () => wholeBody(context, this.#fills, fillFor('part', asked), stored),
+      read: () => wholeBody(context, this.#fills, fillFor('part', outgoing), stored),
     };
   }
 
@@ -166,17 +166,17 @@ export class Dependencies {
     if (ranges.has(range) ? now < (ranges.get(range) ?? 0) : ranges.size >= RANGES_MAX) return;
     ranges.set(range, now + REPEAT_MS);
     wanted.readAt = 0;
-    const asked = backgroundRequest(via, site, { key, key16 }, [...fields, ...accept]);
-    const { resolved } = asked;
+    const outgoing = backgroundRequest(via, site, { key, key16 }, [...fields, ...accept]);
+    const { resolved } = outgoing;
     const replicas = await deps.index.load(key16);
     if (replicas.length === 0) return this.#order(resolved, [key], [...fields, ...accept]);
-    const held = this.#lookup.select(resolved, asked.lines, replicas);
-    if (held && reuseOf(held, asked, deps.demand.now()) === 'fresh')
+    const held = this.#lookup.select(resolved, outgoing.lines, replicas);
+    if (held && reuseOf(held, outgoing, deps.demand.now()) === 'fresh')
       return this.fetched(resolved, held.stored.replica);
-    // The copier leaves alone what is stored, even if it has expired or is in the other format.
+    // The replicator skips a stored resource, even if it has expired or is in the other format.
     if (!prefetchesFromOrigin(site) || this.#fills.cacheability.isFutile(resolved)) return;
     if (!this.#budgets.take({ site: site.id, kind: 'dependencies' }, deps.clock.monotonic())) return;
-    const renewed = await this.#fills.complete(fillFor('renewal', asked, { stored: held?.stored }));
+    const renewed = await this.#fills.complete(fillFor('renewal', outgoing, { stored: held?.stored }));
     if (renewed) this.fetched(resolved, renewed);
   }
 

@@ -33,8 +33,8 @@ interface Waiting {
 }
 
 /**
- * Stores at one PoP the code that a page may load later, so that `RemovedFiles` has it after the next deploy. It passes by the
- * copier, which would take these files for wrong predictions, and stop prefetching for the site.
+ * Stores at one PoP the code that a page may load later, so that `RemovedFiles` has it after the next deploy. It
+ * bypasses the replicator, which would count these files as wrong predictions, and stop prefetching for the site.
  */
 export class LazyScripts {
   readonly #context: EdgeContext;
@@ -118,11 +118,11 @@ export class LazyScripts {
       return undefined;
     }
     const repeated = this.#context.repeated.fieldsFor(site, resolved.key, clientHeaders);
-    const asked = backgroundRequest(this.#context.via, site, resolved, [
+    const outgoing = backgroundRequest(this.#context.via, site, resolved, [
       ...repeated,
       ['accept', '*/*'],
       ...fields,
     ]);
-    return this.#fills.complete(fillFor('copy', asked, { source: 'plan' }));
+    return this.#fills.complete(fillFor('copy', outgoing, { source: 'plan' }));
   }
 }

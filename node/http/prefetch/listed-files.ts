@@ -35,7 +35,7 @@ const DECODERS = new Map([
   ['br', createBrotliDecompress],
 ]);
 
-/** Request fields in which all clients differ from a made-up request, and those in which browsers do. */
+/** Request fields in which all clients differ from a background request, and those in which browsers do. */
 const OF_CLIENTS = /^(?:user-agent|x-forwarded-for)$/;
 const OF_BROWSERS =
   /^(?:accept-language|referer|sec-(?:fetch-(?:dest|mode|site)|ch-ua(?:-mobile|-platform)?|purpose))$/;

@@ -41,7 +41,7 @@ const HOLD_MAX_MS = 2_000;
 const TIMER_SLACK_MS = 10;
 
 /** How a response was reached. */
-interface RequestSequence {
+interface PrefetchChain {
   /** Number of prefetches between a client's request and the response. */
   readonly depth: number;
   /** Whether the URLs that the response names may be personal. */
@@ -53,7 +53,7 @@ interface RequestSequence {
 
 /**
  * Predicts requests from the content that the edge serves: the parts of pages, the layers of images, the dependencies
- * of packages, and the next segments of streams. The copier decides which of them are fetched.
+ * of packages, and the next segments of streams. The replicator decides which of them are fetched.
  */
 export class Prefetcher {
   readonly variants = new UsualVariants();
@@ -68,7 +68,7 @@ export class Prefetcher {
   readonly #sizes = new ImageSizes();
   readonly #playback = new Playback();
   /** Parts whose own parts are prefetched when they arrive. */
-  readonly #ordered = new BoundedMap<Key16, RequestSequence>(ORDERED_MAX);
+  readonly #ordered = new BoundedMap<Key16, PrefetchChain>(ORDERED_MAX);
   /** Callbacks for the segments on which a live playlist waits. */
   readonly #awaited = new Map<Key16, () => void>();
 
@@ -94,7 +94,7 @@ export class Prefetcher {
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;
     if (site.prefetch === false || request.method !== 'GET' || request.hasAuthorization) return;
-    // The parts of a personal response may be personal too. A prefetch would store those of a guest in their place.
+    // The parts of a personal response may be personal too. A prefetch would store their anonymous versions.
     if (!isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;
     const content = served.content ?? (used && this.#context.contentOf(used.replica));
@@ -110,10 +110,10 @@ export class Prefetcher {
       this.#dependencies.served({ request, resolved }, content);
     const listed = format ? undefined : this.#playback.play(key);
     if (listed)
-      this.#order('segments', resolved, listed.next, sequenceOf({ request, resolved }, listed.isPersonal));
+      this.#order('segments', resolved, listed.next, chainOf({ request, resolved }, listed.isPersonal));
     if (!format && firstOf(headers, 'link') === undefined) return;
     const isLocal = !isReusable || resolved.signed;
-    this.#scan(resolved, content, sequenceOf({ request, resolved }, isLocal, format))
+    this.#scan(resolved, content, chainOf({ request, resolved }, isLocal, format))
       .then((references) => {
         if (references?.updateMs === undefined || isLocal) return;
         if (used) used.prefetchAt = at + REPEAT_LIVE_MS;
@@ -126,11 +126,11 @@ export class Prefetcher {
   fetched(resolved: Resolved, replica: Replica): void {
     this.#awaited.get(resolved.key16)?.();
     this.#dependencies.fetched(resolved, replica);
-    const sequence = this.#ordered.get(resolved.key16);
+    const chain = this.#ordered.get(resolved.key16);
     this.#ordered.delete(resolved.key16);
     // Browsers load the parts of a style sheet immediately, but not those of a prefetched page or a playlist.
-    if (sequence && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
-      this.#scan(resolved, this.#context.contentOf(replica), sequence).catch(this.#failed);
+    if (chain && replica.status === 200 && formatOf(resolved.path, replica.headers) === 'css')
+      this.#scan(resolved, this.#context.contentOf(replica), chain).catch(this.#failed);
   }
 
   close(): void {
@@ -138,20 +138,16 @@ export class Prefetcher {
     this.#scripts.close();
   }
 
-  async #scan(
-    resolved: Resolved,
-    content: Content,
-    sequence: RequestSequence,
-  ): Promise<References | undefined> {
+  async #scan(resolved: Resolved, content: Content, chain: PrefetchChain): Promise<References | undefined> {
     const references = await this.#reader.read(resolved, content);
     if (!references) return undefined;
-    const { depth, isLocal } = sequence;
+    const { depth, isLocal } = chain;
     // Sizes come last, so that they cannot displace the parts that every client loads.
     const keys = new Set([...references.parts, ...this.#sizes.list(resolved.site.id, references.sizes)]);
-    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), sequence);
+    const parts = this.#order('parts', resolved, [...keys].slice(0, PARTS_MAX), chain);
     if (depth + 1 < DEPTH_MAX)
-      for (const key16 of parts) this.#ordered.set(key16, { ...sequence, depth: depth + 1 });
-    this.#order('segments', resolved, this.#playback.list(references, isLocal), sequence);
+      for (const key16 of parts) this.#ordered.set(key16, { ...chain, depth: depth + 1 });
+    this.#order('segments', resolved, this.#playback.list(references, isLocal), chain);
     return references;
   }
 
@@ -167,16 +163,16 @@ export class Prefetcher {
     const halfLifeMs = this.#context.stored(held).lifetimeMs / demand.speed / 2;
     const { key, key16, variant } = held;
     const { clientHeaders = '' } = this.#context.stored(held);
-    const sequence = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
+    const chain = { depth: 0, isLocal: false, fields: fieldsSelecting(variant) ?? [], clientHeaders };
     const beforeStore = (content: Content) =>
-      this.#awaitSegments(resolved, content, sequence, this.#freshForMs(held)).catch(this.#failed);
+      this.#awaitSegments(resolved, content, chain, this.#freshForMs(held)).catch(this.#failed);
     const replica =
       this.#freshForMs(held) > halfLifeMs + TIMER_SLACK_MS
         ? held
         : await this.#refresher.refreshOnBehalf(resolved.site, { key, key16, variant }, { beforeStore });
     // Reloading a playlist that no client can reuse would only add to the requests of the players.
     if (replica?.status !== 200 || this.#context.stored(replica).lifetimeMs === 0) return undefined;
-    const references = await this.#scan(resolved, this.#context.contentOf(replica), sequence);
+    const references = await this.#scan(resolved, this.#context.contentOf(replica), chain);
     if (references?.updateMs === undefined) return undefined;
     const freshMs = this.#freshForMs(replica);
     return freshMs > 0 ? freshMs - halfLifeMs : references.updateMs / CHECKS_PER_UPDATE;
@@ -186,12 +182,12 @@ export class Prefetcher {
   async #awaitSegments(
     resolved: Resolved,
     playlist: Content,
-    sequence: RequestSequence,
+    chain: PrefetchChain,
     timeoutMs: number,
   ): Promise<void> {
     const references = await this.#reader.read(resolved, playlist);
     if (!references) return;
-    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), sequence);
+    const ordered = this.#order('segments', resolved, this.#playback.list(references, false), chain);
     const arrivals = ordered.map(
       (key16) => new Promise<void>((arrived) => this.#awaited.set(key16, arrived)),
     );
@@ -209,12 +205,12 @@ export class Prefetcher {
     return Math.max(0, -this.#context.stored(replica).stalenessMs(demand.now()) / demand.speed);
   }
 
-  /** Passes the resources that are not in memory, and can probably be reused, to the copier, and returns their key16s. */
+  /** Passes resources to the replicator if they are not in memory and probably reusable. Returns their key16s. */
   #order(
     kind: PartKind,
     { site }: Resolved,
     keys: readonly ResourceKey[],
-    { isLocal, fields, clientHeaders }: Omit<RequestSequence, 'depth'>,
+    { isLocal, fields, clientHeaders }: Omit<PrefetchChain, 'depth'>,
   ): Key16[] {
     const { deps, audience } = this.#context;
     if (!audience.allowsSelf(site)) return [];
@@ -247,11 +243,7 @@ export class Prefetcher {
 }
 
 /** Returns how a client will request the URLs that a response of this `format` names. */
-function sequenceOf(
-  { request, resolved }: CountedRequest,
-  isLocal: boolean,
-  format?: Format,
-): RequestSequence {
+function chainOf({ request, resolved }: CountedRequest, isLocal: boolean, format?: Format): PrefetchChain {
   // Accept depends on the type of each file.
   const headers = new Map(withoutFields(unpackHeaders(request.clientHeaders), 'accept'));
   // A visitor may come from a search engine, but the parts of the page then name the page.

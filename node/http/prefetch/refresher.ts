@@ -255,10 +255,10 @@ export class Refresher {
   ): Promise<Replica | undefined> {
     const { deps } = this.#context;
     const clientHeaders = name.clientHeaders ?? details.stored?.clientHeaders;
-    const asked = repeatedRequest(this.#context, site, { ...name, clientHeaders });
-    if (!asked || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
+    const outgoing = repeatedRequest(this.#context, site, { ...name, clientHeaders });
+    if (!outgoing || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
-    const renewed = await this.#fills.complete(fillFor(purpose, asked, details));
+    const renewed = await this.#fills.complete(fillFor(purpose, outgoing, details));
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;
   }

@@ -26,7 +26,7 @@ import type { Prefetcher } from './prefetcher.ts';
 import type { Refresher } from './refresher.ts';
 import type { UsualScheme } from './usual-scheme.ts';
 
-export interface CopyingDeps {
+export interface ReplicaFillsDeps {
   readonly lookup: Lookup;
   readonly fills: Fills;
   readonly prefetcher: Prefetcher;
@@ -37,9 +37,9 @@ export interface CopyingDeps {
 /** Fetches into the store what no client of this PoP has requested. */
 export class ReplicaFills {
   readonly #context: EdgeContext;
-  readonly #deps: CopyingDeps;
+  readonly #deps: ReplicaFillsDeps;
 
-  constructor(context: EdgeContext, deps: CopyingDeps) {
+  constructor(context: EdgeContext, deps: ReplicaFillsDeps) {
     this.#context = context;
     this.#deps = deps;
   }
@@ -60,13 +60,13 @@ export class ReplicaFills {
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, replication: options };
     const learning = options.clientHeaders === undefined && repeated.learn(site, name.key);
-    // A copy from a peer should not wait for headers that only the origin needs.
+    // Replication from a peer should not wait for headers that only the origin needs.
     if (learning && !deps.cluster?.peers.isHeld?.(name.key16)) await learning;
     const readerOf = async (file: SlicedFile) => {
-      const asked = await this.#requestFor(site, file, { isNamed: isAnnounced });
+      const outgoing = await this.#requestFor(site, file, { isNamed: isAnnounced });
       // A client that is about to request a file needs only its head at once.
       const ofSlices = purpose === 'warming' || purpose === 'sequence' ? purpose : 'copy';
-      return asked && new SliceReader(this.#context, fills, file, fillFor(ofSlices, asked, details));
+      return outgoing && new SliceReader(this.#context, fills, file, fillFor(ofSlices, outgoing, details));
     };
     const slice = sliceOf(name.key);
     if (slice) return (await readerOf(slice.file))?.store(slice.index);
@@ -74,20 +74,20 @@ export class ReplicaFills {
     if (!isAnnounced && (!usual || fills.cacheability.isFutile(name))) return undefined;
     const replicas = await deps.index.load(name.key16);
     const isHttps = site.httpsRedirect || this.#deps.scheme.isHttps;
-    const ofClients = repeated.fieldsForCopy(site, name.key, isHttps, options.clientHeaders);
+    const ofClients = repeated.fieldsForReplication(site, name.key, isHttps, options.clientHeaders);
     const fields = this.#selecting(isHttps, ofClients, usual ?? [], options);
-    const asked = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
+    const outgoing = backgroundRequest(via, site, name, fields, { isNamed: isAnnounced });
     // After a soft purge, revalidation avoids downloading the body again.
-    const held = lookup.select(asked.resolved, asked.lines, replicas)?.stored;
+    const held = lookup.select(outgoing.resolved, outgoing.lines, replicas)?.stored;
     const replica = await fills.complete(
-      fillFor(purpose, asked, { ...details, stored: held, isSliced: isSizeOfHead(bytes) }),
+      fillFor(purpose, outgoing, { ...details, stored: held, isSliced: isSizeOfHead(bytes) }),
     );
     const stored = replica && this.#context.stored(replica, site);
     // Clients would wait for the origin all the same.
     if (!stored || (stored.lifetimeMs === 0 && !isAnnounced)) return undefined;
     const { file } = stored;
     if (file && bytes > stored.replica.size) await (await readerOf(file))?.copy(Math.min(bytes, file.size));
-    prefetcher.fetched(asked.resolved, stored.replica);
+    prefetcher.fetched(outgoing.resolved, stored.replica);
     refresher.watch(stored, deps.demand.now());
     return replica;
   }
@@ -104,18 +104,18 @@ export class ReplicaFills {
     site: Site,
     slice: Slice,
     peer: Requester,
-    isCopy: boolean,
+    isProactive: boolean,
     headers?: string,
   ): Promise<Replica | undefined> {
     const { file, index } = slice;
-    const own = await this.#requestFor(site, file, { isAwaited: !isCopy });
+    const own = await this.#requestFor(site, file, { isAwaited: !isProactive });
     if (!own) return undefined;
-    const asked = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
-    const request = fillFor('peer', { ...asked, requester: peer });
+    const outgoing = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
+    const request = fillFor('peer', { ...outgoing, requester: peer });
     return new SliceReader(this.#context, this.#deps.fills, file, request).store(index);
   }
 
-  /** Returns the request fields of a copy. */
+  /** Returns the request fields for a replication or a prefetch. */
   #selecting(
     isHttps: boolean,
     ofClients: Fields,

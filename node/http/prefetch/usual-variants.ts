@@ -10,7 +10,7 @@ import { SCHEME_FIELD, VARIANT_LENGTH_MAX, variantOf, varyNames } from '../seman
 /** Fields that the reason for a request decides, such as the client of the page that names the URL. */
 const GIVEN = new Set(['accept-encoding', 'origin', SCHEME_FIELD]);
 
-/** Learns which variant most clients select, by pattern of URLs, so that no made-up request fetches another one. */
+/** Learns which variant most clients select, by pattern of URLs, so that no background request fetches another one. */
 export class UsualVariants {
   readonly #leaders = new Majority();
 
@@ -20,10 +20,10 @@ export class UsualVariants {
     if (varied === '*' || (varied.length === 0 && this.#leaders.isEmpty)) return;
     const { key, requestHeaders = {} } = resolved.effectiveRules.settings;
     const lines = (name: string) => (GIVEN.has(name) ? [] : [headerOf(request.head, name) ?? []].flat());
-    // The head is as the client sent it, so it says nothing about a field that a rule changes.
+    // The head is as the client sent it, so it lacks the changes that rules make to its fields.
     const isRuled = (name: string) =>
       Object.hasOwn(requestHeaders, name) || (name === 'cookie' && key?.cookies);
-    // A made-up request has Accept unless the variant says otherwise. It lacks the other fields anyway.
+    // A background request has Accept unless the variant excludes it. It lacks the other fields anyway.
     const names = varied.filter((name) => !isRuled(name) && (name === 'accept' || lines(name).length > 0));
     this.#vote(patternOf(resolved.key), variantOf(names, lines));
     const type = names.includes('accept') && typeOf(resolved.key);

@@ -11,7 +11,7 @@ import type { PreloadParts } from './parts.ts';
 /** Longest wait for the actor, real ms. It may be writing a list of a million files. */
 const ASK_MS = 5 * 60_000;
 
-/** The operator's access to releases. Commands go to the actor, and lists are read from the disk. */
+/** The operator's access to preloads. Commands go to the actor, and lists are read from the disk. */
 export class PreloadCommands {
   readonly parts: PreloadParts;
   readonly #actor: ActorRef<PreloadsMessage>;
@@ -27,13 +27,13 @@ export class PreloadCommands {
     return this.#actor.ask((reply) => ({ type: 'list', reply }), ASK_MS);
   }
 
-  /** Returns the releases that keep one of these replicas. */
+  /** Returns the preloads that keep one of these replicas. */
   async keeping(ids: readonly VariantId[]): Promise<Preload[]> {
     const owners = ids.flatMap((id) => this.parts.store.replicas.catalogue.kept.ownersOf(id));
     return owners.length === 0 ? [] : (await this.all()).filter((one) => owners.includes(nameOf(one)));
   }
 
-  /** Starts a release, or changes the one with the same id. Resolves when it is on the disk of this PoP. */
+  /** Starts a preload, or changes the one with the same id. Resolves when it is on the disk of this PoP. */
   start(lists: readonly DraftedList[]): Promise<void> {
     return this.#actor.ask((reply) => ({ type: 'start', lists, reply }), ASK_MS);
   }
@@ -42,7 +42,7 @@ export class PreloadCommands {
     return this.#actor.ask((reply) => ({ type: 'cancel', id, reply }), ASK_MS);
   }
 
-  /** Sends the releases with this id to all connected PoPs. Returns their reports, and that of this PoP. */
+  /** Sends the preloads with this id to all connected PoPs. Returns their reports, and that of this PoP. */
   collect(id: string): Promise<ReadonlyMap<PopId, PreloadPopReport>> {
     return this.#actor.ask((reply) => ({ type: 'collect', id, reply }), ASK_MS);
   }

@@ -15,7 +15,7 @@ import type { FileOfSite } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 import { failed, type VerificationOutcome, VerifiedPreloads } from './verified-files.ts';
 
-/** Files of one release that are checked concurrently. */
+/** Files of one preload that are checked concurrently. */
 const CONCURRENT_FILES = 32;
 /** Time after which a PoP replies that it is still fetching, and the deadline of such a call, real ms. */
 const REPLY_MS = 5_000;
@@ -36,16 +36,16 @@ const STANDS_MS: Partial<Record<FailureReason, number>> = {
   'no-room': 600_000,
 };
 
-/** Returns a function that creates the downloads of a release. All releases take turns. */
+/** Returns a function that creates the downloads of a preload. All preloads take turns. */
 export function preloadDownloads(parts: PreloadParts): (preload: Preload, signal: AbortSignal) => Downloads {
-  // A single release gets half of the slots.
+  // A single preload gets half of the slots.
   const turns = new FairQueue(2 * CONCURRENT_FILES, Number.POSITIVE_INFINITY);
   return (preload, signal) => new PreloadDownloads(parts, preload, signal, turns);
 }
 
 /**
- * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and copy from it. Unlike a
- * miss, they do not fall back to the origin when it is slow, and they also take over its failures.
+ * Lets each file leave the origin once: one PoP fetches it, and the others wait for that PoP and replicate from it.
+ * Unlike a miss, they do not fall back to the origin when it is slow, and they also take over its failures.
  */
 class PreloadDownloads implements Downloads {
   readonly #parts: PreloadParts;

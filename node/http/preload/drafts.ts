@@ -37,7 +37,7 @@ export interface DraftedFile extends FileOfSite {
   readonly size: number | undefined;
 }
 
-/** The list of a release that has not started yet. */
+/** The list of a preload that has not started yet. */
 export class PreloadDraft {
   readonly #deps: DraftDeps;
   readonly #files = new Map<string, DraftedFile>();

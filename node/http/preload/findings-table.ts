@@ -3,7 +3,7 @@ import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { failureRow, packFailure } from '../../../protocol/replication/preload/messages.ts';
 import { recordTable } from '../../storage/record-table.ts';
 
-/** The findings of each page of a release. */
+/** The findings of each page of a preload. */
 export const FINDINGS = recordTable(
   'releaseFindings',
   v.array(

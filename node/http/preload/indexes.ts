@@ -11,7 +11,7 @@ import type { ListedFiles } from '../prefetch/listed-files.ts';
 import { codingOf, firstOf } from '../semantics/fields.ts';
 import type { LocatedFile, PreloadDraft, Stated } from './drafts.ts';
 
-/** Maximum number of indexes that one release reads, such as the sitemaps of a sitemap index. */
+/** Maximum number of indexes that one preload reads, such as the sitemaps of a sitemap index. */
 const INDEXES_MAX = 1_000;
 /** Bytes at the start of a body that tell a list from an index. */
 const START_BYTES = 4_096;
@@ -25,11 +25,11 @@ export interface IndexDeps {
 type Named = Pick<Listed, 'url' | 'isIndex' | 'isOptional'> &
   Stated & { readonly fallbacks?: readonly Named[] };
 
-/** The numbers of URLs in an index that a release leaves out. */
+/** The numbers of URLs in an index that a preload leaves out. */
 export interface Skipped {
   foreign: number;
   tooLong: number;
-  /** Indexes that a mirror may lack, and does. */
+  /** Optional indexes that the package mirror lacks. */
   lacking: number;
 }
 

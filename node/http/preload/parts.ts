@@ -8,7 +8,7 @@ import type { Store } from '../../storage/storage.ts';
 import type { Pace } from '../fills/fill.ts';
 import type { ListedFiles } from '../prefetch/listed-files.ts';
 
-/** The parts of a PoP that the downloads and the commands of releases use. */
+/** The parts of a PoP that the downloads and the commands of preloads use. */
 export interface PreloadParts extends Pick<World, 'clock' | 'demand' | 'random'> {
   readonly self: PreloadPop;
   readonly sites: Sites;
@@ -17,7 +17,7 @@ export interface PreloadParts extends Pick<World, 'clock' | 'demand' | 'random'>
   readonly peers: Peers;
   readonly puller: Pick<Puller, 'pull'>;
   readonly files: ListedFiles;
-  /** Shares the bandwidth with all other copies. Never rejects. */
+  /** Shares the bandwidth with all other replication. Never rejects. */
   readonly pace: Pace;
   /** Returns another PoP if it has a valid certificate. */
 }

@@ -9,7 +9,7 @@ const CONCURRENT_FILES = 16;
 /** Number of requests that may fail before the origin is left alone. */
 const ERRORS_MAX = 32;
 
-/** What is known about files before they are copied. */
+/** The facts about the files of a preload that are known before it starts. */
 export interface PreloadSurvey {
   /** Returns the size of a file, or the mean of those that were asked for. */
   sizeOf(file: DraftedFile): number;

@@ -40,7 +40,7 @@ export const failed = (why: PreloadFailure): VerificationOutcome => ({
 /** Provides a slice that is not stored. Returns undefined if it cannot. */
 type GetSlice = (slice: Slice) => Promise<Replica | undefined>;
 
-/** Gets the files of one revision of a release into the store, verifies them, and keeps them there. */
+/** Gets the files of one revision of a preload into the store, verifies them, and keeps them there. */
 export class VerifiedPreloads {
   readonly #parts: PreloadParts;
   readonly #preload: Preload;
@@ -67,7 +67,9 @@ export class VerifiedPreloads {
       : undefined;
   }
 
-  /** Copies a variant that `holder` has just verified, and never asks the origin. Returns undefined if that fails. */
+  /**
+   * Replicates a variant that `holder` has just verified, and never asks the origin. Returns undefined if that fails.
+   */
   async fromPeer(
     file: FileOfSite,
     holder: PopId,
@@ -180,7 +182,7 @@ export class VerifiedPreloads {
     const { demand } = this.#parts;
     const renewal = this.#renewalOf(stored);
     if (renewal) return demand.now() >= renewal[limit];
-    // A response that expired before the release may be of any age.
+    // A response that expired before the preload may be of any age.
     return !stored.fresh(demand.now()) && stored.replica.receivedAt < demand.at(this.#preload.revision);
   }
 

@@ -17,7 +17,7 @@ import { FACTS } from '../semantics/variants.ts';
 import { originRequest, underRules } from './origin-request.ts';
 import { askOrigin, passedReply } from './pass.ts';
 
-/** How long the origin's consent is remembered, real ms. */
+/** How long a grant of the origin is cached, real ms. */
 const REMEMBERED_MS = 60_000;
 const REMEMBERED_MAX = 65_536;
 const SOURCE = { why: 'bypass', detail: 'authorize' } as const;
@@ -25,7 +25,7 @@ const SOURCE = { why: 'bypass', detail: 'authorize' } as const;
 /** Lets the origin decide who may read a stored response (`authorize = "origin"`). */
 export class Authorizer {
   readonly #context: EdgeContext;
-  /** The end of each consent by a hash of the whole question, monotonic ms. */
+  /** The expiry of each grant by a hash of the whole auth request, monotonic ms. */
   readonly #grants = new BoundedMap<string, number>(REMEMBERED_MAX);
 
   constructor(context: EdgeContext) {
@@ -39,11 +39,11 @@ export class Authorizer {
   async refusalOf(exchange: Exchange): Promise<Reply | undefined> {
     const context = this.#context;
     const whole = originRequest(context, exchange, false);
-    const own = questionFor(exchange, whole);
+    const own = authRequestFor(exchange, whole);
     const refused = await this.#ask(exchange, own);
     if (refused && own.method === whole.method && refused.status >= 400 && refused.status !== 416)
       return passedReply(context, exchange, refused, SOURCE);
-    const plain = refused ? undefined : withoutOddities(exchange, own);
+    const plain = refused ? undefined : canonicalFormOf(exchange, own);
     const other = refused ?? (plain && (await this.#ask(exchange, plain)));
     if (!other) return undefined;
     // This is not the response to the client's request. For example, it lacks the body of an error.
@@ -51,8 +51,8 @@ export class Authorizer {
     return passedReply(context, exchange, (await askOrigin(context, exchange, whole)).response, SOURCE);
   }
 
-  /** Returns the origin's response, unless it consents. */
-  async #ask(exchange: Exchange, question: OriginRequest): Promise<OriginResponse | undefined> {
+  /** Returns the origin's response, unless it grants access. */
+  async #ask(exchange: Exchange, authRequest: OriginRequest): Promise<OriginResponse | undefined> {
     const { clock, metrics } = this.#context.deps;
     const { request, resolved } = exchange;
     const count = (result: string) =>
@@ -60,12 +60,12 @@ export class Authorizer {
     // Any header may be a credential.
     const key = hash(
       'sha256',
-      JSON.stringify([resolved.key, question.method, question.path, question.headers]),
+      JSON.stringify([resolved.key, authRequest.method, authRequest.path, authRequest.headers]),
     );
     const askedAt = clock.monotonic();
     if (askedAt < (this.#grants.get(key) ?? 0)) return void count('remembered');
     const validMs = expiryOf(resolved.verbatim, request.lines('authorization')[0]) - clock.now();
-    const { response } = await askOrigin(this.#context, exchange, question);
+    const { response } = await askOrigin(this.#context, exchange, authRequest);
     const isAllowed = isGranted(response, resolved);
     count(isAllowed ? 'allowed' : 'refused');
     if (!isAllowed) return response;
@@ -79,32 +79,32 @@ export class Authorizer {
  * Returns a question without unknown headers and with the canonical path, if it has either. The origin may have allowed
  * something else because of them, such as another method or a page for unknown paths, but the store ignores them.
  */
-function withoutOddities(
+function canonicalFormOf(
   { request, resolved }: Exchange,
-  question: OriginRequest,
+  authRequest: OriginRequest,
 ): OriginRequest | undefined {
   const unknown = request.lines(FACTS.unknown).map((line) => line.slice(0, line.indexOf(': ')));
-  const headers = question.headers.filter(([name]) => !unknown.includes(name));
+  const headers = authRequest.headers.filter(([name]) => !unknown.includes(name));
   const query = request.path.slice(withoutQuery(request.path).length);
   const { path } = underRules(resolved, withoutQuery(resolved.path) + query, []);
-  return path === question.path && headers.length === question.headers.length
+  return path === authRequest.path && headers.length === authRequest.headers.length
     ? undefined
-    : { ...question, path, headers };
+    : { ...authRequest, path, headers };
 }
 
 /** Returns the smallest request for which the client's credentials are valid. */
-function questionFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
+function authRequestFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
   // A redirect may lead to a login page, whose success proves nothing.
-  const asked = { ...whole, settings: { ...resolved.effectiveRules.settings, follow: [] } };
-  if (request.signsNarrowing) return asked;
+  const outgoing = { ...whole, settings: { ...resolved.effectiveRules.settings, follow: [] } };
+  if (request.signsNarrowing) return outgoing;
   const headers = whole.headers.filter(([name]) => !NARROWING.has(name));
   const signsMethod = isSigned(resolved.verbatim) || /^AWS/.test(request.lines('authorization')[0] ?? '');
   return signsMethod && request.method === 'GET'
-    ? { ...asked, headers: [...headers, ['range', 'bytes=0-0']] }
-    : { ...asked, method: 'HEAD', headers };
+    ? { ...outgoing, headers: [...headers, ['range', 'bytes=0-0']] }
+    : { ...outgoing, method: 'HEAD', headers };
 }
 
-/** A redirect is consent only if it evidently hands out the content: as a presigned URL, or under its hash. */
+/** A redirect grants access only if it evidently hands out the content: as a presigned URL, or under its hash. */
 function isGranted(response: OriginResponse, { host, key, effectiveRules }: Resolved): boolean {
   if (response.status === 200 || response.status === 206) return true;
   const target = targetOf(response, `http://${host}`);

@@ -29,7 +29,7 @@ export interface AffectedFills {
   storePosted(exchange: Exchange, fetched: Fetched): void;
 }
 
-/** Serves the requests that pass by the cache. */
+/** Serves the requests that bypass the cache. */
 export class OriginProxy {
   readonly #context: EdgeContext;
   readonly #resolver: Resolver;

@@ -82,7 +82,7 @@ function targetedMembers(lines: readonly string[]): string[] | undefined {
   return members;
 }
 
-/** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it says nothing about caching. */
+/** Parses Surrogate-Control (W3C Edge Architecture 1.0). Returns `undefined` if it has no caching directive. */
 function surrogateMembers(lines: readonly string[]): string[] | undefined {
   if (lines.length === 0) return undefined;
   const members = membersOf(lines).flatMap((member) => {

@@ -26,9 +26,9 @@ const UNDERSTOOD = new Set([
 ]);
 /** Statuses that do not carry a complete representation. */
 const PARTIAL = new Set([206, 304]);
-/** The errors that speak of a resource. Any other may be due to one request, whatever lifetime the origin gives it. */
+/** Client errors that allow negative caching. Any other 4xx may be due to one request, whatever its lifetime. */
 const MISSING = new Set([404, 410]);
-/** Longest lifetime of what stands in for a file: a page, a server error, or the removed file itself, ms. It may exist at any moment. */
+/** Longest lifetime of a fallback page, a server error or a removed file, ms. The file may be back at any moment. */
 const FALLBACK_MS = 60_000;
 
 export type NotStored =
@@ -65,7 +65,7 @@ export interface CachePolicy {
   readonly lifetimeMs: number;
   /** Whether the origin has stated the lifetime. */
   readonly isExplicit: boolean;
-  /** Whether the lifetime comes from a rule. It then counts from the fetch, whatever Age says. */
+  /** Whether the lifetime comes from a rule. It then counts from the fetch, regardless of Age. */
   readonly isRuled: boolean;
   readonly limits: StaleLimits;
   /** The names in Vary. */
@@ -89,7 +89,9 @@ export interface StoringRequest {
   readonly isRestored?: boolean | undefined;
 }
 
-/** Judges a response, wherever it comes from (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date. */
+/**
+ * Returns the cache policy of a response from any source (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date.
+ */
 export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now: number): CachePolicy {
   const rule = given.isPresetIgnoring ? withinPresetLimits(given, response, now) : given;
   const { status, headers } = response;
@@ -112,7 +114,7 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
   lifetimeMs = Math.min(lifetimeMs, longestMs);
   const spareSeconds = (longestMs - lifetimeMs) / 1000;
   const named = [...directives.fieldsOf('private'), ...directives.fieldsOf('no-cache')];
-  // `max-age` is written for browsers, and is no consent to share a page that starts a session.
+  // `max-age` is written for browsers, and is no permission to share a page that starts a session.
   const isPublic = directives.has('public') || directives.has('s-maxage');
   const isSession = has(headers, 'set-cookie') && !ignoresCookie;
   const sharesSession = rule.sharesCookies && (isPublic || named.includes('set-cookie'));
@@ -169,7 +171,7 @@ export function whyNotStored(request: StoringRequest, policy: CachePolicy): NotS
 /** Whether only the cookies or parameters of its request keep a response from the store. */
 export const isWithheld = (why: string | undefined): boolean => why === 'cookie' || why === 'unchanged';
 
-/** Whether the origin gets cookies that select no variant, under these names in Vary, and will not judge other clients. */
+/** Whether the origin gets cookies that select no variant under these names in Vary. False under forward auth. */
 export const hasUnkeyedCookies = (
   { lines, needsForwardAuth }: StoringRequest,
   names: readonly string[],

@@ -5,7 +5,7 @@ import type { RequestLines } from './vary.ts';
 /** Last word in the User-Agent of a request that no client has sent, so that an ordinary access log shows it. */
 export const PRODUCT = 'Presage';
 
-/** The headers of a client that Presage repeats in its own requests. Accept-Encoding follows from the variant. */
+/** The headers of a client that Presage repeats in background requests. Accept-Encoding follows from the variant. */
 const REPEATED = ['accept', 'accept-charset', 'accept-language', 'origin', 'referer', 'user-agent'];
 const OWN_SUFFIX = new RegExp(`(?:^| )${PRODUCT}$`);
 const URL_ORIGIN = /^[a-z][a-z\d+.-]*:\/\/[^/?#@]+(?=[/?#]|$)/i;

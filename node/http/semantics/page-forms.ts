@@ -1,6 +1,8 @@
 import { type Fields, firstOf } from './fields.ts';
 
-/** Many sites answer the URL of a page with data if Accept asks for that, as for ActivityPub, and do not say so in Vary. */
+/**
+ * Many sites answer the URL of a page with data if Accept asks for that, as for ActivityPub, and omit Accept from Vary.
+ */
 
 const PAGE = /^text\/html\s*(?:[;,]|$)/i;
 const DATA = /^(?:application\/(?:activity\+|ld\+)?json|text\/markdown)\s*(?:[;,]|$)/i;

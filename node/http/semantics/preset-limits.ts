@@ -16,9 +16,9 @@ interface Overruling {
  * Limits the `ignore` of a preset to what a response allows. `now` is Unix ms.
  *
  * A preset knows only how URLs usually look. To it, the Go branch `v1.2.3-lts.info` is a version that never changes, while
- * the origin says `max-age=60`. So a preset may supply or shorten a lifetime, but neither lengthen one nor overrule
+ * the origin sends `max-age=60`. So a preset may supply or shorten a lifetime, but neither lengthen one nor overrule
  * `no-store`. The exception is content that is checked against the hash in its URL. The limit applies here, and not in the
- * files of the presets, so that it also holds for the copies in signed charters.
+ * files of the presets, so that it also holds for the presets embedded in signed charters.
  */
 export function withinPresetLimits<Rule extends Overruling>(
   rule: Rule,

@@ -91,8 +91,8 @@ interface SizedHead {
  * as it is. Only a length rules that out.
  */
 export function rangeIn(response: SizedHead): ContentRange | undefined {
-  const isDoubtful = response.length === undefined && codingOf(response.headers) !== 'identity';
-  return isDoubtful ? undefined : statedRangeIn(response);
+  const isAmbiguous = response.length === undefined && codingOf(response.headers) !== 'identity';
+  return isAmbiguous ? undefined : statedRangeIn(response);
 }
 
 /** Returns the range on which the fields of a response agree. The caller must count the body before it uses any of it. */

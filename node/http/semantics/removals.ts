@@ -10,7 +10,7 @@ export const REMOVED_FIELD = 'presage-removed';
 /** Default of `keepRemoved` for the immutable code of pages, ms. */
 const KEEP_MS = 86_400_000;
 
-/** What an open page needs to work. Pictures and documents are left out, because people delete those on purpose. */
+/** Files that an open page needs. Pictures and documents are left out, because people delete those on purpose. */
 const CODE = /\.(?:m?js|css|wasm|woff2?)$/;
 /** Folders in which bundlers put a hash into every name. That of Vite may look like a word. */
 const BUNDLED = /\/(?:_next\/static|_nuxt|_astro|_app\/immutable)\/|\/assets\/[^/]+-[\w-]{8}\.\w+$/;
@@ -30,7 +30,7 @@ export function keepMsOf({ keepRemoved }: Settings, key: string, headers?: Field
   return isImmutable ? KEEP_MS : 0;
 }
 
-/** Whether a response says that the origin lacks a file. A bucket that may not be listed says so with 403. */
+/** Whether a response means that the origin lacks a file. A bucket that may not be listed sends 403 for that. */
 export const isRemoval = (
   { originAuth }: Settings,
   key: string,

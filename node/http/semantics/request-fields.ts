@@ -74,7 +74,7 @@ export const NARROWING: ReadonlySet<string> = new Set([
 const UNDERSTOOD = new Set([...NARROWING, 'accept-encoding', 'authorization']);
 /**
  * Headers that ordinary clients send all the time, so that hardly two clients would share a response otherwise. An
- * origin that uses them must say so with Vary or `private` (RFC 9110 §12.5.5).
+ * origin that uses them must declare that with Vary or `private` (RFC 9110 §12.5.5).
  */
 const COMMON = [
   ...[

@@ -43,7 +43,7 @@ export function isPresigned(target: string): boolean {
   return forms.some((names) => names.every((name) => parameters.has(name)));
 }
 
-/** Returns when a signed URL or a JSON Web Token expires, Unix ms, or infinity if neither says so. */
+/** Returns when a signed URL or a JSON Web Token expires, Unix ms, or infinity if neither has an expiry. */
 export function expiryOf(target: string, authorization = ''): number {
   const parameters = parametersOf(target);
   const signedUntil = (vendor: string) => {

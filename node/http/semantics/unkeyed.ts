@@ -4,7 +4,7 @@ import { type Fields, firstOf } from './fields.ts';
 import { unkeyedNames, unkeyedPartOf } from './variants.ts';
 import type { RequestLines } from './vary.ts';
 
-/** What stored responses record about the unknown request headers that their Vary does not name. */
+/** Stored responses record the unknown request headers that their Vary does not name. */
 
 /** Clients choose the names, so only this many of them are recorded, and only this much of each. */
 const NAMES_MAX = 4;

@@ -78,7 +78,9 @@ export function ifRangeMatches(ifRange: string | undefined, headers: Fields, now
   return since !== undefined && since === modified && date !== undefined && date - modified >= 1000;
 }
 
-/** Returns the policies that name a nonce. They fit only the body with which they came, whatever its validator says. */
+/**
+ * Returns the policies that name a nonce. They fit only the body with which they came, even if the validator matches.
+ */
 const noncePolicies = (headers: Fields): string =>
   headers
     .filter(([name, value]) => name.startsWith('content-security-policy') && /'nonce-/i.test(value))

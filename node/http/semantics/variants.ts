@@ -19,7 +19,7 @@ export const FACTS = {
   presetCookies: ':preset-cookies',
 } as const;
 
-/** Statuses with which an origin turns anonymous clients away, or hides a resource from them. */
+/** Statuses with which an origin refuses anonymous clients, or hides a resource from them. */
 const TURNING_AWAY = new Set([302, 303, 307, 401, 403, 404]);
 
 /** Whether a client has cookies that select no variant under these names in Vary, and that the operator has not dismissed. */
@@ -47,15 +47,19 @@ export function variantFor(
 }
 
 /**
- * Whether a common response may be served to a request that selects its variant. A success suits requests with unknown
- * headers. An error or a redirect may be due to their absence.
+ * Whether a common response may be served to a request that selects its variant. A success also matches requests with
+ * unknown headers. An error or a redirect may be due to their absence.
  */
-export function suits(lines: RequestLines, response: ResponseHead, names: readonly string[]): boolean {
+export function mayServeCommon(
+  lines: RequestLines,
+  response: ResponseHead,
+  names: readonly string[],
+): boolean {
   if (TURNING_AWAY.has(response.status)) {
     if (hasPersonalCookies(lines, names)) return false;
     if (!names.includes('authorization') && lines('authorization').length > 0) return false;
   }
-  // The origin says that cookies matter, and that goes before a preset.
+  // The origin's `Vary: Cookie` takes precedence over a preset.
   if (names.includes('cookie') && lines(FACTS.presetCookies).length > 0) return false;
   if (response.status >= 300 && unknownOf(lines, names).length > 0) return false;
   return mismatchesOf(lines, response, names).length === 0;
@@ -101,7 +105,7 @@ export function withImpliedVary(response: Fields, request: Fields, stored: Field
 
 /** Adds the headers that `key` of a rule names to Vary. */
 export function withRuledVary({ status, headers }: ResponseHead, key: Settings['key']): Fields {
-  // A 304 without Vary leaves the stored one in force, which may name more.
+  // A 304 without Vary keeps the stored Vary, which may name more.
   if (!key || (status === 304 && firstOf(headers, 'vary') === undefined)) return headers;
   const stated = keyedNames({ headers });
   const names = [...(key.headers ?? []), ...(key.cookies?.length ? ['cookie'] : [])];

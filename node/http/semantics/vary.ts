@@ -11,7 +11,7 @@ export const VARIANT_LENGTH_MAX = 1024;
 /** Maximum number of members of a header that are weighted and sorted. */
 const MEMBERS_MAX = 32;
 const MANIFEST_TYPE = /^application\/vnd\.(?:docker|oci)\./;
-/** The header that tells the origin the scheme. All responses vary by it, because origins rarely say so. */
+/** The header that tells the origin the scheme. All responses vary by it, because origins rarely name it in Vary. */
 export const SCHEME_FIELD = 'x-forwarded-proto';
 export const HTTPS_VARIANT = `${SCHEME_FIELD}\n=https\n`;
 
@@ -63,7 +63,7 @@ function fewMembersOf(lines: readonly string[]): string[] | undefined {
 
 /**
  * Reduces Accept-Encoding to the members of `ENCODINGS` that the client accepts; empty if it accepts none. Otherwise,
- * each of the many spellings of this header would be a separate variant, and mirrored replicas would rarely match.
+ * each of the many spellings of this header would be a separate variant, and proactive replicas would rarely match.
  */
 export const canonicalEncodings = (lines: readonly string[]): string =>
   lines.length > 1 ? acceptedEncodings(lines) : encodingsIn(lines[0] ?? '');

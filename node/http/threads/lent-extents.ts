@@ -36,7 +36,7 @@ export function lendExtent(link: Link, response: number, transit: Transit): void
 export const declineExtent = (link: Link, response: number): void =>
   link.send(['taken', channelFor(response), 0, undefined]);
 
-/** Writes a lent extent to its client. Runs in an HTTP thread. */
+/** Writes an extent of a file that the main thread keeps open to its client. Runs in an HTTP thread. */
 export async function writeLentExtent(
   link: Link,
   [responseChannel, response]: readonly [number, HttpResponse],

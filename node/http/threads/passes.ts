@@ -20,7 +20,10 @@ import { cachePolicyOf, isWithheld, whyNotStored } from '../semantics/cache-poli
 import { isEventStream } from '../semantics/media-types.ts';
 import { withRuledVary } from '../semantics/variants.ts';
 
-/** Time after a failure of an origin for which the main thread gets all requests, because it judges origins, real ms. */
+/**
+ * Time after a failure of an origin for which the main thread gets all requests, because it tracks origin health, real
+ * ms.
+ */
 const WARY_MS = 10_000;
 
 type Names = Pick<EdgeContext, 'options' | 'via' | 'pop'>;

@@ -32,7 +32,7 @@ export interface SharedIndexWriterDeps {
   readonly disk: DiskEntries | undefined;
 }
 
-/** Decides what HTTP threads may serve by themselves, and writes it to the directory. Runs in the main thread. */
+/** Decides what HTTP threads may serve by themselves, and writes it to the shared index. Runs in the main thread. */
 export class SharedIndexWriter {
   readonly #deps: SharedIndexWriterDeps;
   readonly #mixed = new BoundedMap<Key16, true>(MIXED_MAX);

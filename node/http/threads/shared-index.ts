@@ -12,7 +12,7 @@ const SLOTS_MAX = 2 ** 18;
 /** No segment has this number. */
 const PASSED = 0;
 
-/** Where the response for a resource is on disk. The last two members tell it from an older one in the same place. */
+/** Where the response for a resource is on disk. The last two fields tell it from an older one in the same place. */
 export interface DiskLocation {
   readonly kind: 'on-disk';
   readonly segment: number;

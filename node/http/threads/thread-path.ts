@@ -19,8 +19,8 @@ import type { RequestLog } from './request-log.ts';
 import type { DiskLocation, SharedIndex } from './shared-index.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
-// The part of `request-path.ts` that an HTTP thread runs. It decides nothing about the cache: it does what the directory
-// or a rule allows, and relays every other request.
+// The part of `request-path.ts` that an HTTP thread runs. It decides nothing about the cache: it does what the
+// shared index or a rule allows, and relays every other request.
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
@@ -61,7 +61,7 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
 function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
   const { context, directory, copies, disk, passes } = parts;
   const { request, resolved, bypass, action } = admitted;
-  // Only the main thread asks for consent, and leases responses to a front.
+  // Only the main thread does forward auth, and leases responses to a front.
   if (
     request.method !== 'GET' ||
     request.needsForwardAuth ||
@@ -77,7 +77,7 @@ function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
   const { note, snapshot } = directory.get(resolved.key16) ?? {};
   if (!note || !snapshot || request.directives.has('only-if-cached')) return undefined;
   if (note.kind === 'passed') return context.deps.clock.now() < 1000 * note.until ? passOn() : undefined;
-  // A copy that has not answered this request would not do so after another read.
+  // If the thread has the response in memory and it was no hit, reading it again cannot help.
   const isCopied = copies
     .get(resolved.key16)
     .some((copy) => matchesIndexEntry(note, copy) && copies.validity(copy) === 'valid');

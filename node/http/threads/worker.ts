@@ -203,7 +203,7 @@ export class HttpWorker {
   }
 }
 
-/** Presents the copies as the store of an edge, so that hits follow the same rules as in the main thread. */
+/** Presents the thread's cache as the store of an edge, so that hits follow the same rules as in the main thread. */
 function hitContext(
   { options, via, pop, demand, hasLeaseIssuer }: WorkerSettings,
   copies: ThreadCache,

@@ -12,7 +12,7 @@ const CERTIFICATES_MAX = 4096;
 
 /**
  * Groups for the key exchange, best first. Those between two slashes count as equal, so the client's key is used. With
- * Node's default, a client built on OpenSSL 3.0 would be asked for P-384, which makes a handshake three times as dear.
+ * Node's default, a client built on OpenSSL 3.0 would be asked for P-384, which makes a handshake three times as slow.
  * OpenSSL before 3.5 knows neither this syntax nor ML-KEM, and takes the client's key anyway.
  */
 const CURVES =

@@ -19,7 +19,7 @@ const isSignedBy = (certificate: X509Certificate, issuer: X509Certificate): bool
 
 /**
  * Checks that a chain is unbroken, is valid now, has the names and belongs to the key. Returns what the certificate
- * says about itself. Throws `ACME_CERTIFICATE`, with `data.isEarly` if it will be valid later.
+ * states about itself. Throws `ACME_CERTIFICATE`, with `data.isEarly` if it will be valid later.
  */
 export function inspectChain(
   pair: Pick<SiteCertificate, 'certificate' | 'key' | 'names'>,

@@ -86,13 +86,13 @@ export class Check {
   readonly #named = new Set(['']);
   /** The first failure of an inner index, which must not hide the changes of the others. */
   #failure: PresageError | undefined;
-  /** The first reason why some files are not copied. */
+  /** The first reason why some files are not prefetched. */
   #remark: string | undefined;
   /** Whether an inner index may change while the watched one stays the same. */
   #hidesChanges = false;
   /** Ids of the pages that have left a sitemap, or whose sitemap has gone. They are not new in another one. */
   readonly #moved = new Set<number>();
-  #hasPurged = false;
+  #hasLoadedUnnamed = false;
   /** The changed sitemaps, until it is known which of their pages have only moved. */
   readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
@@ -205,7 +205,7 @@ export class Check {
       return;
     }
     const isSitemap = listed.series === undefined;
-    if (isSitemap && isNew) await this.#purgeUnnamed();
+    if (isSitemap && isNew) await this.#loadUnnamed();
     const found = await this.#read(reading, last, stated ?? '');
     if (!found) return;
     const { files, indexes, headers } = found;
@@ -314,9 +314,9 @@ export class Check {
   }
 
   /** Loads the pages of the sitemaps that no index has named so far. Shops rename a sitemap with each new product. */
-  async #purgeUnnamed(): Promise<void> {
-    if (this.#hasPurged) return;
-    this.#hasPurged = true;
+  async #loadUnnamed(): Promise<void> {
+    if (this.#hasLoadedUnnamed) return;
+    this.#hasLoadedUnnamed = true;
     for (const inner of this.#stored) {
       if (this.#named.has(inner) || this.#moved.size >= MOVED_MAX) continue;
       const version = await this.#deps.versions.get(this.#watch.key, inner);
@@ -331,7 +331,7 @@ export class Check {
 
   async #finishSitemaps(): Promise<void> {
     for (const { index, files, version } of this.#waiting.splice(0)) {
-      await this.#purgeUnnamed();
+      await this.#loadUnnamed();
       await this.#publish({ index, files: files.filter(({ key }) => !this.#moved.has(idOf(key))) });
       await this.#put(version);
     }

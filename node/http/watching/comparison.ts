@@ -46,7 +46,7 @@ export class Comparison {
     this.#before = before;
   }
 
-  /** Why files that a client finds in the index are not copied. */
+  /** Why files that a client finds in the index are not prefetched. */
   get remark(): string | undefined {
     if (this.#hasOwn || this.#foreign === undefined) return this.#remark;
     return `all its URLs belong to other hosts or have a token, such as ${this.#foreign}`;
@@ -66,7 +66,7 @@ export class Comparison {
     else this.#remark ??= `only the first ${NEW_MAX} of its new files were replicated`;
   }
 
-  /** Returns undefined for a file that cannot be copied. */
+  /** Returns undefined for a file that cannot be prefetched. */
   #keyOf(file: Listed): ResourceKey | undefined {
     const url = new URL(file.url);
     const key = keyOf(url, { host: this.#url.host, site: this.#site });
@@ -81,14 +81,14 @@ export class Comparison {
     return undefined;
   }
 
-  /** Returns whether the index is copied too. */
+  /** Returns whether the index is prefetched too. */
   #addIndex(file: File): boolean {
     const path = stablePathOf(file, this.#url.href);
     // Manifests are excepted by their digests only so that they are not watched on their own.
     if (!isManifest(path) && !file.parser && isExcepted(this.#site, path)) return false;
     if (this.indexes.length < INNER_MAX) this.indexes.push(file);
     else this.#remark ??= TOO_MANY_INDEXES;
-    // A copy of any other index would soon be outdated.
+    // Any other index would soon be outdated.
     return namedHashOf(file.key) !== undefined;
   }
 }

@@ -70,8 +70,8 @@ export class Images {
   async #filesOf(manifest: ResourceKey, pulling: Pulling): Promise<File[] | undefined> {
     const site = this.#site;
     const name = { key: manifest, key16: key16Of(manifest, site.secret) };
-    const asked = backgroundRequest(this.#deps.via, site, name, this.#ofManifests);
-    const found = await this.#deps.manifests.read(asked, pulling);
+    const outgoing = backgroundRequest(this.#deps.via, site, name, this.#ofManifests);
+    const found = await this.#deps.manifests.read(outgoing, pulling);
     if (!found) return undefined;
     if (!Buffer.isBuffer(found)) {
       discard(found);
@@ -80,7 +80,7 @@ export class Images {
     const files: File[] = [];
     for await (const batch of readIndex(`${this.#scheme}://${manifest}`, [], Readable.from([found])))
       for (const file of batch) {
-        const key = keyOf(new URL(file.url), asked.resolved);
+        const key = keyOf(new URL(file.url), outgoing.resolved);
         if (key && !isNeverCached(site, key)) files.push({ ...file, key });
       }
     return files;

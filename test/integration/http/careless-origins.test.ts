@@ -64,7 +64,7 @@ describe('An error with the lifetime of all responses', () => {
     expect(await text()).toBe('second');
   });
 
-  it.each([302, 404])('does not turn credentials away with a guest’s %i', async (status) => {
+  it.each([302, 404])('does not turn credentials away with an anonymous client’s %i', async (status) => {
     await store(sends(status, DAY));
     origin.handler = sends(200, {}, 'second');
     expect([await text({ authorization: 'Bearer a' }), await text()]).toEqual(['second', 'first']);

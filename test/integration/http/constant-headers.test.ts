@@ -34,7 +34,7 @@ afterEach(async () => {
 const get = (path: string, headers: Headers = {}) => http({ url: under.url + path, headers });
 const replicas = () => [...under.index.replicas.values()].flat();
 const stored = (count: number) => expect.poll(() => replicas().length, { interval: 5 }).toBe(count);
-const madeUp = () => origin.seen.filter(({ headers }) => headers['sec-purpose'] === 'prefetch');
+const background = () => origin.seen.filter(({ headers }) => headers['sec-purpose'] === 'prefetch');
 
 /** Leaves only what another PoP could get. */
 async function dropParticular(): Promise<void> {
@@ -64,7 +64,7 @@ describe('A constant unknown header', () => {
       expect(headers['presage-cleared']).toBeUndefined();
     }
     expect(origin.seen).toHaveLength(2);
-    expect(Object.keys(madeUp()[0]?.headers ?? {}).join()).not.toMatch(/want-digest/);
+    expect(Object.keys(background()[0]?.headers ?? {}).join()).not.toMatch(/want-digest/);
   });
 
   it('is cleared for the form of a page that Next.js has asked for', async () => {
@@ -81,14 +81,14 @@ describe('A constant unknown header', () => {
     expect(origin.seen).toHaveLength(2);
   });
 
-  it('does not give the content of one key to another, even if guests get the same', async () => {
+  it('does not give the content of one key to another, even if anonymous clients get the same', async () => {
     await begin(({ headers }) => headers['x-api-key'] ?? 'ann');
     await get('/a', { 'x-api-key': 'ann' });
     await stored(2);
     expect((await get('/a', { 'x-api-key': 'bob' })).text).toBe('bob');
   });
 
-  it.each([200, 304])('stays cleared for one key only after a made-up request gets %i', async (status) => {
+  it.each([200, 304])('stays cleared for one key only after a background request gets %i', async (status) => {
     await begin(({ headers }) => headers['x-api-key'] ?? 'ann', {}, { etag: '"1"' });
     await get('/a', { 'x-api-key': 'ann' });
     await stored(2);
@@ -102,7 +102,7 @@ describe('A constant unknown header', () => {
       source: 'plan',
       pace: async () => undefined,
     });
-    expect(madeUp()).toHaveLength(2);
+    expect(background()).toHaveLength(2);
     expect((await get('/a', { 'x-api-key': 'bob' })).text).toBe('bob');
   });
 
@@ -113,7 +113,7 @@ describe('A constant unknown header', () => {
       await stored(2 * at + 2);
     }
     await get('/me', { 'x-api-key': 'ann' });
-    await expect.poll(() => madeUp().length).toBe(4);
+    await expect.poll(() => background().length).toBe(4);
     expect((await get('/me', { 'x-api-key': 'bob' })).text).toBe('bob');
     expect((await get('/me')).text).toBe('guest');
   });
@@ -121,10 +121,10 @@ describe('A constant unknown header', () => {
   it('causes only two requests without it if the origin needs it', async () => {
     await begin(({ url, headers }) => (url === '/last' ? 'public' : headers['x-api-key']));
     await Promise.all([1, 2, 3, 4, 5, 6].map((n) => get(`/${n}`, { 'x-api-key': 'ann' })));
-    await expect.poll(() => madeUp().length).toBe(2);
+    await expect.poll(() => background().length).toBe(2);
     await get('/last', DIGEST);
     await stored(8);
-    expect(madeUp()).toHaveLength(3);
+    expect(background()).toHaveLength(3);
   });
 });
 

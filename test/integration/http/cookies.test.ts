@@ -6,7 +6,7 @@ import { type Handler, startOrigin } from './origin.ts';
 const STATIC = { 'cache-control': 's-maxage=31536000' };
 const STRIP = 'stripCookies = true';
 const VISITOR = { cookie: '_ga=1' };
-const MEMBER = { cookie: 'session=valid' };
+const SIGNED_IN = { cookie: 'session=valid' };
 
 async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> = {}) {
   const origin = await startOrigin(handler);
@@ -34,10 +34,10 @@ async function begin(handler: Handler, toml = '', setting: Partial<EdgeSetting> 
 }
 
 const guard =
-  (status = 307, ofAnonymous = {}, ofMembers: object = STATIC): Handler =>
+  (status = 307, ofAnonymous = {}, ofSignedIn: object = STATIC): Handler =>
   ({ headers }, response) => {
-    if (headers.cookie?.includes(MEMBER.cookie))
-      response.writeHead(200, { ...ofMembers, etag: '"m"' }).end('secret');
+    if (headers.cookie?.includes(SIGNED_IN.cookie))
+      response.writeHead(200, { ...ofSignedIn, etag: '"m"' }).end('secret');
     else response.writeHead(status, { location: '/login', etag: '"g"', ...ofAnonymous }).end('sign in');
   };
 const open: Handler = (_, response) => void response.writeHead(200, STATIC).end('open');
@@ -54,9 +54,9 @@ describe('A page behind a login check', () => {
     ['under stripCookies', STRIP, 0],
   ])('stays private %s, and is requested once without cookies', async (_, toml, threads) => {
     const { get, stripped } = await begin(guard(), toml, { threads });
-    for (let round = 0; round < 3; round += 1) expect(await get(MEMBER)).toBe('secret');
+    for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN)).toBe('secret');
     for (let round = 0; round < 3; round += 1)
-      expect([await get(), await get({ cookie: 'session=old' }), await get(MEMBER)]).toEqual([
+      expect([await get(), await get({ cookie: 'session=old' }), await get(SIGNED_IN)]).toEqual([
         'sign in',
         'sign in',
         'secret',
@@ -66,9 +66,9 @@ describe('A page behind a login check', () => {
 
   it('stays private in a crowd', async () => {
     const { get, senders } = await begin(guard());
-    const clients = Array.from({ length: 12 }, (_, at) => (at % 2 === 0 ? MEMBER : {}));
+    const clients = Array.from({ length: 12 }, (_, at) => (at % 2 === 0 ? SIGNED_IN : {}));
     expect(await Promise.all(clients.map((one) => get(one)))).toEqual(
-      clients.map((one) => (one === MEMBER ? 'secret' : 'sign in')),
+      clients.map((one) => (one === SIGNED_IN ? 'secret' : 'sign in')),
     );
     expect(senders().filter((sender) => sender !== 'none')).toHaveLength(6);
   });
@@ -82,25 +82,32 @@ describe('A page behind a login check', () => {
   ])('stays private with %s', async (_, headers, fields) => {
     const { get } = await begin(guard(403, {}, fields));
     for (const id of [1, 2, 3])
-      expect(await get({ cookie: `${MEMBER.cookie}${id}`, ...headers })).toBe('secret');
+      expect(await get({ cookie: `${SIGNED_IN.cookie}${id}`, ...headers })).toBe('secret');
     expect(await get(headers)).toBe('sign in');
   });
 
   it('is not replaced by the login form that others get', async () => {
     const { get } = await begin(guard(200, STATIC));
-    for (let round = 0; round < 3; round += 1) expect(await get(MEMBER)).toBe('secret');
+    for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN)).toBe('secret');
   });
 
   it.each([307, 403, 404])('is not replaced by the %i of an anonymous client', async (status) => {
     const { get } = await begin(guard(status, STATIC));
-    expect([await get(), await get(MEMBER), await get(MEMBER)]).toEqual(['sign in', 'secret', 'secret']);
+    expect([await get(), await get(SIGNED_IN), await get(SIGNED_IN)]).toEqual([
+      'sign in',
+      'secret',
+      'secret',
+    ]);
   });
 
   it('stays private among public files of its kind', async () => {
     const { origin, get } = await begin(open);
-    for (const name of 'aabbc') await get(MEMBER, `/media/${name}.png`);
+    for (const name of 'aabbc') await get(SIGNED_IN, `/media/${name}.png`);
     origin.handler = guard(200, STATIC, { 'cache-control': 'private' });
-    expect([await get(MEMBER, '/media/d.png'), await get({}, '/media/d.png')]).toEqual(['secret', 'sign in']);
+    expect([await get(SIGNED_IN, '/media/d.png'), await get({}, '/media/d.png')]).toEqual([
+      'secret',
+      'sign in',
+    ]);
   });
 
   it.each(['teaser', 'a much longer teaser'])(
@@ -110,7 +117,7 @@ describe('A page behind a login check', () => {
         response.writeHead(200, { ...STATIC, etag: '"revision"' }).write('<');
         setTimeout(() => response.end(headers.cookie ? 'full text' : teaser), 5);
       });
-      for (let round = 0; round < 3; round += 1) expect(await get(MEMBER)).toBe('<full text');
+      for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN)).toBe('<full text');
     },
   );
 
@@ -123,13 +130,13 @@ describe('A page behind a login check', () => {
     for (const cookie of ['', 'alice=1', 'bobby=1', 'alice=1', ''])
       expect(await get(cookie ? { cookie } : {})).toBe(cookie || 'public');
     origin.handler = (_, response) => void response.writeHead(500).end('error');
-    expect(await get(MEMBER)).toBe('error');
+    expect(await get(SIGNED_IN)).toBe('error');
   });
 
   it('is tried without cookies again after a minute', async () => {
     const { get, stripped, skip } = await begin(guard());
     for (const tries of [1, 2]) {
-      for (let round = 0; round < 4; round += 1) await get(MEMBER);
+      for (let round = 0; round < 4; round += 1) await get(SIGNED_IN);
       expect(stripped()).toBe(tries);
       skip(61_000);
     }
@@ -139,7 +146,7 @@ describe('A page behind a login check', () => {
     const { get, stripped, skip } = await begin(guard(401), toml);
     for (const folder of [1, 2]) {
       for (let id = 0; id < 20; id++)
-        expect(await get(MEMBER, `/media/${folder}-${id >> 1}.png?v=1`)).toBe('secret');
+        expect(await get(SIGNED_IN, `/media/${folder}-${id >> 1}.png?v=1`)).toBe('secret');
       expect(stripped()).toBe(3 * folder);
       skip(601_000);
     }
@@ -192,7 +199,7 @@ describe('A public response for clients with cookies', () => {
     'keeps the cookies of a request with %j',
     async (more) => {
       const { get, stripped } = await begin(open);
-      for (const headers of [VISITOR, { ...MEMBER, ...more }, { ...VISITOR, ...more }]) await get(headers);
+      for (const headers of [VISITOR, { ...SIGNED_IN, ...more }, { ...VISITOR, ...more }]) await get(headers);
       expect(stripped()).toBe(0);
     },
   );
@@ -203,7 +210,7 @@ describe('A public response for clients with cookies', () => {
         void response.writeHead(headers['if-none-match'] ? 304 : 200, { etag: '"a"' }).end('open'),
       'lifetime = "0s"',
     );
-    for (let round = 0; round < 3; round += 1) expect(await get(MEMBER, '/a.js')).toBe('open');
+    for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN, '/a.js')).toBe('open');
     expect(origin.seen.at(-1)?.headers['if-none-match']).toBe('"a"');
   });
 
@@ -214,7 +221,7 @@ describe('A public response for clients with cookies', () => {
     await get();
     under.demand.push(61_000);
     origin.handler = (_, response) => void response.writeHead(503).end();
-    expect(await get(MEMBER)).toBe('open');
+    expect(await get(SIGNED_IN)).toBe('open');
   });
 
   it.each(['', STRIP, 'shareCookies = true', 'ignore = ["set-cookie"]'])(
@@ -228,7 +235,7 @@ describe('A public response for clients with cookies', () => {
         toml,
       );
       for (let round = 0; round < 3; round += 1)
-        expect((await fetch(under.url, { headers: MEMBER })).headers.get('set-cookie')).toBeNull();
+        expect((await fetch(under.url, { headers: SIGNED_IN })).headers.get('set-cookie')).toBeNull();
     },
   );
 });
@@ -260,8 +267,8 @@ describe('stripCookies', () => {
 
   it('does not spend a signed link', async () => {
     const { get, senders } = await begin(guard(), STRIP);
-    await get(MEMBER, '/a.png?token=1');
-    expect(senders()).toEqual([MEMBER.cookie]);
+    await get(SIGNED_IN, '/a.png?token=1');
+    expect(senders()).toEqual([SIGNED_IN.cookie]);
   });
 });
 

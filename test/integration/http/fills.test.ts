@@ -119,7 +119,7 @@ describe('Storage failures', () => {
   });
 });
 
-describe('Edge.copy', () => {
+describe('Proactive replication', () => {
   const copy = (path: string, pace: () => Promise<void> = async () => undefined) =>
     under.edge.replication.copy(
       under.site,
@@ -166,7 +166,7 @@ describe('Edge.copy', () => {
     expect((await get('/a')).bytes.toString()).toBe('undefined');
   });
 
-  it('stops pacing a copy when a client requests the resource', async () => {
+  it('stops pacing a replication when a client requests the resource', async () => {
     await begin((_message, response) => {
       response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 4 }).end('body');
     });
@@ -181,7 +181,7 @@ describe('Edge.copy', () => {
     expect(origin.seen).toHaveLength(1);
   });
 
-  it('joins the peer fill of a client instead of starting a copy', async () => {
+  it('joins the peer fill of a client instead of starting a replication', async () => {
     const arrived = Promise.withResolvers<void>();
     const sources: string[] = [];
     await begin(
@@ -205,7 +205,7 @@ describe('Edge.copy', () => {
     expect([sources, origin.seen.length]).toEqual([['client'], 1]);
   });
 
-  it('shares its fetch with clients and reports only the first hit as mirrored', async () => {
+  it('shares its fetch with clients and reports only the first hit as `mirrored`', async () => {
     const joined = Promise.withResolvers<void>();
     await begin(async (_message, response) => {
       await joined.promise;

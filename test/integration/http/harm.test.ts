@@ -94,13 +94,13 @@ describe('Once', () => {
       for (const part of ordered.splice(0)) if (part.key.includes('view')) await prefetch(part);
       await get(`/view.gif?n=/${page}`);
     }
-    const madeUp = origin.seen.filter(({ headers }) => headers['sec-purpose'] === 'prefetch');
-    expect(madeUp.map(({ url, headers }) => [url, headers['user-agent']])).toEqual([
+    const background = origin.seen.filter(({ headers }) => headers['sec-purpose'] === 'prefetch');
+    expect(background.map(({ url, headers }) => [url, headers['user-agent']])).toEqual([
       ['/view.gif?n=/0', 'Presage'],
     ]);
   });
 
-  it('makes up no request if the operator has switched that off', async () => {
+  it('sends no background request if the operator has switched that off', async () => {
     await begin(sends({ ...FRESH, 'content-type': 'text/html' }, '<img src="/a.png">'), {
       options: { makesOwnRequests: false },
     });

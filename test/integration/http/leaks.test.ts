@@ -57,7 +57,7 @@ describe('A private page', () => {
   });
 });
 
-/** A static page behind middleware, which renews the session of members and sends guests away. */
+/** A static page behind middleware, which renews the session of signed-in users and refuses anonymous clients. */
 const guarded =
   (control: string): Handler =>
   ({ headers }, response) => {
@@ -75,7 +75,7 @@ describe('A page that renews a session', () => {
     },
   );
 
-  it('is not renewed for all by the revalidation of a member', async () => {
+  it('is not renewed for all by the revalidation of a signed-in user', async () => {
     await begin((_, response) => {
       response.writeHead(200, { 'cache-control': 's-maxage=60', etag: '"a"' }).end('members');
     });

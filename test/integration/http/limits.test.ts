@@ -125,7 +125,7 @@ describe('Abandoned requests', () => {
     await eventually(() => open.size).toBe(0);
   });
 
-  it('continues a fetch for which a copy waits', async () => {
+  it('continues a fetch for which a replication waits', async () => {
     await begin();
     const sockets = await occupy(2);
     const copied = fetchWithoutClient('/slow0');
@@ -243,7 +243,7 @@ describe('Unread downloads', () => {
 
   it.each([
     ['another client', async () => (await get('/file')).body.length],
-    ['a copy', async () => (await fetchWithoutClient('/file'))?.size],
+    ['a replication', async () => (await fetchWithoutClient('/file'))?.size],
   ])('pauses the fetch of a large body until %s needs it', async (_, need) => {
     await begin({ options: { maxObjectBytes: SIZE, quotas: QUOTAS } });
     const stalled = vi.spyOn(StreamingBody.prototype, 'stalled');

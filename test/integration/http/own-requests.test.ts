@@ -12,7 +12,7 @@ it.each([
   ['403', (response: ServerResponse) => response.writeHead(403, FRESH).end()],
   ['503', (response: ServerResponse) => response.writeHead(503).end()],
   ['a closed connection', (response: ServerResponse) => response.destroy()],
-])('A client that waits for a copy sends its own request after %s', async (_, refuse) => {
+])('A client that waits for a replication sends its own request after %s', async (_, refuse) => {
   const joined = Promise.withResolvers<void>();
   await begin((request, response) => {
     if (request.headers['sec-purpose']) void joined.promise.then(() => refuse(response));

@@ -101,7 +101,7 @@ describe('Refresh before expiry', () => {
     expect(await get()).toBe('waited one');
   });
 
-  it('skips a copy that is stored with its cookie', async () => {
+  it('skips a replica that is stored with its cookie', async () => {
     const { state, clock, under, counted } = await start({}, {}, {}, { shareCookies: true });
     const key = `127.0.0.1:${under.port}/copied` as ResourceKey;
     const name = { key, key16: key16Of(key, under.site.secret) };

@@ -126,7 +126,7 @@ describe('Lifetimes of rules', () => {
     expect((await send('/')).cache).toMatch(/^"pop-1"; hit; detail=longer; ttl=3[45]\d\d$/);
   });
 
-  it('let a URL be copied that could not be reused before', async () => {
+  it('let a URL be replicated that could not be reused before', async () => {
     await begin('', sends());
     await send('/');
     activate(MINUTE);
@@ -180,7 +180,7 @@ describe('Personal pages under rules', () => {
     expect([(await before).body, (await after).body]).toEqual(['for user=ann', 'for guests']);
   });
 
-  it('are not copied under a rule that was taken back since the copy was planned', async () => {
+  it('are not replicated under a rule that was removed after the replication was planned', async () => {
     await begin(`${MINUTE}\nrequestHeaders.cookie = "user=ann"`, sends());
     const copied = copy('/');
     activate(MINUTE);
@@ -319,7 +319,7 @@ describe('Requests under rules', () => {
     },
   );
 
-  it('are not made up for URLs that never use the cache', async () => {
+  it('are not sent in the background for URLs that never use the cache', async () => {
     await begin(
       `${MINUTE}
       prefetch = true

@@ -98,7 +98,7 @@ describe('Sliced files', () => {
     await first.body.dump();
   });
 
-  it('requests only the head for a copy that demand has caused', async () => {
+  it('requests only the head for a replication that demand has caused', async () => {
     await begin();
     const { edge, index, site, observations } = under;
     await expectRange(0, 10);

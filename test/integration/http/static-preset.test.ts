@@ -52,7 +52,7 @@ describe('The preset static', () => {
     ['/Setup.exe', '.blockmap'],
     ['/bin/tool', '.sig'],
     ['/data.json', '.br'],
-  ])('serves %s and its twin %s from one publication, in either order', async (file, ending) => {
+  ])('serves %s and its sidecar %s from one publication, in either order', async (file, ending) => {
     let version = 0;
     origin.handler = (_, response) =>
       void response.writeHead(200, { etag: `"${version}"` }).end(`${version}`);
@@ -71,7 +71,7 @@ describe('The preset static', () => {
     await expect.poll(async () => (await get(`/${status}.zip`)).headers['cache-status']).toContain('; hit');
   });
 
-  it('gives users their own page after a guest, whatever their cookie is called', async () => {
+  it('gives users their own page after an anonymous client, whatever their cookie is called', async () => {
     origin.handler = ({ headers }, response) => void response.end(headers.cookie ?? 'guest');
     expect((await get('/account')).text).toBe('guest');
     expect((await get('/account', { cookie: 'who=ann' })).text).toBe('who=ann');

@@ -73,7 +73,7 @@ describe('A request from which rules remove something', () => {
     expect(await text('/media/b.png')).toBe('refused');
   });
 
-  it('is a hit again after a guest has got a shareable response', async () => {
+  it('is a hit again after an anonymous client has got a shareable response', async () => {
     await begin(echo(() => PRIVATE));
     await text('/news');
     origin.handler = echo(() => ({}));

@@ -28,7 +28,7 @@ function limited(written: unknown) {
 }
 
 describe('The rate of a rule', () => {
-  it('allows a burst over all threads, and says when the next request may come', () => {
+  it('allows a burst over all threads, and reports when the next request may come', () => {
     const { time, one, other } = limited({ limit: '6/m', burst: 2 });
     expect([one, other, one].map((thread) => thread('192.0.2.1')?.take())).toEqual([0, 0, 10_000]);
     time.ms += 10_000;

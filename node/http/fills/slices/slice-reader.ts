@@ -53,7 +53,7 @@ export interface SliceClient {
   used(slice: Resolved, size: number): void;
 }
 
-/** Reads the slices of one file for one request or copy, and fetches those that are missing. */
+/** Reads the slices of one file for one request or replication, and fetches those that are missing. */
 export class SliceReader {
   /** The most distant source so far; undefined if all slices were stored. */
   fetched: 'peer' | 'miss' | undefined;

@@ -258,7 +258,7 @@ export class Slicer {
     const isPersonal = isClient && !(policy.isExplicit && policy.lifetimeMs > 0);
     let place: SlotClaim | undefined;
     const mayPause = (ms: number) => {
-      // Another PoP reads slices for its client, and does not say when that has left.
+      // Another PoP reads slices for its client, and does not report when that client leaves.
       const isAwaited = isClient
         ? !owner?.aborted
         : requester.signal !== undefined && ms < options.clientTimeoutMs;
@@ -310,7 +310,7 @@ function sizeToSlice(request: FillRequest, response: OriginResponse): number | u
   if (extent !== 'by-size' || status !== 200 || length <= WHOLE_BYTES_MAX) return undefined;
   // A token for the origin may expire before a slow client needs the last slice.
   if (resolved.signed || needsClient(resolved.effectiveRules.settings)) return undefined;
-  // A digest proves a copy of the whole file, but not a slice.
+  // A digest verifies a replica of the whole file, but not a slice.
   if (resolved.site.verify === 'origin' && statedDigest(response)) return undefined;
   return firstOf(headers, 'accept-ranges')?.toLowerCase() === 'bytes' ? length : undefined;
 }

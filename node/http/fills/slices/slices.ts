@@ -34,7 +34,7 @@ import { SliceReader } from './slice-reader.ts';
 const CHECKED_BYTES = 64 * SLICE_BYTES;
 /** Size above which the reads of a file may be far apart, as in an archive of map tiles or a table, bytes. */
 const HUGE_BYTES = 16 * SLICE_BYTES;
-/** Size up to which a read of such a file is not worth a slice by itself, bytes. */
+/** Size up to which a read of such a file does not by itself justify fetching a slice, bytes. */
 const SMALL_BYTES = SLICE_BYTES / 4;
 /** Time for which a head is taken to be current, demand ms. Its slices may still be on their way to another PoP. */
 const RECENT_MS = 10_000;
@@ -88,7 +88,7 @@ export class Slices {
       );
     if (needsSlices && isSmall) {
       const lacking = file.size > HUGE_BYTES ? await reader.lacking(wanted) : [];
-      if (lacking.filter((slice) => this.#isFirstWish(slice)).length > 0)
+      if (lacking.filter((slice) => this.#isFirstRead(slice)).length > 0)
         return this.#passRange(exchange, head, file, 'small-range');
     }
     // A token for the origin may expire before a slow client needs the last slice.
@@ -175,7 +175,7 @@ export class Slices {
     return this.#growth.growingSize(resolved.key16) !== undefined;
   }
 
-  #isFirstWish(slice: Key16): boolean {
+  #isFirstRead(slice: Key16): boolean {
     const isFirst = !this.#wanted.has(slice);
     this.#wanted.set(slice, true);
     return isFirst;
@@ -200,7 +200,7 @@ export class Slices {
   #readerFor(exchange: Exchange, head: Reply, file: SlicedFile): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit } = exchange;
-    const asked = clientRequest(this.#context, exchange);
+    const outgoing = clientRequest(this.#context, exchange);
     const isOwn = isParticular(file.variant);
     const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
       observeSlice?.({
@@ -217,9 +217,9 @@ export class Slices {
         shareable: head.source.isReusable === true && !request.hasAuthorization && !signed,
       });
     // Like the head, or one user's slice could enter a public file with the same validator.
-    const wanted = withoutCookies(isOwn ? asked : withoutUnkeyed(asked, head.fields));
+    const wanted = withoutCookies(isOwn ? outgoing : withoutUnkeyed(outgoing, head.fields));
     const reading = fillFor(request.range ? 'client' : 'download', wanted, {
-      skipsPeers: isOwn || asked.uncollapsed,
+      skipsPeers: isOwn || outgoing.uncollapsed,
     });
     return new SliceReader(this.#context, this.#fills, file, reading, {
       beforeFetch: permit.beforeFetch,
@@ -228,7 +228,7 @@ export class Slices {
         !this.#isGrowing(exchange) &&
         (file.size <= HUGE_BYTES ||
           (end - start > SMALL_BYTES && end < file.size) ||
-          !this.#isFirstWish(key16)),
+          !this.#isFirstRead(key16)),
       used,
     });
   }

@@ -12,7 +12,7 @@ export interface FrontSettings {
   readonly log: string;
   /** Cache directory of nginx. */
   readonly cache: string;
-  /** Authorizes recalls over HTTP. */
+  /** Authorizes downstream purges over HTTP. */
   readonly secret: string;
 }
 

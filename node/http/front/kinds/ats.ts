@@ -5,10 +5,10 @@ import type { Adapter, FrontLayout } from './adapter.ts';
 import { leaseOnly } from './lease.ts';
 import { forEachConcurrently, refusal, requestHead } from './request.ts';
 
-/** Above this number of URLs, a recall starts a new cache generation, which takes one request. */
+/** Above this number of URLs, a downstream purge starts a new cache generation, which takes one request. */
 const URLS_MAX = 128;
 
-/** Apache Traffic Server 9. A recall sends PURGE for each URL. */
+/** Apache Traffic Server 9. A downstream purge sends PURGE for each URL. */
 export const ats: Adapter = {
   log: '/var/log/trafficserver/presage.log',
   // The cache key has the scheme of the mapped URL, which is the same for all clients.

@@ -7,18 +7,18 @@ import type { Adapter, FrontLayout } from './adapter.ts';
 /** Directives that could extend a lease. */
 const REPLACED = /^(?:public|s-maxage|stale-while-revalidate|stale-if-error)\b/i;
 
-/** Any cache that follows RFC 9111. It gets no recalls. The configuration is for HAProxy. */
+/** Any cache that follows RFC 9111. It gets no downstream purges. The configuration is for HAProxy. */
 export const leaseOnly: Adapter = {
   log: '/var/log/haproxy.log',
 
   mark(fields, lease) {
     const kept = membersOf(linesOf(fields, 'cache-control')).filter((member) => !REPLACED.test(member));
-    const terms = lease
+    const control = lease
       ? `s-maxage=${ageValue(fields) + lease.seconds}, stale-while-revalidate=0`
       : 'private';
     return [
       ...fields.filter(([name]) => !OTHER_CACHE_CONTROL.test(name)),
-      ['cache-control', [...new Set([terms, ...kept])].join(', ')],
+      ['cache-control', [...new Set([control, ...kept])].join(', ')],
     ];
   },
 

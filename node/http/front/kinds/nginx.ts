@@ -9,7 +9,9 @@ import { forEachConcurrently } from './request.ts';
 
 const CACHE_FILE = /^[\da-f]{32}$/;
 
-/** Open-source nginx cannot purge, so a recall deletes its cache files. Their name is the MD5 of the cache key. */
+/**
+ * Open-source nginx has no purge command, so Presage deletes its cache files. Their name is the MD5 of the cache key.
+ */
 export const nginx: Adapter = {
   log: '/var/log/nginx/presage.log',
   mark: (fields, lease) => [['x-accel-expires', String(lease?.seconds ?? 0)], ...fields],

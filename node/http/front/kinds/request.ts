@@ -27,7 +27,7 @@ export async function requestHead(
 export const refusal = (status: number): PresageError =>
   new PresageError('FRONT_UNREACHABLE', `the front did not confirm a downstream purge (status ${status})`);
 
-/** Runs a few tasks at a time, so that a large recall cannot occupy all sockets or file threads. */
+/** Runs a few tasks at a time, so that a large downstream purge cannot occupy all sockets or file threads. */
 export const forEachConcurrently = <T>(
   items: Iterable<T> | AsyncIterable<T>,
   run: (item: T) => Promise<void>,

@@ -20,7 +20,7 @@ export interface ConnectionOwner {
   closed(connection: OriginConnection): void;
 }
 
-/** An HTTP/1.1 connection to an origin. It serves one request at a time, and closes at any doubt about its state. */
+/** An HTTP/1.1 connection to an origin. It serves one request at a time, and closes if its state is uncertain. */
 export class OriginConnection implements ResponseSink {
   /** Times of `performance.now`. */
   readonly openedAt = performance.now();

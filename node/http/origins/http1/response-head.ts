@@ -99,7 +99,7 @@ function strictHead(text: string): ParsedResponseHead | undefined {
   }
   if (isChunked && length !== undefined) throw malformed('both Content-Length and Transfer-Encoding');
   const named = options === '' ? [] : membersOf([options.toLowerCase()]);
-  // HTTP/1.0 has no chunks, so the framing of such a response is in doubt (RFC 9112 §6.1).
+  // HTTP/1.0 has no chunks, so the framing of such a response is ambiguous (RFC 9112 §6.1).
   const staysOpen = !named.includes('close') && (!isOld || (named.includes('keep-alive') && !isChunked));
   const status = Number(text.slice('HTTP/1.1 '.length, 'HTTP/1.1 200'.length));
   // Some servers send the body that such a head announces, perhaps only after the next request.

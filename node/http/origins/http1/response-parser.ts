@@ -21,7 +21,7 @@ export interface ResponseSink {
 
 type Expected = 'head' | 'body' | 'chunk-size' | 'chunk' | 'chunk-end' | 'trailers' | 'nothing';
 
-/** Parses the response to one request, however its bytes are split (RFC 9112). It refuses any doubtful framing. */
+/** Parses the response to one request, however its bytes are split (RFC 9112). It refuses any ambiguous framing. */
 export class ResponseParser {
   /** Whether the start of a status line has arrived. */
   hasBegun = false;

@@ -92,7 +92,7 @@ export class AcmeSession {
   }
 }
 
-/** Whether an error may pass by itself. The server that responds may not know a new resource yet. */
+/** Whether an error may be transient. The server that responds may not know a new resource yet. */
 export function isPassing(error: unknown): boolean {
   const { code, data } = coded(error);
   return code === 'ACME_UNREACHABLE' || data.status === 404 || data.status === 503;

@@ -7,7 +7,7 @@ import { type Application, Crowd, resultsOf, siteOf } from './crowd.ts';
 import { HEALTHY, MISTAKES, play } from './sites.ts';
 
 const RULE = '[[rules]]\nname = "pages"\nlifetime = "10m"\nkey.cookies = []\n';
-const TRIED = `${RULE}trial = true`;
+const SHADOWED = `${RULE}trial = true`;
 
 async function crowdAt(toml: string, application: Application) {
   const crowd = await Crowd.start(toml, application);
@@ -34,12 +34,12 @@ async function onThreads(toml: string, handler: Handler) {
   };
 }
 
-describe('A rule in trial', () => {
+describe('A rule in shadow mode', () => {
   it.each(['parameter page', 'cookie member', 'cookie plan', 'header accept'] as const)(
     'serves nobody, and names the %s',
     async (trait) => {
       const { trials, ...counts } = await play(MISTAKES[trait], 300, { isTrial: true });
-      expect(counts).toMatchObject({ hits: 0, origin: 300 + trials[0]!.originRequests, madeUp: 0 });
+      expect(counts).toMatchObject({ hits: 0, origin: 300 + trials[0]!.originRequests, background: 0 });
       expect(trials[0]?.verdict).toBe('wrong');
       expect(trials[0]?.findings[0]?.traits).toEqual([trait]);
       expect(JSON.stringify(trials)).not.toContain('secret');
@@ -66,7 +66,7 @@ describe('A rule in trial', () => {
 
   it('earns its place, and then shows an edit', async () => {
     let body = 'old';
-    const { visit, results } = await crowdAt(TRIED, () => ({
+    const { visit, results } = await crowdAt(SHADOWED, () => ({
       body,
       headers: { 'last-modified': new Date(body === 'old' ? 0 : 1_800_000_001_000).toUTCString() },
     }));
@@ -111,7 +111,7 @@ describe('A rule in trial', () => {
   });
 
   it('leaves the site as it would be without it', () => {
-    const { trial, ...live } = siteOf(`preset = "wordpress"\ntrial = true\n${TRIED}`);
+    const { trial, ...live } = siteOf(`preset = "wordpress"\ntrial = true\n${SHADOWED}`);
     expect(live).toEqual(siteOf(''));
     expect(trial?.normalise?.dropParameters).toContain('gclid');
     expect(() => siteOf('trial = true')).toThrow('add a `preset`');

@@ -94,7 +94,7 @@ export function originOf(now: () => number, respond: (request: Asking) => Page):
 
 /** Thousands of visitors at a real edge, without sockets and on a clock that only the test moves. */
 export class Crowd {
-  readonly counts = { requests: 0, hits: 0, origin: 0, madeUp: 0, checks: 0 };
+  readonly counts = { requests: 0, hits: 0, origin: 0, background: 0, checks: 0 };
   readonly random: () => number;
   /** Time since the start, ms. */
   now = 0;
@@ -112,7 +112,7 @@ export class Crowd {
     const now = () => 1_800_000_000_000 + crowd.now;
     const origin = originOf(now, (asking) => {
       crowd.counts.origin += 1;
-      if (asking.headers['user-agent']?.includes('Presage')) crowd.counts.madeUp += 1;
+      if (asking.headers['user-agent']?.includes('Presage')) crowd.counts.background += 1;
       return application(asking, crowd);
     });
     const deps = {

@@ -119,7 +119,7 @@ describe('authorize = "origin"', () => {
     for (const path of ['/a', '/a?signature=eve']) expect((await edge.get(path)).status).toBe(401);
   });
 
-  it('remembers a consent no longer than its credential lasts', async () => {
+  it('remembers a grant no longer than its credential lasts', async () => {
     const { users, edge } = await guarded('key.query = []');
     const path = `/a?signature=ann&expires=${Math.floor(Date.now() / 1000) + 5}`;
     await edge.get(path);
@@ -128,7 +128,7 @@ describe('authorize = "origin"', () => {
     expect((await edge.get(path)).status).toBe(401);
   });
 
-  it('does not take a redirect to a login page for consent', async () => {
+  it('does not take a redirect to a login page for a grant', async () => {
     const login = await server(replying(200, {}, 'log in'));
     const { origin, edge } = await guarded('follow = ["127.0.0.1"]');
     await edge.get('/a', ANN);
@@ -139,7 +139,7 @@ describe('authorize = "origin"', () => {
   it.each<[string, Record<string, string>]>([
     ['/%61', {}],
     ['/a', { 'x-http-method-override': 'OPTIONS' }],
-  ])('does not take a success for something else as consent: %s %j', async (path, headers) => {
+  ])('does not take a success for something else as a grant: %s %j', async (path, headers) => {
     const { origin, edge } = await guarded();
     await edge.get('/a', ANN);
     const guard = origin.handler;

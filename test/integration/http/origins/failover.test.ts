@@ -41,7 +41,7 @@ describe('A list of origins', () => {
     expect(await edge.get('/')).toMatchObject({ status: 503, text: 'maintenance' });
   });
 
-  it('skips an origin after three failures, and returns to it after a trial', async () => {
+  it('skips an origin after three failures, and returns to it after a probe', async () => {
     const { a, edge } = await pair(replying(503));
     for (let sent = 0; sent < 6; sent++) expect((await edge.get(`/${sent}`)).text).toBe('b');
     expect(a.seen).toHaveLength(3);
@@ -60,7 +60,7 @@ describe('A list of origins', () => {
     expect((await edge.get('/')).text).toBe('a');
   });
 
-  it('releases all waiting requests at the third timeout, and does not let the trial wait for one', async () => {
+  it('releases all waiting requests at the third timeout, and does not let the probe wait for one', async () => {
     const rule = 'rules = [{ path = ["/quick/*"], originTimeout = "50ms" }]';
     const { a, edge } = await pair(hanging, undefined, `originTimeout = "1h"\n${rule}`);
     const patient = edge.get('/patient');

@@ -48,12 +48,12 @@ describe('A sign-in with NTLM or Negotiate', () => {
     ['NTLM', {}, 'rules = [{ lifetime = "1h" }]'],
   ])('serves only its own connection after %s with %j %s', async (scheme, more, toml) => {
     const { url, users } = await start(toml);
-    const [alice, bob, guest] = [visitor(url), visitor(url), visitor(url)];
+    const [alice, bob, anonymous] = [visitor(url), visitor(url), visitor(url)];
     await alice.signIn('alice', more, scheme);
-    expect(await guest.ask('/inbox')).toBe(401);
+    expect(await anonymous.ask('/inbox')).toBe(401);
     await bob.signIn('bob', more, scheme);
     for (const path of ['/inbox', '/other'])
-      expect([await alice.ask(path), await bob.ask(path), await guest.ask(path)]).toEqual([
+      expect([await alice.ask(path), await bob.ask(path), await anonymous.ask(path)]).toEqual([
         'alice',
         'bob',
         401,
@@ -64,10 +64,10 @@ describe('A sign-in with NTLM or Negotiate', () => {
 
   it('gets no stored response, and replaces none', async () => {
     const { url } = await start();
-    const [alice, guest] = [visitor(url), visitor(url)];
-    await guest.ask('/open');
+    const [alice, anonymous] = [visitor(url), visitor(url)];
+    await anonymous.ask('/open');
     await alice.signIn('alice');
-    expect([await alice.ask('/open'), await guest.ask('/open')]).toEqual(['alice', 'guest']);
+    expect([await alice.ask('/open'), await anonymous.ask('/open')]).toEqual(['alice', 'guest']);
   });
 
   it('leaves the cache in use if the origin gets no Authorization', async () => {

@@ -11,7 +11,10 @@ import { CountingMetrics } from '../../../support/step-clock.ts';
 
 const MUTATIONS = ['recall before activation', 'no wait for deliveries', 'lost recall confirmed'] as const;
 
-/** Simulates two fronts with delayed bodies and lost recalls, one of another PoP. Counts old hits after a clearance. */
+/**
+ * Simulates two fronts with delayed bodies and lost downstream purges, one of another PoP. Counts old hits after a
+ * clearance.
+ */
 async function simulate(seed: number, mutation?: (typeof MUTATIONS)[number]) {
   let state = seed * 7_919;
   const random = () => {
