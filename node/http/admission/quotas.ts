@@ -12,6 +12,18 @@ import type { Client } from './client.ts';
 import { RuleRates, type SharedRates } from './rule-rates.ts';
 import { Turns } from './turns.ts';
 
+// Quotas keep one client network from starving the others. A hit from memory is cheap, and is not counted. Any other
+// request takes memory, and perhaps a connection to the origin, so it needs a `Permit`. Each network has limits on its
+// requests in flight, its fetches per second, and its throughput from origins.
+//
+// A crawler requests thousands of cold URLs. Beyond its miss rate, its fetches are delayed, and one that would wait for
+// more than five seconds is rejected. Other networks have their own token buckets.
+//
+// - Rates delay before they reject, and rejections are delayed too. A rejected client could retry at once.
+// - The bytes of a fill are free once another network waits for it, so a throttled leader does not slow that network.
+// - When memory is short, the busiest networks are rejected first. That also applies to exempt ones.
+// - All HTTP threads count against the same quotas.
+
 /** Maximum number of networks whose rates are remembered. */
 const NETWORKS_MAX = 16_384;
 /** Maximum time that a miss waits for its network's rate, real ms. */
@@ -87,10 +99,7 @@ export type QuotaDeps = Pick<World, 'clock' | 'metrics'> & {
   readonly yieldTurn?: () => Promise<void>;
 };
 
-/**
- * Limits the requests that cannot be served from memory, for each client network. Rates delay requests instead of
- * rejecting them, because a rejected client can immediately send the next one.
- */
+/** Limits the requests that cannot be served from memory, for each client network. */
 export class Quotas {
   /** The limits that rules set. They apply to hits too. */
   readonly rates: RuleRates;

@@ -5,6 +5,16 @@ import type { Resolved } from '../admission/request.ts';
 import { isFallback } from '../semantics/media-types.ts';
 import type { ResponseHead } from '../semantics/variants.ts';
 
+// A sidecar is a file that must match another one, such as its signature or checksum. If the two are cached
+// independently, a client can get them from different publications, and its verification fails.
+//
+// Rules give app.tar a lifetime, and revalidate app.tar.sha256 on each use. After an upload, clients would get the new
+// checksum with the old archive. They fetch the two in either order. So once a client has fetched the checksum, the
+// archive is revalidated too.
+//
+// - A sidecar counts only if the origin has it, and a rule gives it a lifetime of zero.
+// - The table is in the memory of the main thread. HTTP threads and peers lack it, so they do not get such files.
+
 /** Maximum number of files that are remembered, and length of their URLs. */
 const FILES_MAX = 16_384;
 const LENGTH_MAX = 512;
@@ -12,10 +22,7 @@ const LENGTH_MAX = 512;
 const SIDECAR =
   /\.(?:asc|sig|sign|gpg|minisig|sigstore|prov|zsync|blockmap|torrent|meta4|metalink|bai|crai|csi|tbi|fai|(?:md5|sha\d{1,3})(?:sum)?|gz|br|zst|xz|bz2)$/;
 
-/**
- * The files of which clients have fetched a twin that a rule revalidates each time. Clients compare the two in either
- * order, so these files must be revalidated too.
- */
+/** The files that are revalidated on each use, because clients have fetched a sidecar of them. */
 export class Sidecars {
   readonly #files = new BoundedMap<string, true>(FILES_MAX);
 

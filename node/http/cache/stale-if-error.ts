@@ -5,6 +5,16 @@ import { hasPersonalCookies } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StoredResponse } from './stored-response.ts';
 
+// Serving stale on error, like `proxy_cache_use_stale` in nginx. An expired page is usually better than a 502, but an
+// outage must not bring back content that was purged or withdrawn.
+//
+// A page with `max-age=60` expired five minutes ago, and the origin answers 503. Clients get the page if five minutes
+// are within its limit. That comes from `stale-if-error` or a rule, or else from the default of the PoP.
+//
+// - The default does not apply to a response that forbids stale use, as with `must-revalidate`.
+// - A purged response is never served stale on error, and neither is a stored server error.
+// - An expired response is dropped once the origin has deleted it or made it private (`fills/withdrawals.ts`).
+
 interface StaleIfErrorDeps {
   readonly index: Pick<ReplicaIndex, 'validity'>;
   readonly demand: DemandClock;

@@ -29,8 +29,8 @@ const PAUSED_MAX = 4_096;
 
 /**
  * Fills shadow entries with what the live rule would share: the response to a request without the cookies, parameters
- * and unknown headers that select no variant. If all clients send `?w=200` and the key omits it,
- * none of their own responses shows that.
+ * and unknown headers that select no variant. If all clients send `?w=200` and the key omits it, none of their own
+ * responses shows that.
  *
  * A client's own response is used if its request had nothing to remove. Otherwise the origin gets a second request, but only
  * after a response that the rule would have stored, and never with credentials. It takes the route of the live rules.

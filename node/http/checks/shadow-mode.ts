@@ -18,14 +18,24 @@ import { ShadowFills } from './shadow-fills.ts';
 import { asShadowed, candidateResolver, comparedOf, count, type Shadowed } from './shadow-requests.ts';
 import { Shadows } from './shadows.ts';
 
+// Shadow mode (`trial = true`) shows what a rule would do to real traffic, before it can harm a client. The rule runs
+// on the real cache under separate keys, because a model of the cache would miss the effects of peers, variants and
+// purges.
+//
+// A rule in shadow mode gives /news a lifetime. The first response fills a shadow entry, which holds its fingerprint
+// (`shadow-fills.ts`, `shadows.ts`). The next client would have had a hit, so its response is compared with that entry
+// (`shadow-comparisons.ts`). If the first page was English and this one is German, the rule gets a difference.
+//
+// - Each client gets what it would get without the rule. Comparisons run after the delivery, so no client waits for
+//   one.
+// - The origin gets an additional request only after a response that the rule would have stored.
+// - The work has a budget. Responses beyond it are skipped, and never count as equal.
+
 /** Maximum numbers of responses that wait for their comparison, and of compressed bodies that wait in memory. */
 const WAITING_MAX = 1_024;
 const CODED_MAX = 32;
 
-/**
- * Runs the rules in trial on the real cache, in shadow. Each client gets what it would get without them. Afterwards, its
- * response is compared with the shadow that the rules would have served, or else fills one. No client waits for that.
- */
+/** Compares the responses of clients with what the rules in shadow mode would have served. */
 export class ShadowMode {
   readonly #context: EdgeContext;
   readonly #ledger: CheckLedger;

@@ -34,6 +34,18 @@ import { fetchSample, type Recorded } from './origin-samples.ts';
 import { ANY_REQUEST, type Chooser, kindOf, kindsOf, ruleBehind } from './picker.ts';
 import { BODY_BYTES_MAX, isRefusal, Recording, sampleOf, traitsOfRequest } from './samples.ts';
 
+// Spot checks. A cache that shares the wrong response cannot notice it, because hits never reach the origin. So a few
+// requests that would be hits are proxied as they came, and the response is compared with the stored one.
+//
+// A client with the cookie `plan` gets another /pricing than the stored one. The cookie is a *trait*: something in
+// which its request differs from that of the fill. A *control* request then goes without the traits. If it gets the
+// client's page too, the stored one is out of date, and is replaced. If it gets the stored page, the cookie is suspect.
+//
+// - A difference is counted before its cause is sought, so a failed control cannot hide it.
+// - An alarm needs evidence from several client networks. For a trait, further controls must also rule out chance.
+// - A check reports, but never stops the sharing. An A/B test or a group of clients could otherwise disable the cache.
+// - If the origin fails or is slow, the client gets the hit.
+
 /** Real time and size from which the client of a check gets the stored response after all. */
 const LIMIT = { ms: 2_000, bytes: BODY_BYTES_MAX };
 /** Checks of a PoP, and of one client network, however many hits there are. */
@@ -72,10 +84,7 @@ interface Explanation extends Partial<Pick<Compared, 'parts' | 'traits'>> {
   readonly noise?: Noise;
 }
 
-/**
- * Passes a few requests that would be hits to the origin as they came, and compares the responses. It reports what it
- * finds and replaces what is out of date, but never stops the sharing: an A/B test or a crowd could make it do that.
- */
+/** Chooses the hits to check, and finds the cause of each difference. */
 export class SpotChecks implements Chooser {
   readonly #context: EdgeContext;
   readonly #fills: Fills;

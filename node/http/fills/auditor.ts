@@ -16,6 +16,18 @@ import { type Fill, type FillOutcome, type FillRequest, notesFor, type UpstreamR
 import { fillFor, isOwnRequest } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
+// Audits. A signature shows which PoP has fetched a response, but not that the origin has sent it. A Byzantine PoP
+// could sign a forged /app.js with the true ETag. Revalidation would never reveal that, because the origin answers 304.
+//
+// So a PoP fetches a sample of the replicas that it gets from peers again, without conditions, and records the verdict
+// against their signer. If the origin states a digest of the body, a HEAD is enough.
+//
+// - Only a body or a digest from the origin verifies a replica.
+// - A sampled audit runs in the background, while clients already get the replica. A replica that is not trusted is
+//   verified before its use.
+// - A failure of the origin is no evidence against the signer. Nor is the refusal of a background request.
+// - A replica that the origin contradicts is replaced or dropped.
+
 /** Maximum number of concurrent audits. Further ones are skipped. */
 const ACTIVE_MAX = 64;
 /**
@@ -25,10 +37,7 @@ const INCONCLUSIVE = new Set([206, 304, 412, 416, 429]);
 /** The part of a variant key for anonymous clients, which any background request selects. */
 const WITHOUT_COOKIES = /(?<=^|\n)cookie\n-\n/;
 
-/**
- * Compares replicas from peers with the origin. A conditional request cannot do that: a forged body with the true ETag
- * gets a 304, too. The body must come from the origin, or match a digest from there.
- */
+/** Compares replicas from peers with the origin. */
 export class Auditor {
   readonly #context: EdgeContext;
   readonly #complete: (request: FillRequest) => Promise<unknown>;

@@ -6,6 +6,18 @@ import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest, Uncacheable } from './fill.ts';
 
+// Hit-for-miss, and its extension to similar URLs. Collapsing only delays requests whose responses cannot be reused,
+// because they cannot be stored or have no lifetime. Prefetching them only loads the origin.
+//
+// /api/cart answers 200 with `private`. For the next hour, its requests do not wait for each other. An error has that
+// effect for a minute. URLs such as /orders/17 and /orders/18 seldom repeat, so they also count toward a pattern
+// (`patternOf`). Two such responses in a row stop prefetches for the pattern, and eight stop collapsing.
+//
+// - These records are predictions. They never make a response storable, and a reusable response ends hit-for-miss.
+// - The errors that clients get do not count against a pattern, because any client can request URLs that do not exist.
+// - The response to a request with unknown headers stops collapsing only for requests with the same ones.
+// - Reusable responses are recorded too. They lengthen the lock timeout (`lock-timeout.ts`).
+
 /** Maximum number of resources, and of patterns, that are remembered. */
 const REMEMBERED_MAX = 16_384;
 /** How long requests for a resource bypass the cache after a response could not be reused, real ms. */
@@ -34,11 +46,7 @@ interface Streak {
   readonly times: readonly number[];
 }
 
-/**
- * Remembers the resources, and the patterns of URLs, whose responses could not be reused: they could not be stored, or
- * had no lifetime. Requests for them do not wait for each other, and Presage does not request them on its own.
- * Also remembers those that could be reused, for which requests may wait longer.
- */
+/** Remembers which resources and URL patterns had reusable responses, and which did not. */
 export class Cacheability {
   readonly #clock: Clock;
   readonly #reasons = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);

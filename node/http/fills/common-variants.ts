@@ -11,16 +11,25 @@ import type { FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
 import { backgroundRequest, detached, fieldsSelecting } from './requests.ts';
 
+// Finds out that unknown request headers do not matter for a resource. Otherwise each of their values would have its
+// own particular variant, which never leaves this PoP (`semantics/variants.ts`).
+//
+// An app sends a new `X-Device` value from each phone. Once two values have got the same body, a background request
+// goes without the header. If it gets that body too, it is stored as the common variant, for all clients. If every
+// client sends the same value, a second one never comes. The common variant is then fetched after the first response,
+// and is *cleared* for that value: peers can have it, but requests with another value still miss.
+//
+// - The shared response always comes from a request without the unknown headers.
+// - It is stored only if it has the body that the clients got.
+// - A failed attempt is remembered for that body, and `constant-headers.ts` backs off for headers that keep mattering.
+
 const TRIED_MAX = 16_384;
 /** Shortest lifetime for which other PoPs may save more requests than the one that clears a constant header, ms. */
 const LIFETIME_MIN_MS = 30_000;
 /** The parts of a variant key by which Next.js selects a form of a page. They identify no client. */
 const ROUTING = /^(rsc|next-router-[a-z-]+)\n(?:-|=([ -~]*))\n/gm;
 
-/**
- * Finds out that unknown request headers do not matter for a resource. Otherwise, each of their values would have its
- * own variant, which never leaves this PoP.
- */
+/** Fetches the common variant of resources that clients request with unknown headers. */
 export class CommonVariants {
   readonly #context: EdgeContext;
   readonly #complete: (request: FillRequest) => Promise<Replica | undefined>;

@@ -45,6 +45,19 @@ import { type Obtained, Upstream } from './upstream.ts';
 import { Waiters } from './waiters.ts';
 import { dropIfWithdrawn } from './withdrawals.ts';
 
+// Request collapsing. A fill is one fetch into the cache, from a peer or the origin. Without collapsing, each client
+// that requests a cold URL would cause its own.
+//
+// A hundred clients request /app.js at once. The first starts a fill and is its leader. The others find that fill by
+// its name: the resource, the variant and any unknown headers. If the response may be stored, they all read it while it
+// arrives. Otherwise only the leader gets it, and the others try again (`misses.ts`).
+//
+// - Vary is unknown until the first response, so a collapsed request may wait for the wrong variant. `outcomes.ts`
+//   checks the response against each request.
+// - A request that arrives after a purge or a change of rules never shares a response that was requested before it.
+// - A request with Authorization or `no-store` is not collapsed, and cannot turn collapsing off for other clients.
+// - A fill belongs to all that wait for it, and continues if its leader leaves (`waiters.ts`).
+
 /** Maximum number of resources whose Vary names are remembered. */
 const REMEMBERED_MAX = 16_384;
 /** Number of groups of resources whose last change is remembered. */

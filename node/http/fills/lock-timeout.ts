@@ -1,9 +1,19 @@
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
-/**
- * Limits the wait for a fill whose response may turn out to be for one client only. An origin may hold a request until
- * something happens, and then answers only the requests that it has received (long polling).
- */
+// The lock timeout of collapsed requests, like `proxy_cache_lock_timeout` in nginx. A fixed value cannot fit all URLs.
+// A long poll answers only the requests that the origin has received, so its clients must not wait for each other. But
+// if a slow, cacheable file times out, the whole crowd goes to the origin.
+//
+// So the timeout is `collapseTimeout` plus twice the time that a shareable response is expected to take. If the last
+// three new thumbnails of a folder took 4 s each, requests for the next one wait 8 s longer. For a URL that resembles
+// no other, they wait only for `collapseTimeout`. Each then sends its own request.
+//
+// - There is no lock timeout if the response is known to be shareable, for example because the URL has had such a
+//   response before. The timeouts of the origin still apply.
+// - The time counts from the origin request, so all requests of a fill have the same deadline.
+// - The timeout does not apply to the leader, whose fill continues.
+
+/** Limits how long collapsed requests wait for one fill. */
 export class LockTimeout {
   readonly #clock: Clock;
   readonly #timeoutMs: number;

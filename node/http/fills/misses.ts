@@ -26,6 +26,21 @@ import { type Miss, Outcomes } from './outcomes.ts';
 import { clientRequest, detached, unchangedRequest } from './requests.ts';
 import type { Way } from './stripping.ts';
 
+// The path of a miss. To get a response for everyone, a cache removes a request's conditions, and lets it wait for
+// other requests. But only the response shows whether it can be shared. So a miss is a loop of attempts. Each attempt
+// shapes the upstream request, starts or joins a fill, and lets `outcomes.ts` decide whether this client may use the
+// result.
+//
+// A German client joins the fill of an English one, and the response has `Vary: Accept-Language`. Its first attempt
+// ends without a reply. The second collapses only with other German requests. `Miss` carries the state between
+// attempts.
+//
+// - After `ATTEMPTS_MAX` attempts, the request is proxied.
+// - A request that must not be reshaped, such as one for an event stream, is proxied at once (`canFill`).
+// - A request that keeps unkeyed cookies never carries the validator of a stored response. Two users' files may have
+//   the same validator, so a 304 would prove nothing.
+// - Joining a fill is free. Only starting one counts against the miss rate of the client's network.
+
 /** Maximum number of fills that a request tries before it is proxied. */
 const ATTEMPTS_MAX = 3;
 const VIDEO_PATH = /\.(?:mp4|m4v|mov|webm|mkv|ogv)$/i;

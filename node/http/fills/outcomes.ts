@@ -29,6 +29,18 @@ import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
 
+// A fill has one outcome, but its collapsed requests differ in headers, ranges and time of arrival. This file decides
+// for each request whether it may use the outcome. If not, `misses.ts` makes another attempt.
+//
+// - `stored`: a replica from a peer, or a revalidated one. The request must select its variant. If the response has no
+//   lifetime, a 304 holds only for the leader, which is the request that has started the fill.
+// - `streaming`: a storable response is arriving. The leader gets the origin's headers. Other requests get the stored
+//   headers, and only if the variant matches and the response is still fresh.
+// - `uncacheable`: only the leader may get the response.
+// - `discarded`: no client gets the response, and the leader repeats its request with its cookies (`stripping.ts`).
+// - `failed`: each request gets a stale response if it may, or else the error. Clients that have joined a background
+//   request try again, except after a timeout.
+
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
 /** Maximum number of resources that are remembered because they could not be sliced. */

@@ -18,13 +18,21 @@ import { PURPOSES } from './purposes.ts';
 import { repeatedRequest } from './requests.ts';
 import type { Obtained } from './upstream.ts';
 
+// Keeps the files of an earlier deploy for the pages that are still open. Such a page may load chunk-3f9a.js an hour
+// after a deploy has deleted it, and would break on the 404.
+//
+// Where `keepRemoved` applies, that 404 counts as a revalidation of the stored file, which is marked with the time of
+// its removal. The replica thus survives soft purges, and reaches threads and peers like any other. A PoP that lacks
+// the file asks its peers for it.
+//
+// - The time for which a file is kept counts from the first 404. Further ones do not extend it.
+// - A file without a lifetime is not kept, and a hard purge removes a kept one.
+// - A 404 for a request with Authorization or a signed URL is passed on, because it may be a refusal.
+
 /** Searches at the peers for one site. Each costs many calls, and clients can invent any number of missing files. */
 const SEARCHES: Rate = { perSecond: 20, burst: 500 };
 
-/**
- * Keeps the files of an earlier deploy for the pages that are still open. The origin's answer that such a file is missing
- * counts as its revalidation. The replica thus passes soft purges, and reaches threads and peers like any other.
- */
+/** Serves stored files that the origin has removed (`keepRemoved`). */
 export class RemovedFiles {
   readonly #context: EdgeContext;
   readonly #lookup: Lookup;

@@ -32,6 +32,18 @@ import { Revalidations } from './revalidations.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
 
+// The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
+//
+// A fill first asks other PoPs, if its purpose allows that (`purposes.ts`). A fresh replica from there ends it.
+// Otherwise the request goes to the origin, directly or through an origin shield, with the validator of the stored
+// response if there is one. Peers that are slower than the origin stay in reserve, in case it fails or is late
+// (`hedged-pull.ts`).
+//
+// - A failure of peers never fails a client's fill. After `PEERS_TIMEOUT_MS`, the origin is asked.
+// - Each origin request has a ticket, which records the purges that were applied before it was sent. If a matching
+//   purge arrives before the head of a storable response, the request is repeated, up to `REPEATS_MAX` times.
+// - A replica that is not trusted is never revalidated with its validator (`auditor.ts`).
+
 /** Maximum number of retries after a purge during a fetch, so that continuous purges cannot stall clients. */
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */

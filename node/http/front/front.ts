@@ -21,6 +21,18 @@ import type { Adapter, FrontSettings, Lease } from './kinds/adapter.ts';
 import { Leases } from './leases.ts';
 import { ADAPTERS } from './settings.ts';
 
+// A front is a caching reverse proxy, such as nginx or Varnish, between the clients and this PoP. It serves hits
+// faster, but knows nothing of the cluster's purges. With the origin's lifetime, it would keep serving purged content.
+//
+// So the front may reuse a response only under a *lease*: a short lifetime, in headers for that kind of front
+// (`kinds/`). A logo with `max-age=86400` may be leased for a minute, after which the front asks this PoP again. A
+// purge removes it from the front, or else takes effect when the lease expires (`leases.ts`).
+//
+// - A lease is never longer than the remaining lifetime of the response.
+// - Only complete, stored responses of up to 1 MiB are leased, and none that set a cookie or depend on unknown headers.
+// - Leases rely on downstream purges only after a check has shown that those work (`check.ts`).
+// - An origin cannot grant a lease. The headers that are reserved for leases are removed from its responses.
+
 export const TEST_PATH = '/.well-known/presage/front/';
 /** Larger responses pass through the front, so that they are not stored twice. */
 const LEASED_BYTES_MAX = 1 << 20;

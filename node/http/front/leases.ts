@@ -8,6 +8,19 @@ import type { DownstreamPurger, Lease } from './kinds/adapter.ts';
 import { INDEX_BYTES_MAX, LeaseIndex } from './lease-index.ts';
 import { SHORT_LEASE_SECONDS } from './settings.ts';
 
+// Tracks until when a front may still serve purged content. A lease (`front.ts`) ends by expiry, or earlier by a
+// downstream purge. That names *tokens*: the site of a response, and the scopes by which a purge can match it.
+//
+// A page is leased for 60 s, and purged after 10 s. Once the front confirms the downstream purge, `clearance` reports
+// `recalled`. If the front is unreachable, it reports `expired` after the other 50 s, or `not-cleared` if the caller
+// cannot wait that long.
+//
+// - A lease that this PoP cannot purge, such as one to the front of another PoP, is *fixed*. A clearance waits for its
+//   end.
+// - A downstream purge first waits for responses that are still on their way to the front (`deliveries.ts`).
+// - After a failure, the retry clears the whole front. Until it succeeds, new leases are fixed.
+// - The leases of an earlier process are unknown, so a restart also clears the whole front.
+
 /** Time by which a front may exceed a lease, ms: it counts whole seconds, and starts when the response arrives. */
 export const LEASE_SLACK_MS = 1_250;
 const RETRY_MS = 500;
@@ -25,10 +38,7 @@ interface Ends {
   fixed: number;
 }
 
-/**
- * Grants leases to fronts, and ends them after purges. A recall makes a purge fast. If it fails, or the lease went to
- * the front of another PoP, the purge takes effect when the lease expires.
- */
+/** Grants leases to fronts, and ends them after purges. */
 export class Leases {
   /** The reason why the last downstream purge failed, until one succeeds. */
   failure: string | undefined;

@@ -12,6 +12,18 @@ import { wasUnsent } from './failures.ts';
 import type { OriginHealth } from './health.ts';
 import type { OriginResponse } from './origin.ts';
 
+// Origin failover, like `proxy_next_upstream` with backup servers in nginx. Origins are tried in the order of their
+// list. Health checks are passive: each PoP learns from its own requests (`health.ts`).
+//
+// The first of two origins stops. Each GET fails there, and is repeated at the second. After three failures in a row,
+// the first is skipped. One request every ten seconds then probes it, and a good response brings it back.
+//
+// - Only a GET or HEAD without a body goes to a second origin after it was sent. Other requests move on only if unsent.
+// - If all origins are skipped, they are still tried.
+// - Once an origin is known to hang, the repeatable requests that wait for it move on without waiting for their
+//   timeout.
+// - A range with If-Range prefers the origin that has sent that version, because validators may differ between origins.
+
 /** How much longer than usual a client waits if its request probes an origin that hung, real ms. */
 const PROBE_MS = 250;
 /** Maximum number of versions of files, and of sign-ins, whose origin is remembered. */

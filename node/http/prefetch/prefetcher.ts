@@ -26,6 +26,19 @@ import { Reader, type References } from './reader.ts';
 import type { Refresher } from './refresher.ts';
 import { UsualVariants } from './usual-variants.ts';
 
+// Prefetching. Content often names the next requests: the parts of a page, the layers of an image, the dependencies of
+// a package, or the segments of a stream. At a cold PoP, a client would pay for one miss after another.
+//
+// A client gets /index.html, which names a style sheet, which names a font. The page is scanned after its delivery, and
+// the style sheet when it arrives. So the font can be stored before the browser requests it. This file only proposes
+// URLs. The replicator decides which of them are fetched.
+//
+// - By default, only files that a peer stores are prefetched. Prefetching from the origin needs `prefetch = true` or a
+//   preset, because a URL may work only once, or its file may be incomplete.
+// - Nothing is prefetched for a request with Authorization, or for an unshareable response to an identified client.
+// - A prefetch has no cookies, and stores only a 200.
+// - URLs whose responses were not reusable are skipped, and so are similar ones (`fills/cacheability.ts`).
+
 /** Time before another hit on a response causes prefetches, demand ms. Its parts may have been evicted meanwhile. */
 const REPEAT_MS = 30_000;
 /** The same for live playlists, whose hits show that clients still watch. */
@@ -51,10 +64,7 @@ interface PrefetchChain {
   readonly clientHeaders: string;
 }
 
-/**
- * Predicts requests from the content that the edge serves: the parts of pages, the layers of images, the dependencies
- * of packages, and the next segments of streams. The replicator decides which of them are fetched.
- */
+/** Finds the URLs that served content names, and passes them to the replicator. */
 export class Prefetcher {
   readonly variants = new UsualVariants();
   readonly #context: EdgeContext;

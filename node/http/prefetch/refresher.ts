@@ -13,6 +13,18 @@ import type { Fills } from '../fills/fills.ts';
 import { isSelectable, repeatedRequest } from '../fills/requests.ts';
 import { Calendar } from './calendar.ts';
 
+// Refreshes popular responses shortly before they expire, so that no client waits for a revalidation. If each PoP did
+// that alone, the origin would get one request per PoP and lifetime.
+//
+// Ten PoPs store a page with `max-age=60`. Six seconds before it expires, each requests a younger response from the
+// *fetcher*, the PoP that contacts the origin for this key. The fetcher revalidates once for all of them. They then
+// store responses of the same age, so their next refreshes coincide without any coordination.
+//
+// - A response is refreshed only if another request is expected within its lifetime.
+// - Only variants that a background request can select are refreshed, so none that depend on a cookie.
+// - An error never replaces the stored response, and further hits do not repeat a failed refresh.
+// - If the fetcher does not respond in time, the PoP asks the origin itself.
+
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
 const LEAD_SHARE = 0.1;
 const LEAD_MIN_MS = 500;
@@ -58,12 +70,7 @@ interface Scheduled extends Due {
 
 const freshOnArrivalMs = (stored: StoredResponse): number => -stored.stalenessMs(stored.replica.receivedAt);
 
-/**
- * Renews popular responses shortly before they expire, so that no client waits for a revalidation.
- *
- * Each PoP requests a younger response from the fetcher of the key, which revalidates once for all of them. The PoPs
- * then store responses of the same age, so their next refreshes coincide without any coordination.
- */
+/** Schedules and runs the refreshes of this PoP. */
 export class Refresher {
   readonly #context: EdgeContext;
   readonly #fills: Fills;

@@ -17,6 +17,19 @@ import { FACTS } from '../semantics/variants.ts';
 import { originRequest, underRules } from './origin-request.ts';
 import { askOrigin, passedReply } from './pass.ts';
 
+// Forward auth, like `auth_request` in nginx, but against the requested URL itself. Private downloads are the same for
+// all who may read them, so the body can come from the cache while the origin still decides on access.
+//
+// A client requests /builds/app.zip with a token. The origin gets a HEAD with the client's headers, or a GET for one
+// byte if a signature covers the method. After a 200 or 206, the client may use the cache. After a refusal, it gets the
+// origin's response.
+//
+// - A grant holds only for the same URL and headers, for at most a minute, and not beyond a known expiry of the
+//   credential. Refusals are not cached.
+// - Without a cached grant, a request fails if the origin cannot be reached.
+// - Redirects are not followed, because the 200 of a login page proves nothing.
+// - A request with unknown headers or an unusual path must also be granted without them.
+
 /** How long a grant of the origin is cached, real ms. */
 const REMEMBERED_MS = 60_000;
 const REMEMBERED_MAX = 65_536;

@@ -19,6 +19,19 @@ import { hasValidator } from './validators.ts';
 import { FACTS, type ResponseHead } from './variants.ts';
 import { type RequestLines, varyNames } from './vary.ts';
 
+// Decides whether a response may be stored, and for how long. RFC 9111 lets a shared cache store more than is safe for
+// real applications. For example, a personal /my/statement has only Last-Modified, and two users' files were written in
+// the same second. If it were stored for revalidation, a 304 would give the second user the file of the first.
+//
+// There are two steps. `cachePolicyOf` needs only the response and the rules, so it also applies to replicas from the
+// disk and from peers. `whyNotStored` adds the request: its Authorization, cookies and `no-store`.
+//
+// - Storing needs a lifetime (TTL) from the origin or a setting, or a usable `stale-…` directive. A validator is enough
+//   only under a rule with `lifetime = "0s"`.
+// - The origin's lifetime takes precedence over that of a rule, unless the rule has `ignore`. `maxLifetime` caps both.
+// - A response with Set-Cookie is stored only under `ignore` or `shareCookies`.
+// - Negative caching of a 4xx other than 404 and 410 needs a rule for that status.
+
 /** Statuses that this cache may store under `must-understand` (RFC 9111 §5.2.2.3). */
 const UNDERSTOOD = new Set([
   200, 203, 204, 300, 301, 302, 303, 307, 308, 400, 403, 404, 405, 410, 414, 421, 451, 500, 501, 502, 503,

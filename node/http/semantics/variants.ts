@@ -5,6 +5,19 @@ import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { isOtherForm, isSelectedForm } from './page-forms.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
 
+// Variants beyond Vary. Origins often use a request header without naming it in Vary. A cache that forwards such a
+// header and leaves it out of the key leaks data or can be poisoned. A cache that drops the header breaks the
+// application.
+//
+// Presage forwards it, and adds it to the variant. A header is *unknown* unless `request-fields.ts` lists it. The
+// response to `X-Api-Key: a` is stored as a *particular* variant, which only requests with the same unknown headers
+// select. A request without any fills the *common* variant.
+//
+// - A particular variant never leaves its PoP, and its key has only a hash of the values.
+// - A common success also serves requests with unknown headers. A common error or redirect does not.
+// - A common 401, 403, 404 or temporary redirect is not served to a client with unkeyed cookies or Authorization.
+// - Only a request without the headers can show that they do not matter (`fills/common-variants.ts`).
+
 /**
  * Names under which `RequestLines` returns facts about a request. No header has such a name.
  * - `unknown`: `name: value` for each forwarded header that is not known to be harmless, and for an unusual target

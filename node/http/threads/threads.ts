@@ -14,6 +14,18 @@ import { quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { ThreadSupervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
 
+// HTTP threads let a PoP use several cores for one cache. The system distributes connections among them (SO_REUSEPORT).
+// They do TLS, HTTP, hits and uncacheable requests, and relay all other requests to the main thread (`thread-path.ts`).
+//
+// The first request for /logo.png is relayed, and the main thread fills the cache. A thread then gets its own copy in
+// one of two ways. The main thread sends one after repeated hits (`copy-sender.ts`), or the thread finds the place on
+// disk in an index in shared memory (`shared-index.ts`). Further hits do not wait for the main thread.
+//
+// - Only the main thread changes the cache, so requests collapse across all threads.
+// - A purge needs no message. It increments a counter in shared memory, which threads compare before each hit
+//   (`change-counters.ts`). So it also holds for a thread that is stuck.
+// - Threads find hits with the same code as the main thread, and count against the same quotas.
+
 const TICKET_KEYS_BYTES = 48;
 /** Longest wait of `status`, the metrics and a shutdown for a thread that may be stuck, real ms. */
 const REPLY_MS = 1_000;
@@ -24,10 +36,7 @@ export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 
   readonly disk?: DiskEntries;
 }
 
-/**
- * Serves the clients of an edge in worker threads, among which the system distributes connections (SO_REUSEPORT). The
- * threads do TLS, HTTP, hits and uncacheable requests. Only the main thread changes the cache, so fills stay in one place.
- */
+/** Starts the HTTP threads, and gives them their listeners. */
 export class HttpThreads implements ListenerGroup {
   readonly #edge: EdgeCore;
   readonly #supervisors: readonly ThreadSupervisor[];

@@ -15,6 +15,17 @@ import type { ServerOptions } from './server.ts';
 import type { TransferPeer, TransferThread } from './thread.ts';
 import { issueToken } from './token.ts';
 
+// Transfers blobs between PoPs over HTTPS, on a port of their own. Bulk data would compete with clients and consensus
+// for the main thread, so a worker thread does this work. It is restarted if it dies.
+//
+// PoP A wants a blob that B stores. Over libp2p, B gives A a token (`permit`). A then requests the chunks from B's
+// transfer port, as ranges of `GET /HASH`. The longer the round trip, the more connections A uses, up to four. B can
+// serve the chunks that it has while it is still fetching the others.
+//
+// - Both sides present a TLS certificate, which must have the fingerprint in their signed peer record.
+// - A token holds for one blob, one certificate and one minute. So the transfer thread needs no knowledge of sites.
+// - Dismissing a peer closes its connections, whatever tokens it still has.
+
 const HEAP_MB = 256;
 const REPORT_MS = 1_000;
 /** Delay before a thread that died is replaced, ms. */
@@ -45,7 +56,7 @@ export interface TransferDeps {
 export const startTransferThread = (): Thread<TransferThread> =>
   startThread<TransferThread>(import.meta.url, './thread', { heapMb: HEAP_MB });
 
-/** Transfers blobs between PoPs over HTTPS. The work runs in a worker thread, which is restarted if it dies. */
+/** The main thread's interface to the transfer thread. */
 export class HttpsTransfers implements Transfers {
   readonly fingerprint: string;
   readonly #options: ServerOptions;

@@ -30,6 +30,19 @@ import { isVersion } from './origin-ranges.ts';
 import { Remainder } from './remainder.ts';
 import { SliceReader } from './slice-reader.ts';
 
+// Large files are cached in slices, as with the `slice` module of nginx, so that a seek in a video does not fetch all
+// of it. The URL itself stores only the *head*: the headers and the first 32 KiB. Each slice of 1 MiB is a resource of
+// its own, which is filled, collapsed, replicated and evicted like any other.
+//
+// A player requests 3 MiB from the middle of a film. The lookup finds the head, which names the version.
+// `slice-reader.ts` reads the slices of that range from the store, and fills the missing ones from peers or the origin
+// (`slicer.ts`).
+//
+// - Versions never mix. The key of a slice names its version, and the origin gets If-Range with each request for one.
+// - Only the head is revalidated. A slice lives as long as its head.
+// - If the origin answers with another version, the head is dropped. A request that has got no byte yet starts again.
+// - If a slice fails after the first byte, the rest is requested in one piece (`remainder.ts`).
+
 /** Part of a range that must be stored for `hit` in Cache-Status, bytes. Checking all would delay a long video. */
 const CHECKED_BYTES = 64 * SLICE_BYTES;
 /** Size above which the reads of a file may be far apart, as in an archive of map tiles or a table, bytes. */
@@ -40,7 +53,7 @@ const SMALL_BYTES = SLICE_BYTES / 4;
 const RECENT_MS = 10_000;
 const WANTED_MAX = 16_384;
 
-/** Serves large files from their head and their slices. Versions never mix. */
+/** Serves large files from their head and their slices. */
 export class Slices {
   readonly #context: EdgeContext;
   readonly #cache: Cache;

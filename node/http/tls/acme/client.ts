@@ -30,6 +30,18 @@ import {
 } from './session.ts';
 import { createRequest, renewalId } from './x509.ts';
 
+// ACME for a cluster. One PoP places an order, but GeoDNS or anycast may send the authority's validation to any PoP. So
+// the response to each challenge is published to the reachable PoPs before the authority is asked to validate it.
+//
+// For www.example.com, the client prefers DNS-01 if _acme-challenge.www.example.com leads to a zone of Presage.
+// Otherwise it uses HTTP-01, which cannot validate a wildcard. It then sends the signing request, and polls for the
+// chain.
+//
+// - The order and its key are passed to `keep` before the signing request is sent. An interrupted order is resumed, and
+//   does not cost a second certificate from the authority's rate limit.
+// - The signing request is repeated only after the order has been read again, because the first one may have arrived.
+// - Challenges are answered only for the names of the order.
+
 /** Longest wait for the authority to validate the names, and then to issue the certificate, real ms. */
 const PROCESSING_MS = 3 * 60_000;
 /** Bounds of the interval at which a result is requested, real ms. */
