@@ -31,8 +31,8 @@ type HoldingTable = Pick<Table<Holding>, 'entries' | 'batch'>;
 const NOTHING: Holding = { current: undefined, former: [], failure: undefined, open: undefined };
 
 /**
- * The automatic certificates that this PoP must have, and those that it has. Only the keeper changes them. The listeners
- * read them directly, also while it restarts.
+ * The automatic certificates that this PoP must have, and those that it has. Only the renewer changes them. The
+ * listeners read them directly, also while it restarts.
  */
 export class Holdings {
   readonly #name: string;

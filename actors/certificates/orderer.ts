@@ -13,7 +13,7 @@ interface OrdererDeps extends Pick<ExchangeDeps, 'holdings' | 'chains' | 'peers'
   readonly exchange: CertificateExchange;
 }
 
-/** Carries out the keeper's orders, and stores enough of each that no interruption loses its certificate. */
+/** Carries out the renewer's orders, and stores enough of each that no interruption loses its certificate. */
 export class Orderer {
   readonly #deps: OrdererDeps;
   readonly #context: ActorContext<never>;

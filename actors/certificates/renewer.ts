@@ -90,7 +90,7 @@ class CertificateRenewer implements Behavior<Message> {
   /** What was last compared with all peers, and when to do so again. */
   #compared: { readonly wanted: unknown; readonly againAt: number } = { wanted: undefined, againAt: 0 };
   #settledAt = Number.POSITIVE_INFINITY;
-  /** Empty until the keeper has started. */
+  /** Empty until the renewer has started. */
   #unwatch: (() => void)[] = [];
 
   constructor(deps: RenewerDeps, context: ActorContext<Message>) {

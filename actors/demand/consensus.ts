@@ -45,7 +45,7 @@ const RECORDS: TableSpec<Uint8Array> = {
 };
 
 export type ConsensusActorMessage =
-  /** Starts the agreement if the founders are known by now, and again if a later generation is. */
+  /** Starts consensus if the founders are known by now, and again if a later generation is. */
   | { readonly type: 'enter' }
   /** This PoP's next proposal is ready. */
   | { readonly type: 'propose' }
@@ -92,7 +92,7 @@ export interface ConsensusDeps {
 }
 
 /**
- * Runs the agreement on forecasts. `deps` returns undefined until the founders are known, and the actor stays idle
+ * Runs consensus on forecasts. `deps` returns undefined until the founders are known, and the actor stays idle
  * until then.
  */
 export const createConsensus =
@@ -155,7 +155,7 @@ async function readRecords(deps: ConsensusDeps): Promise<Records> {
   return records;
 }
 
-/** The agreement of one generation. */
+/** Consensus within one generation. */
 class ConsensusActor {
   readonly chainId: Genesis;
   readonly #channel: Channel;

@@ -70,7 +70,7 @@ export interface EpochRecord {
   readonly planHash: string | undefined;
   /** Resources that are expected to be requested at this PoP. */
   readonly placements: number;
-  /** Number of responses mirrored to this PoP. `speculativeBytes` is the part of `pulledBytes` due to bursts. */
+  /** Number of responses replicated to this PoP. `speculativeBytes` is the part of `pulledBytes` due to bursts. */
   readonly pulls: number;
   readonly pulledBytes: number;
   readonly speculativeBytes: number;

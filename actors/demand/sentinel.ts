@@ -111,7 +111,7 @@ class Sentinel implements Behavior<Message> {
       if (turn !== 'rise' && !this.#deps.bursts.active(id)) continue;
       if (now - (this.#reportedAt.get(key16) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue;
       const replica = this.#deps.held(key16);
-      // Peers could not copy the resource yet, so the report waits until it is stored.
+      // Peers could not replicate the resource yet, so the report waits until it is stored.
       if (!replica) continue;
       this.#reportedAt.set(key16, now);
       reports.push({ key16, size: replica.size, expected: count * EXPECTED_SECONDS });

@@ -23,7 +23,7 @@ export class VoteGuard {
     return new VoteGuard(disk && (await Witness.open(disk, 'votes')), log);
   }
 
-  /** Returns the database for the agreement. */
+  /** Returns the database for consensus. */
   around(database: Database): Database {
     return {
       table: (spec) =>
@@ -54,7 +54,7 @@ export class VoteGuard {
     };
   }
 
-  /** Replaces outdated votes by empty ones of the next height. The agreement abstains until it reaches that one. */
+  /** Replaces outdated votes by empty ones of the next height. This PoP abstains until it reaches that one. */
   async *#checked<V>(entries: AsyncIterable<[string, V]>, spec: TableSpec<V>): AsyncIterable<[string, V]> {
     const witnessed = await this.#witness?.read();
     let isLost = witnessed !== undefined;

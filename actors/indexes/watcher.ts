@@ -114,7 +114,7 @@ interface Entry {
   watch: Watch;
   site: Site;
   owners: readonly PopId[];
-  /** The keepers that know all that this PoP does. */
+  /** The owners that are up to date with this PoP. */
   told: Set<PopId>;
   /** Monotonic ms. */
   dueAt: number;
@@ -129,7 +129,7 @@ const UNCHECKED: Checked = { checkedAt: 0, failure: undefined, published: 0 };
 
 /**
  * Watches the indexes that `Site.watch` names for new files. Any PoP learns of an index from the charter or from its
- * clients, and tells the keepers. The first of them checks it, and passes each version on to the others.
+ * clients, and tells the owners. The first of them checks it, and passes each version on to the others.
  *
  * A restart reads the indexes from disk, and checks them at once. That covers the purges and uploads before it.
  */
@@ -322,7 +322,7 @@ class Watcher implements Behavior<Message> {
     const wasHome = this.#isHome(entry);
     entry.site = site;
     entry.owners = this.#ownersOf(entry.watch.key, site);
-    // A PoP that is no longer a keeper deletes its versions.
+    // A PoP that is no longer a owner deletes its versions.
     for (const pop of entry.told) if (!entry.owners.includes(pop)) entry.told.delete(pop);
     if (!wasHome && this.#isHome(entry)) entry.notBefore = this.#context.clock.monotonic() + SETTLE_MS;
   }
@@ -343,7 +343,7 @@ class Watcher implements Behavior<Message> {
     };
   }
 
-  /** Merges what this PoP or another has learned. The latter tells the other keepers itself. */
+  /** Merges what this PoP or another has learned. The latter tells the other owners itself. */
   #learn(news: Watch, isOwn = true): Entry | undefined {
     const site = this.#siteOf(news);
     if (!site) return undefined;
@@ -486,7 +486,7 @@ class Watcher implements Behavior<Message> {
     });
   }
 
-  /** Tells a keeper about all indexes that it may not know as well as this PoP. */
+  /** Tells a owner about all indexes that it may not know as well as this PoP. */
   *#handOver(pop: PopId): Steps {
     const { streams, peers } = this.#deps;
     const { clock } = this.#context;

@@ -61,7 +61,7 @@ export interface ActorContext<M> {
 export interface MailboxPolicy {
   readonly capacity: number;
   /**
-   * Policy of a full mailbox. `drop-oldest` suits reports, of which the newest matter most. `refuse` suits commands,
+   * Policy of a full mailbox. `drop-oldest` is for reports, of which the newest matter most. `refuse` is for commands,
    * whose sender then gets `MAILBOX_FULL`.
    */
   readonly overflow: 'drop-oldest' | 'refuse';

@@ -47,7 +47,7 @@ const TICK_MS = 5_000;
 /** Interval at which own announcements are repeated, real ms, because a PoP may have joined or missed them. */
 const REPEAT_MS = 60_000;
 
-/** Tracks the announcements of all PoPs and reports those that are due to the copier. */
+/** Tracks the announcements of all PoPs and reports those that are due to the replicator. */
 export const createAnnouncer =
   (deps: AnnouncerDeps): CreateBehavior<Message> =>
   async (context) => {

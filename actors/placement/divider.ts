@@ -47,15 +47,15 @@ export interface DividerDeps {
   pull(key16: Key16, holder: PopId): Promise<Replica | undefined>;
 }
 
-/** Interval at which requests are reported to keepers, and the members are reviewed, real ms. */
+/** Interval at which requests are reported to owners, and the members are reviewed, real ms. */
 const TICK_MS = 500;
 /** Deadline of a call, which includes the transfer of its files, real ms. */
 const CALL_MS = 30_000;
 /** Pause after a failed call to a PoP, real ms. */
 const RETRY_MS = 2_000;
-/** Maximum number of files that wait for a call to one keeper. A later request reports a dropped one again. */
+/** Maximum number of files that wait for a call to one owner. A later request reports a dropped one again. */
 const QUEUE_MAX = 8_192;
-/** Number of files that a keeper takes from one PoP concurrently. */
+/** Number of files that a owner takes from one PoP concurrently. */
 const PULLS_MAX = 8;
 
 /** What this PoP knows of a connected peer. */
@@ -67,8 +67,8 @@ interface Neighbor {
 }
 
 /**
- * Finds the other PoPs of this location, and brings each file to its keeper. A client's request goes to the origin from
- * the PoP where it has arrived, so the keeper learns of files and their demand afterwards.
+ * Finds the other PoPs of this location, and brings each file to its owner. A client's request goes to the origin from
+ * the PoP where it has arrived, so the owner learns of files and their demand afterwards.
  */
 export const createDivider =
   (deps: DividerDeps): CreateBehavior<Message> =>

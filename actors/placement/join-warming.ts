@@ -9,9 +9,9 @@ import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import {
-  copyFromPeers,
   holdersOf,
   NO_PROGRESS,
+  replicateFromPeers,
   sleep,
   type WarmingDeps,
   type WarmingProgress,
@@ -27,7 +27,7 @@ const GATHER_MS = 1_000;
 /** Longest wait for the purges and the catalogues of the peers, and the interval of its checks, real ms. */
 const CATCH_UP_MS = 15_000;
 const CHECK_MS = 100;
-/** Attempts for a copy, and the pause between them, real ms. A busy peer may be skipped for a while. */
+/** Attempts per resource, and the pause between them, real ms. A busy peer may be skipped for a while. */
 const ROUNDS_MAX = 3;
 const RETRY_MS = 3_000;
 
@@ -146,7 +146,9 @@ export class JoinWarming {
     const { catalogue } = this.#deps.replicas;
     for (const order of waiting) {
       this.#dequeue(order.key16);
-      const result = catalogue.has(order.key16) ? undefined : yield* wait(copyFromPeers(this.#deps, order));
+      const result = catalogue.has(order.key16)
+        ? undefined
+        : yield* wait(replicateFromPeers(this.#deps, order));
       if (result === 'failed' && mayRepeat) failed.push(order);
       else this.#progress = withDone(this.#progress, order);
     }

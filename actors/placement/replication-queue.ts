@@ -12,10 +12,10 @@ import { INLINE_BYTES } from '../../protocol/replication/messages.ts';
 import type { Name } from '../../protocol/sites/resources.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 
-/** How a copy ended, as `explain` and `mirror_outcomes_total` show it. */
+/** How a replication ended, as `explain` and `mirror_outcomes_total` show it. */
 export type ReplicationResult =
   | 'mirrored'
-  /** A client requested the resource before the copy began. */
+  /** A client requested the resource before its replication began. */
   | 'left-to-client'
   | 'name-unknown'
   | 'not-storable'
@@ -29,9 +29,9 @@ export interface ReplicationQueueDeps extends Pick<ActorContext<never>, 'pipe'> 
   readonly clock: Clock;
   readonly metrics: Metrics;
   readonly events: Events;
-  /** Bandwidth limit for copies. */
+  /** Bandwidth limit for replication. */
   readonly bytesPerSecond: number;
-  /** Whether a copy of this kind has nothing left to fetch. */
+  /** Whether a replication of this kind has nothing left to fetch. */
   isStored(key16: Key16, kind: ReplicationRequest['kind']): boolean;
   /** Looks up the name of a resource, at other PoPs if necessary. */
   nameOf(key16: Key16): Promise<Name | undefined>;
@@ -43,29 +43,29 @@ export interface ReplicationQueueDeps extends Pick<ActorContext<never>, 'pipe'> 
     pace: ReplicationPace,
     request: ReplicationRequest,
   ): Promise<Replica | undefined>;
-  /** Called once for each request that was added; without a replica if no copy was made. */
+  /** Called once for each request that was added; without a replica if nothing was replicated. */
   finished(request: ReplicationRequest, replica: Replica | undefined): void;
 }
 
-/** Maximum concurrent copies: enough to hide round trips, few enough to leave the event loop to clients. */
+/** Maximum concurrent replications: enough to hide round trips, few enough to leave the event loop to clients. */
 const ACTIVE_MAX = 8;
-/** Maximum concurrent copies of small responses, which are requested in batches. */
+/** Maximum concurrent replications of small responses, which are requested in batches. */
 const ACTIVE_SMALL_MAX = 256;
 const WAITING_MAX = 20_000;
-/** Time after which a failed copy may be tried again, real ms. */
+/** Time after which a failed replication may be tried again, real ms. */
 const RETRY_MS = 30_000;
 /** Retry delay for an uncacheable response, real ms. Cacheability rarely changes. */
 const RETRY_NOT_STORABLE_MS = 3_600_000;
 const RESULTS_MAX = 20_000;
 
-/** Returns the source that is recorded in the replica of a copy. */
+/** Returns the source that is recorded in a proactive replica. */
 export const sourceOf = ({ kind }: Pick<ReplicationRequest, 'kind'>): 'plan' | 'speculative' =>
   kind === 'burst' ? 'speculative' : 'plan';
 
-/** Makes the copies that were requested, the most valuable first, within the bandwidth that clients leave. */
+/** Runs the requested replications, the most valuable first, within the bandwidth that clients leave. */
 export class ReplicationQueue {
   readonly #deps: ReplicationQueueDeps;
-  /** The fetches in progress use it without a message, because they must outlive a restart of the copier. */
+  /** The fetches in progress use it without a message, because they must outlive a restart of the replicator. */
   readonly #bandwidth: Bandwidth;
   readonly #waiting = new Map<Key16, ReplicationRequest>();
   readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
@@ -81,19 +81,19 @@ export class ReplicationQueue {
     return this.#active;
   }
 
-  /** How the last copy of a resource ended. */
+  /** How the last replication of a resource ended. */
   resultOf(key16: Key16): ReplicationResult | undefined {
     return this.#results.get(key16);
   }
 
-  /** Whether a copy of the resource failed too recently to try again. */
+  /** Whether a replication of the resource failed too recently to try again. */
   isBackingOff(key16: Key16): boolean {
     return (this.#retryAt.get(key16) ?? 0) > this.#deps.clock.monotonic();
   }
 
   add(requests: readonly ReplicationRequest[]): void {
     for (const request of requests) {
-      // A trail brings the name that an earlier copy has lacked.
+      // A request sequence carries the URL, which an earlier attempt may have lacked.
       const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
       const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
       if (isTooEarly || this.#waiting.size >= WAITING_MAX) this.#deps.finished(request, undefined);
@@ -112,19 +112,19 @@ export class ReplicationQueue {
     this.#bandwidth.limitTo(budget, this.#deps.clock.monotonic());
   }
 
-  /** Takes bandwidth for a copy that is not in this queue. See `Bandwidth.take`. */
+  /** Takes bandwidth for a replication that is not in this queue. See `Bandwidth.take`. */
   take(bytes: number): number {
     return this.#bandwidth.take(bytes, this.#deps.clock.monotonic());
   }
 
-  /** Drops the queued requests. Copies in progress continue. */
+  /** Drops the queued requests. Replications in progress continue. */
   clear(): void {
     const waiting = [...this.#waiting.values()];
     this.#waiting.clear();
     for (const request of waiting) this.#deps.finished(request, undefined);
   }
 
-  /** Makes a copy at once, for callers that have a queue of their own. It shares the bandwidth and the records. */
+  /** Replicates immediately, for callers that have a queue of their own. It shares the bandwidth and the records. */
   run(request: ReplicationRequest, fetch: Fetch, ended?: (result: ReplicationResult) => void): void {
     const { metrics, pipe } = this.#deps;
     this.#active += 1;

@@ -47,7 +47,9 @@ export type ReplicatorMessage =
   | { readonly type: 'parts'; readonly parts: readonly Part[] }
   /** A client repeats an earlier visit, in which these files came next. */
   | { readonly type: 'sequence'; readonly files: readonly SequenceFile[] }
-  /** Makes a copy that the warmer has chosen. When `ended` is called, the same resource can be ordered again. */
+  /**
+   * Replicates a resource that the warmer has chosen. When `ended` is called, the same resource can be ordered again.
+   */
   | {
       readonly type: 'warm';
       readonly order: WarmOrder;
@@ -56,9 +58,9 @@ export type ReplicatorMessage =
     }
   /** Share of the link that clients use, 0 … 1. */
   | { readonly type: 'client-load'; readonly share: number }
-  /** Takes bandwidth for a release. The reply is 0, or the ms to wait before the next attempt. */
+  /** Takes bandwidth for a preload. The reply is 0, or the ms to wait before the next attempt. */
   | { readonly type: 'take'; readonly bytes: number; readonly reply: ActorReply<number> }
-  /** The copies in progress, and how the last copy of `key16` ended. */
+  /** The replications in progress, and how the last replication of `key16` ended. */
   | {
       readonly type: 'status';
       readonly key16: Key16 | undefined;
@@ -79,7 +81,7 @@ export interface ReplicatorDeps
   readonly utility: ReplicaUtility;
   readonly peers: Peers;
   readonly demand: DemandClock;
-  /** Saves the worth of replicas. */
+  /** Saves the utility of replicas. */
   save(): Promise<void>;
   copied(request: ReplicationRequest, copy: Pick<Replica, 'key' | 'key16' | 'size'>): void;
   /** Returns the current tariff of this PoP's region. */
@@ -88,12 +90,12 @@ export interface ReplicatorDeps
 
 /** Interval between two snapshots of the demand, real ms. A crash loses the requests since the last one. */
 const SAVE_MS = 5 * 60_000;
-/** Interval at which the metrics of copies are updated, real ms. */
+/** Interval at which the replication metrics are updated, real ms. */
 const REPORT_MS = 10_000;
 /** Maximum delay until an off-peak window or a new budget takes effect, real ms. */
 const TARIFF_MS = 10_000;
 
-/** Decides which resources this PoP copies before its clients request them, and copies them. */
+/** Creates the actor that chooses and fetches the proactive replicas of this PoP. */
 export const createReplicator =
   (deps: ReplicatorDeps): CreateBehavior<Message> =>
   (context) =>

@@ -11,10 +11,10 @@ import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicationPace, ReplicationResult } from './replication-queue.ts';
 import {
-  copyFromPeers,
   holdersOf,
   NO_PROGRESS,
   type OriginReply,
+  replicateFromPeers,
   type WarmingDeps,
   type WarmingProgress,
   withChosen,
@@ -37,14 +37,14 @@ interface Job extends Loss {
   /** Monotonic ms. */
   readonly until: number;
   attempts: number;
-  /** Whether a copy from the holders can replace the request, and has not failed. */
+  /** Whether a pull from the holders can replace the request, and has not failed. */
   mayPull: boolean;
 }
 
 export type SiteWarmingMessage =
   /** The pause for the origin of a site is over. */
   | { readonly type: 'resume'; readonly site: SiteId }
-  /** The origin has responded to a copy, or without `reply` has failed to. */
+  /** The origin has responded to a warming request, or without `reply` has failed to. */
   | { readonly type: 'origin'; readonly site: SiteId; readonly reply: OriginReply | undefined };
 
 type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedule' | 'send'>;
@@ -121,7 +121,7 @@ export class SiteWarming {
     const now = this.#context.clock.monotonic();
     for (let job = this.#jobs.at(-1); job; job = this.#jobs.at(-1)) {
       const isDropped = !site || now > job.until;
-      // A site that verifies copies needs the origin or a second PoP.
+      // A site that verifies replicas needs the origin or a second PoP.
       const isPulled =
         job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
       if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
@@ -145,7 +145,7 @@ export class SiteWarming {
     this.#pulls += 1;
     const [variant] = yield* this.#missing(job);
     const result =
-      variant === undefined ? undefined : yield* wait(copyFromPeers(this.#deps, job.order, variant));
+      variant === undefined ? undefined : yield* wait(replicateFromPeers(this.#deps, job.order, variant));
     this.#pulls -= 1;
     // The holder may not have noticed the purge in what it keeps only on disk.
     job.mayPull = false;
@@ -187,7 +187,8 @@ export class SiteWarming {
     this.#requests += 1;
     job.attempts += 1;
     const variants = yield* this.#missing(job);
-    if (variants.length > 0) yield* wait(this.#deps.copyWith(job.order, (pace) => fetch(variants, pace)));
+    if (variants.length > 0)
+      yield* wait(this.#deps.replicateWith(job.order, (pace) => fetch(variants, pace)));
     this.#requests -= 1;
     // A URL that always fails must not hold up the others.
     this.#ended(job, isInDistress && job.attempts < ATTEMPTS_MAX ? 'last' : undefined);

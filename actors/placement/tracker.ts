@@ -23,14 +23,14 @@ export type TrackerMessage = { readonly type: 'requested'; readonly requests: re
 
 export interface TrackerDeps extends SequenceDeps<Key16, PopId>, Omit<NameFinderDeps, 'holders'> {
   readonly audience: Pick<Audience, 'allows'>;
-  /** Whether this PoP keeps and follows the trails of a site. */
+  /** Whether this PoP keeps and follows the request sequences of a site. */
   tracks(site: SiteId): boolean;
   copy(likely: readonly Likely<Key16, PopId>[]): void;
 }
 
 const DEADLINE_MS = 2_000;
 
-/** Keeps the trails of visits, exchanges them with peers, and tells the copier what lies ahead of a client. */
+/** Records request sequences, exchanges them with peers, and tells the replicator what a client will request next. */
 export const createTracker =
   (deps: TrackerDeps): CreateBehavior<TrackerMessage> =>
   (context) =>

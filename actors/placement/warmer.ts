@@ -26,7 +26,7 @@ export interface WarmerStatus {
 /** Shortest time between two requests of a PoP for the demand, real ms. */
 const DEMAND_MS = 2_000;
 
-/** Chooses what is fetched again after a purge, and what a new PoP takes from its peers. The copier makes the copies. */
+/** Creates the actor that chooses what to warm. The replicator fetches it. */
 export const createWarmer =
   (deps: WarmingDeps): CreateBehavior<Message> =>
   (context) =>

@@ -12,7 +12,7 @@ import { type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
 import type { Fetch, ReplicationPace, ReplicationResult } from './replication-queue.ts';
 
-/** How the origin has responded to a copy. */
+/** How the origin has responded to a warming request. */
 export interface OriginReply {
   readonly status: number;
   readonly firstByteMs: number;
@@ -22,7 +22,7 @@ export interface OriginReply {
 
 /** Where warming gets responses. */
 export interface WarmingSources {
-  /** Copies a variant from a peer or the origin. Returns `undefined` unless the response can be reused. */
+  /** Fetches a variant from a peer or the origin. Returns `undefined` unless the response can be reused. */
   copy(
     site: Site,
     name: Pick<Replica, 'key' | 'key16'>,
@@ -35,7 +35,7 @@ export interface WarmingSources {
       responded(reply: OriginReply): void;
     },
   ): Promise<Replica | undefined>;
-  /** Copies a replica from its holders into the store, and never asks the origin. */
+  /** Pulls a replica from its holders into the store, and never asks the origin. */
   pull(
     request: { key16: Key16; source: Replica['source']; pace?: ReplicationPace; variant?: string },
     holders: readonly PopId[],
@@ -54,8 +54,8 @@ export interface WarmingDeps {
   readonly streams: Streams;
   readonly replicas: ReplicaStore;
   readonly utility: ReplicaUtility;
-  /** Lets the copier make the copy of an order with `fetch`, unless another copy of the resource is on its way. */
-  copyWith(order: WarmOrder, fetch: Fetch): Promise<ReplicationResult>;
+  /** Lets the replicator carry out an order with `fetch`, unless the resource is already being replicated. */
+  replicateWith(order: WarmOrder, fetch: Fetch): Promise<ReplicationResult>;
   readonly replication: WarmingSources;
   sites(): readonly Site[];
   /** Returns a site, unless it has switched warming off or this PoP gets none of its clients. */
@@ -90,13 +90,13 @@ export const withDone = (progress: WarmingProgress, { size }: WarmOrder): Warmin
 export const holdersOf = ({ replicas, peers }: WarmingDeps, key16: Key16) =>
   replicas.holders(key16, peers.connected());
 
-/** Copies a resource from the PoPs that store it, and never from the origin. */
-export const copyFromPeers = (
+/** Pulls a resource from the PoPs that store it, and never from the origin. */
+export const replicateFromPeers = (
   deps: WarmingDeps,
   order: WarmOrder,
   variant?: string,
 ): Promise<ReplicationResult> =>
-  deps.copyWith(order, async (pace) => {
+  deps.replicateWith(order, async (pace) => {
     const { key16 } = order;
     const pull = { key16, source: 'plan', pace, ...(variant !== undefined && { variant }) } as const;
     return (await deps.replication.pull(pull, holdersOf(deps, key16))) ?? 'failed';

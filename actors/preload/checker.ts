@@ -33,7 +33,7 @@ const RETRY_BEFORE_DEADLINE_MS = 60_000;
 /** Pause while the other PoPs are missing, and shortest pause between two rounds, real ms. */
 const PAUSE_MS = 500;
 
-/** The other PoPs, as one release needs them. */
+/** The other PoPs, as one preload needs them. */
 export interface PreloadPeers {
   /** Whether this PoP knows enough about them not to fetch what they have. */
   isInformed(site: Site): boolean;
@@ -48,7 +48,7 @@ export interface CheckerDeps extends PreloadsDeps {
   readonly others: PreloadPeers;
 }
 
-/** A round of the release with this name is due. */
+/** A round of the preload with this name is due. */
 export interface CheckMessage {
   readonly type: 'check';
   readonly name: string;
@@ -71,7 +71,9 @@ class PageCheck {
 
 const shortScope = (scope: string): number => Number.parseInt(scope.slice(0, 8), 16) | 0;
 
-/** Holds the files of one revision of an active release on this PoP: checks page after page, and again when one is due. */
+/**
+ * Holds the files of one revision of an active preload on this PoP: checks page after page, and again when one is due.
+ */
 export class PreloadChecker {
   readonly #deps: CheckerDeps;
   readonly #preload: Preload;
@@ -186,7 +188,7 @@ export class PreloadChecker {
     const { clock } = context;
     const pages = pageCount(this.#preload);
     const obtain = (page: number) => wait(this.#list.obtain(page, () => others.sources(this.#preload)));
-    // The whole list comes first, so that the release soon survives the loss of its issuer.
+    // The whole list comes first, so that the preload soon survives the loss of its issuer.
     for (; this.#listed < pages; this.#listed += 1) if (!(yield* obtain(this.#listed))) return RETRY_MS;
     let dueAt = clock.now() + CHECK_MS;
     for (let page = 0; page < pages; page += 1) {

@@ -10,7 +10,7 @@ import type { PreloadPop, PreloadsDeps } from './parts.ts';
 export const CALL_MS = 5_000;
 /** Pause after a call that failed, real ms. */
 const RETRY_MS = 2_000;
-/** Interval at which releases are compared with a random PoP, real ms. It helps one that had an older charter. */
+/** Interval at which preloads are compared with a random PoP, real ms. It helps one that had an older charter. */
 const REPAIR_MS = 60_000;
 const IDLE_MS = 3_600_000;
 /** Time after the start for which a PoP waits for the others before it fetches on its own, real ms. */
@@ -19,15 +19,15 @@ const CONNECT_MS = 15_000;
 export type ExchangeMessage =
   { readonly type: 'exchange' } | { readonly type: 'peer'; readonly pop: PopId; readonly isUp: boolean };
 
-/** The releases of this PoP. */
+/** The preloads of this PoP. */
 export interface Own {
   all(): readonly Preload[];
-  /** Takes over the releases that are new or newer, and resolves when they are on disk. */
+  /** Takes over the preloads that are new or newer, and resolves when they are on disk. */
   learn(preloads: readonly Preload[]): Promise<void>;
 }
 
 /**
- * Compares releases with each PoP that connects, and collects reports. Notices cannot carry a release: they hold 1 KiB,
+ * Compares preloads with each PoP that connects, and collects reports. Notices cannot carry a preload: they hold 1 KiB,
  * reach PoPs that the site does not allow, and an older PoP refuses a kind that it does not know.
  */
 export class PreloadExchange implements PreloadPeers {
@@ -40,7 +40,7 @@ export class PreloadExchange implements PreloadPeers {
   /** Connected PoPs with which a comparison is due, and those among them that have not been called yet. */
   readonly #due = new Set<PopId>();
   readonly #unasked = new Set<PopId>();
-  /** `Report.pages` by PoP and name of the release. */
+  /** `Report.pages` by PoP and name of the preload. */
   readonly #pages = new Map<PopId, Map<string, number>>();
 
   constructor(deps: PreloadsDeps, context: ActorContext<ExchangeMessage>, own: Own) {
@@ -66,12 +66,12 @@ export class PreloadExchange implements PreloadPeers {
     this.#unwatch();
   }
 
-  /** Starts the regular comparisons, which a PoP without releases leaves to the others. */
+  /** Starts the regular comparisons, which a PoP without preloads leaves to the others. */
   wake(): void {
     this.#rounds.wake();
   }
 
-  /** Sends the releases with this id to all connected PoPs. Returns the reports of those that reply. */
+  /** Sends the preloads with this id to all connected PoPs. Returns the reports of those that reply. */
   *collect(id: string): Steps<Map<PopId, PreloadPopReport>> {
     const pops = this.#connected().map(({ pop }) => pop);
     const reports = yield* this.#compareWith(pops, id);
@@ -79,7 +79,7 @@ export class PreloadExchange implements PreloadPeers {
     return reports;
   }
 
-  /** Returns a test for the releases that this PoP exchanges with another one: all, or those with an id. */
+  /** Returns a test for the preloads that this PoP exchanges with another one: all, or those with an id. */
   sharedWith(pop: PopId, id?: string): (preload: Preload) => boolean {
     return (preload) => preload.id === (id ?? preload.id) && this.#deps.audience.allows(preload.site, pop);
   }
@@ -107,7 +107,7 @@ export class PreloadExchange implements PreloadPeers {
       .map(({ pop }) => ({ pop, pages: this.#pages.get(pop)?.get(nameOf(preload)) ?? 0 }));
   }
 
-  /** Returns the connected PoPs whose version of Presage knows releases. */
+  /** Returns the connected PoPs whose version of Presage knows preloads. */
   #connected(): PreloadPop[] {
     const { peers, streams, member } = this.#deps;
     return peers.connected().flatMap((pop) => (streams.speaks(pop, PRELOADS_PROTOCOL) && member(pop)) || []);

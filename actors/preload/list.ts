@@ -9,7 +9,7 @@ const CALL_MS = 20_000;
 /** Pages that stay in memory. Peers ask for files of the few pages that they are working on. */
 const CACHED_PAGES = 4;
 
-/** The files of one release on this PoP. */
+/** The files of one preload on this PoP. */
 export class FileList {
   readonly #deps: Pick<PreloadsDeps, 'streams'>;
   readonly #tables: PreloadTables;
@@ -33,7 +33,7 @@ export class FileList {
     return (await this.page(Math.floor(index / PAGE_FILES)))?.[index % PAGE_FILES];
   }
 
-  /** Returns a page, and first copies it from one of `sources` if it is missing. Returns undefined if none has it. */
+  /** Returns a page, and first fetches it from one of `sources` if it is missing. Returns undefined if none has it. */
   async obtain(page: number, sources: () => readonly PopId[]): Promise<readonly ListedFile[] | undefined> {
     const stored = await this.page(page);
     if (stored) return stored;

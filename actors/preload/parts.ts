@@ -26,7 +26,9 @@ export interface PreloadOutcome extends PreloadFinding {
   readonly renewal?: PreloadRenewal | undefined;
 }
 
-/** Gets the files of one revision of a release into the store, and keeps them there. `index` is a position in the list. */
+/**
+ * Gets the files of one revision of a preload into the store, and keeps them there. `index` is a position in the list.
+ */
 export interface Downloads {
   /**
    * Makes sure that this PoP holds a file, once it is this file's turn. `fetchers` returns the PoPs that could fetch it,

@@ -30,7 +30,7 @@ import { FileList } from './list.ts';
 import type { PreloadsDeps } from './parts.ts';
 import { pageKey } from './tables.ts';
 
-/** Longest pause between two looks for releases that have ended, real ms. The clock may jump. */
+/** Longest pause between two sweeps for preloads that have ended, real ms. The clock may jump. */
 const SWEEP_MS = 3_600_000;
 /** Pause after a sweep that the disk has refused, real ms. */
 const RETRY_MS = 60_000;
@@ -45,24 +45,24 @@ const NO_REPORT: Report = {
   examples: [],
 };
 
-/** The files of one site in a release that the operator starts. */
+/** The files of one site in a preload that the operator starts. */
 export interface DraftedList {
   readonly terms: PreloadTerms;
   readonly files: readonly ListedFile[];
 }
 
 export type PreloadsMessage =
-  /** Starts a release, or changes the one with the same id; answered when it is on disk. */
+  /** Starts a preload, or changes the one with the same id; answered when it is on disk. */
   | { readonly type: 'start'; readonly lists: readonly DraftedList[]; readonly reply: ActorReply<void> }
   | { readonly type: 'cancel'; readonly id: string; readonly reply: ActorReply<void> }
   | { readonly type: 'list'; readonly reply: ActorReply<Preload[]> }
-  /** Sends the releases with this id to all connected PoPs; answered with their reports, and that of this PoP. */
+  /** Sends the preloads with this id to all connected PoPs; answered with their reports, and that of this PoP. */
   | {
       readonly type: 'collect';
       readonly id: string;
       readonly reply: ActorReply<ReadonlyMap<PopId, PreloadPopReport>>;
     }
-  /** A peer has sent its releases, all or those with an id; answered when the news among them is on disk. */
+  /** A peer has sent its preloads, all or those with an id; answered when the news among them is on disk. */
   | {
       readonly type: 'compare';
       readonly from: PopId;
@@ -85,13 +85,13 @@ type Message =
 interface Entry {
   readonly release: Preload;
   readonly list: FileList;
-  /** Undefined once the release has ended. */
+  /** Undefined once the preload has ended. */
   readonly checker: PreloadChecker | undefined;
 }
 
 /**
- * Keeps the releases that this PoP knows. Each PoP that a site allows stores them with their lists, and passes them on.
- * Once the actor has started, the files of the stored releases are safe from eviction.
+ * Keeps the preloads that this PoP knows. Each PoP that a site allows stores them with their lists, and passes them on.
+ * Once the actor has started, the files of the stored preloads are safe from eviction.
  */
 export const createPreloads =
   (actor: ActorRef<PreloadsMessage>, deps: PreloadsDeps): CreateBehavior<Message> =>
@@ -110,7 +110,7 @@ export const createPreloads =
     return preloads;
   };
 
-/** A message that changes a release holds up the mailbox until that is on disk, so that memory and disk agree. */
+/** A message that changes a preload holds up the mailbox until that is on disk, so that memory and disk agree. */
 class Preloads implements Behavior<Message> {
   readonly #deps: PreloadsDeps;
   readonly #context: ActorContext<Message>;
@@ -295,7 +295,7 @@ class Preloads implements Behavior<Message> {
     this.#cancelSweep = this.#context.schedule(delayMs, { type: 'sweep' });
   }
 
-  /** Ends and forgets releases. */
+  /** Ends and forgets preloads. */
   async #sweep(): Promise<void> {
     const { tables } = this.#deps;
     const now = this.#context.clock.now();

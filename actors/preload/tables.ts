@@ -13,7 +13,7 @@ export interface PreloadFinding {
   readonly failure: PreloadFailure | undefined;
 }
 
-/** Releases on disk. Their lists and findings are stored by page, so that no list has to fit into memory. */
+/** Preloads on disk. Their lists and findings are stored by page, so that no list has to fit into memory. */
 export class PreloadTables {
   readonly releases: Table<Preload>;
   readonly pages: Table<readonly ListedFile[]>;
@@ -25,7 +25,7 @@ export class PreloadTables {
     this.findings = database.table(findings);
   }
 
-  /** Deletes the list and the findings of a release. */
+  /** Deletes the list and the findings of a preload. */
   async clear(preload: Pick<Preload, 'id' | 'site'>): Promise<void> {
     for (const table of [this.findings, this.pages])
       for await (const [key] of table.entries(pagesOf(preload))) await table.del(key);

@@ -111,7 +111,7 @@ export class NoticeStore {
   wasDamaged = false;
   /** Called when `reconciled` becomes false. */
   onPartition: () => void = () => undefined;
-  /** Whether this PoP started without peers, has reconciled with one since, or has waited for one in vain. */
+  /** Whether this PoP started without peers, has reconciled with one since, or has timed out waiting for one. */
   caughtUp = false;
   readonly #deps: NoticeStoreDeps;
   readonly #table: Table<Row>;

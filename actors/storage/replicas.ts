@@ -369,7 +369,7 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.holders(key16)[0]?.size;
   }
 
-  /** Frees `bytes` for a blob. Deletes unreferenced blobs first, then evicts the replicas of least worth. */
+  /** Frees `bytes` for a blob. Deletes unreferenced blobs first, then evicts the replicas of least utility. */
   async freeSpace(bytes: number): Promise<void> {
     const used = () => this.usage().diskBytes;
     const before = used();
@@ -381,7 +381,7 @@ export class ReplicaStore implements ReplicaIndex {
     }
   }
 
-  /** Evicts a blob that is worth less than `utility`. Returns false if the sample contains none. */
+  /** Evicts a blob whose utility is below `utility`. Returns false if the sample contains none. */
   async evictBlob(utility: number): Promise<boolean> {
     const now = this.#world.demand.now();
     const least = this.catalogue.leastBlob(now);

@@ -14,7 +14,7 @@ export interface UtilityArchiveDeps {
   yieldTurn(): Promise<void>;
 }
 
-/** Saves the worth of replicas. Without it, eviction would be random after a restart. */
+/** Saves the utility of replicas. Without it, eviction would be random after a restart. */
 export class UtilityArchive {
   readonly #deps: UtilityArchiveDeps;
 

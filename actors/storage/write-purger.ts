@@ -134,7 +134,7 @@ export class WritePurger {
     const write = purges.writes.watched(key16);
     // The replicas of this PoP are younger than the write.
     if (!write || catalogue.get(key16).some((replica) => replica.content === content)) return;
-    // New files are often copied at once. A wrong clock only leaves a peer with its response until that expires.
+    // New files are often replicated at once. A wrong clock only leaves a peer with its response until that expires.
     const storedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
     if (write.isCreated && storedAt > write.at) return;
     this.#add({ ...write, soft: write.soft || clock.now() - write.at > ANNOUNCEMENT_MS });

@@ -41,7 +41,7 @@ export async function startActors(
     system.run(actors.newFiles, newFilesOf(actors, parts, world)),
     system.run(actors.watcher, watcherOf(parts)),
     system.run(actors.certificates, ownerOf(parts)),
-    // Releases start last, because their downloads reach the other actors through the edge.
+    // Preloads start last, because their downloads reach the other actors through the edge.
     system.run(actors.releases, preloadsOf(actors, parts, world)),
   ]);
   await system.start(tree, failed);

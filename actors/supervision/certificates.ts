@@ -1,7 +1,7 @@
 import { createRenewer } from '../certificates/renewer.ts';
 import type { PopParts } from './parts.ts';
 
-/** Connects the keeper of certificates to the other parts of its PoP. */
+/** Connects the renewer of certificates to the other parts of its PoP. */
 export const ownerOf = ({ self, charter, network, certifying }: PopParts) =>
   createRenewer({
     ...certifying,

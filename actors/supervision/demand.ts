@@ -14,12 +14,12 @@ import { preferredKey } from '../routing/router.ts';
 import { INTENSITY } from './intensity.ts';
 import { type ConsensusMembership, membersOf, type PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
-import { copierDeps } from './replication.ts';
+import { replicatorDeps } from './replication.ts';
 import { warmerOf } from './warming.ts';
 
 /**
- * Supervises the actors that follow demand: copies, forecasts, agreement, bursts and summaries. After a failure, all
- * later actors restart too, because each of them sends messages to earlier ones.
+ * Supervises the actors that follow demand: replication, forecasts, consensus, bursts and summaries. After a failure,
+ * all later actors restart too, because each of them sends messages to earlier ones.
  */
 export function superviseDemand(
   system: ActorSystem,
@@ -29,14 +29,14 @@ export function superviseDemand(
 ): Supervisor {
   const { replicator, warmer, forecaster, agreement, sentinel, observer } = actors;
   const planner = new CurrentPlanner(parts);
-  system.run(replicator, createReplicator(copierDeps(actors, parts, world)));
+  system.run(replicator, createReplicator(replicatorDeps(actors, parts, world)));
   system.run(warmer, warmerOf(actors, parts, world));
   system.run(forecaster, forecasterOf(planner, actors, parts, world));
   system.run(agreement, consensusOf(planner, actors, parts, world));
   system.run(sentinel, sentinelOf(actors, parts, world));
   system.run(observer, observerOf(actors, parts, world));
   return system.group('demand', 'rest-for-one', INTENSITY, [
-    // The warmer would wait forever for the copies of a copier that has failed.
+    // The warmer would wait forever for the results of a replicator that has failed.
     system.group('copies', 'rest-for-one', INTENSITY, [replicator, warmer]),
     forecaster,
     agreement,

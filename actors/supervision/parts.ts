@@ -107,7 +107,7 @@ export interface Planning {
   membership(): ConsensusMembership | undefined;
 }
 
-/** This PoP's part in the agreement. */
+/** This PoP's part in consensus. */
 export interface ConsensusMembership {
   readonly setup: Omit<ConsensusSetup, 'records'>;
   /** The join request, repeated until this PoP is a member. */
@@ -117,7 +117,7 @@ export interface ConsensusMembership {
   decided(decision: Decision): void;
 }
 
-/** How a resource is copied. */
+/** How a resource is replicated. */
 export interface ReplicationOptions {
   /** A row of the edge's table of purposes. Default: `copy`. */
   readonly purpose?: 'copy' | 'part' | 'published' | 'sequence' | 'warming' | undefined;
@@ -136,7 +136,7 @@ export interface ReplicationOptions {
   readonly responded?: (reply: OriginReply) => void;
   /** Whether an operator has named the resource, so that it is requested whatever its last response was. */
   readonly isAnnounced?: boolean;
-  /** Whether the origin must not be asked, unless a client has joined the copy. */
+  /** Whether the origin must not be asked, unless a client's request has collapsed into this fetch. */
   readonly isPeersOnly?: boolean;
   /** Whether only this PoP knows the URL, so that it asks no other PoP to fetch it. */
   readonly isLocal?: boolean | undefined;
@@ -144,9 +144,9 @@ export interface ReplicationOptions {
 
 export interface ReplicationPort extends WarmingSources {
   readonly bytesPerSecond: number;
-  /** If not, only announced files are copied. */
+  /** If not, only announced files are replicated. */
   readonly makesOwnRequests: boolean;
-  /** Copies a resource into the store. Returns `undefined` unless its response can be reused. */
+  /** Replicates a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(
     site: Site,
     name: Pick<Replica, 'key' | 'key16'>,

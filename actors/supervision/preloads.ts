@@ -3,7 +3,7 @@ import { createPreloads } from '../preload/preloads.ts';
 import type { PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 
-/** Connects the actor for releases to the other parts of its PoP. */
+/** Connects the actor for preloads to the other parts of its PoP. */
 export function preloadsOf(
   { releases: preloads }: ActorReferences,
   parts: PopParts,

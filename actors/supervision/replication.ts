@@ -19,7 +19,7 @@ import type { ReplicatorDeps } from '../placement/replicator.ts';
 import type { PopParts, ReplicationOptions } from './parts.ts';
 import type { ActorReferences } from './references.ts';
 
-/** The kinds of copies that are not fetched for the purpose `copy`. */
+/** The kinds of replication that are not fetched for the purpose `copy`. */
 const PURPOSE_OF: Partial<Record<ReplicationKind, ReplicationOptions['purpose']>> = {
   parts: 'part',
   dependencies: 'part',
@@ -27,8 +27,8 @@ const PURPOSE_OF: Partial<Record<ReplicationKind, ReplicationOptions['purpose']>
   trails: 'sequence',
 };
 
-/** Connects the copier to the other parts of its PoP. */
-export function copierDeps(
+/** Connects the replicator to the other parts of its PoP. */
+export function replicatorDeps(
   { forecaster }: ActorReferences,
   parts: PopParts,
   { demand, events }: World,

@@ -18,7 +18,7 @@ export function trackerOf({ replicator }: ActorReferences, parts: PopParts): Cre
     audience,
     tracks: (id) => {
       const site = resources.sites.ofId(id);
-      // A copy that must be verified at the origin would cost it a request.
+      // A replica that must be verified at the origin would cost it a request.
       if (!site || site.prefetch === false || site.verify === 'origin') return false;
       return replication.makesOwnRequests && audience.allowsSelf(site);
     },

@@ -14,8 +14,8 @@ export function warmerOf({ replicator }: ActorReferences, parts: PopParts, { dem
     streams: network.streams,
     replicas: storage.replicas,
     utility: storage.utility,
-    // The warmer limits its copies in progress, and waits for each of them.
-    copyWith: (order, fetch) =>
+    // The warmer limits its replications in progress, and waits for each of them.
+    replicateWith: (order, fetch) =>
       new Promise((ended) => replicator.notify({ type: 'warm', order, fetch, ended })),
     sites: () => sites.all,
     warmedSite: (id) => {

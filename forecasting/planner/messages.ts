@@ -100,7 +100,7 @@ export interface PlannerStatus {
   readonly forecasting: { readonly pending: number; readonly done: number };
   /** The accuracy of each source of signals. */
   readonly signals: readonly SignalRow[];
-  /** Undefined if the cluster has no founders, and hence no agreement. */
+  /** Undefined if the cluster has no founders, and hence no consensus. */
   readonly agreement: ConsensusStatus | undefined;
 }
 

@@ -57,7 +57,7 @@ export interface PlannerOptions {
 export interface PlannerSeams {
   /** Lets the thread answer other calls. Resolves when they are done. */
   readonly yieldTurn?: () => Promise<void>;
-  /** Takes part in the agreement. `view` returns the current forecast of this PoP, if it has one. */
+  /** Takes part in consensus. `view` returns the current forecast of this PoP, if it has one. */
   readonly participate?: (
     setup: ConsensusSetup,
     view: (state: DecidedState) => LocalForecast | undefined,
@@ -74,7 +74,7 @@ const DECISION_KEPT_MS = 600_000;
 const PROPOSALS_KEPT = 8;
 
 /**
- * Collects the demand that all PoPs report, forecasts it, takes part in the agreement on the forecasts, and derives the
+ * Collects the demand that all PoPs report, forecasts it, takes part in consensus on the forecasts, and derives the
  * plan from it. This code is pure and CPU-bound, so the daemon runs it in a worker thread.
  */
 export class Planner {
@@ -234,7 +234,7 @@ export class Planner {
     };
   }
 
-  /** Starts to take part in the agreement, also when its actor restarts or a generation begins. */
+  /** Starts to take part in consensus, also when its actor restarts or a generation begins. */
   join(setup: ConsensusSetup): void {
     this.#proposedIn = new BoundedMap(PROPOSALS_KEPT);
     const view = (state: DecidedState) => this.#localForecast(state.height + 1);
@@ -247,7 +247,7 @@ export class Planner {
     return this.#recordDecision(this.#agreement().step(input, now), at);
   }
 
-  /** Handles a gossip message of the agreement. */
+  /** Handles a consensus message from gossip. */
   receive(from: PopId, bytes: Uint8Array, now: number, at: number): MachineVerdict {
     const { verdict, effects } = this.#agreement().receive(from, bytes, now);
     return { verdict, effects: this.#recordDecision(effects, at) };

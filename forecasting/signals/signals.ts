@@ -188,7 +188,7 @@ export class Signals {
   }
 
   /**
-   * Forecasts from signals alone, for regions that have no other forecast. So content can be copied before a client
+   * Forecasts from signals alone, for regions that have no other forecast. So content can be replicated before a client
    * requests it.
    */
   forecasts(

@@ -108,7 +108,7 @@ export interface Store {
   readonly drains: DrainNotices;
   readonly purges: PurgeSet;
   readonly replicas: ReplicaStore;
-  /** Ranks the replicas, and what could be copied. */
+  /** Ranks the replicas, and what could be replicated. */
   readonly utility: ReplicaUtility;
   readonly trust: Trust;
   readonly signatures: SignatureVerifier;

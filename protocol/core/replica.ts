@@ -66,8 +66,8 @@ export const commonVariant = (variant: string): string => variant.replace(PARTIC
 export const UNKEYED_FIELD = 'presage-unkeyed';
 
 /**
- * Field of a common response that was fetched only to compare it with one particular response. It does not suit requests
- * with other values in their unknown headers, such as another API key. Clients do not get the field.
+ * Field of a common response that was fetched only to compare it with one particular response. It does not match
+ * requests with other values in their unknown headers, such as another API key. Clients do not get the field.
  */
 export const CLEARED_FIELD = 'presage-cleared';
 
@@ -102,9 +102,9 @@ export interface Replica {
    */
   readonly clientHeaders?: string | undefined;
   readonly source: ReplicaSource;
-  /** Reserved: the group of companions that are replicated together. */
+  /** Reserved: the group of co-requested files that are replicated together. */
   readonly group: number;
-  /** The `SHARING_RULES` under which it was last judged. */
+  /** The `SHARING_RULES` under which its cacheability was last evaluated. */
   readonly rules: number;
 }
 
@@ -112,8 +112,8 @@ export interface Replica {
 export const SHARING_RULES = 2;
 
 /**
- * Why a replica was stored: a client requested it, another PoP reported a burst (`speculative`), or it was copied for
- * another reason (`plan`).
+ * Why a replica was stored: a client requested it, another PoP reported a burst (`speculative`), or it was replicated
+ * for another reason (`plan`).
  */
 export type ReplicaSource = 'client' | 'plan' | 'speculative';
 
@@ -164,7 +164,7 @@ export interface FetchTicket {
  */
 export type Validity = 'valid' | 'stale' | 'gone';
 
-/** The changes after which a copy of a valid replica must no longer be served. */
+/** The changes after which a cached copy of a valid replica must no longer be served. */
 export interface Invalidations {
   /** Returns the scopes whose changes affect a replica: its key16, and the hashes of its surrogate keys. */
   scopesOf(replica: Replica): readonly string[];
@@ -172,7 +172,7 @@ export interface Invalidations {
   watch(listener: (scope?: string) => void): void;
 }
 
-/** The catalogue as the HTTP edge and the mirror use it. Synchronous methods never touch the disk. */
+/** The catalogue as the HTTP edge and the replicator use it. Synchronous methods never touch the disk. */
 export interface ReplicaIndex {
   /** Variants of a resource that are in memory. */
   get(key16: Key16): readonly Replica[];
@@ -184,7 +184,10 @@ export interface ReplicaIndex {
   validity(replica: Replica): Validity;
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;
-  /** Returns the ticket for an origin request. Call this before sending the request, with the recipe that shapes it. */
+  /**
+   * Returns the ticket for an origin request. Call this before sending the request, with the config hash that shapes
+   * it.
+   */
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket;
   /**
    * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
@@ -209,7 +212,7 @@ export interface ReplicaIndex {
   ): Promise<Replica | undefined>;
   /** Deletes one variant (eviction or invalidation by an unsafe method). */
   drop(key16: Key16, variant: string): Promise<void>;
-  /** Counts a use, which affects eviction and the statistics of mirrored bytes. */
+  /** Counts a use, which affects eviction and the statistics of replicated bytes. */
   touch(replica: Replica): void;
 }
 

@@ -4,7 +4,7 @@ import { gossipTopic } from '../core/ports/gossip.ts';
 import { messageCodec } from '../core/wire/codec.ts';
 import { key16, regionId, rows, uint } from '../core/wire/schemas.ts';
 
-/** Future demand that an operator announces, such as that of a release or a live event. */
+/** Future demand that an operator announces, such as that of a product launch or a live event. */
 export interface Announcement {
   readonly key16: Key16;
   /** Demand time at which demand begins, ms. */

@@ -17,7 +17,7 @@ export type PopState = (typeof POP_STATES)[number];
 export interface Capacities {
   readonly storageBudgetMiB: number;
   readonly storageFreeMiB: number;
-  /** Bandwidth for mirroring, KiB per second of real time. */
+  /** Bandwidth for replication, KiB per second of real time. */
   readonly fillKiBps: number;
   /** 0 idle … 15 saturated. */
   readonly load: number;
@@ -235,7 +235,7 @@ const resource = v.strictTuple([
 
 /**
  * `[1, pop, sequence, from, to, requests, bytes, capacity, tail, regions, sites, resources, companions, sums]`,
- * where companions are flat triples `leader, follower, count`.
+ * where co-requests are flat triples `leader, follower, count`.
  */
 const schema = v.strictTuple([
   v.literal(1),
@@ -259,7 +259,7 @@ export function summaryBytesMax(pops: number): number {
   return Math.min(SUMMARY_BYTES, Math.floor(CLUSTER_BYTES / Math.max(1, pops)));
 }
 
-/** Keeps the first `keep` resources and `pairs` companions; the requests for the other resources move to the tail. */
+/** Keeps the first `keep` resources and `pairs` co-requests; the requests for the other resources move to the tail. */
 function cut(summary: Summary, keep: number, pairs: number): Summary {
   let { requests, bytes } = summary.tail;
   for (const dropped of summary.resources.slice(keep)) {
@@ -319,13 +319,13 @@ function pack(summary: Summary): unknown[] {
 }
 
 /**
- * Shortens a summary to `summaryBytesMax(pops)` bytes. Drops companions that take more than a quarter of the space,
+ * Shortens a summary to `summaryBytesMax(pops)` bytes. Drops co-requests that take more than a quarter of the space,
  * then the resources with the fewest requests, which are added to the tail.
  */
 export function fitSummary(summary: Summary, pops: number): Summary {
   const limit = summaryBytesMax(pops);
   let keep = Math.min(summary.resources.length, RESOURCES_MAX);
-  // A pair of companions takes at most seven bytes: two indices of three bytes each and a count below 128.
+  // A co-request takes at most seven bytes: two indices of three bytes each and a count below 128.
   let pairs = Math.min(summary.coRequested.length, CO_REQUESTED_MAX);
   for (;;) {
     const fitting = cut(summary, keep, pairs);

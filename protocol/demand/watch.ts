@@ -8,7 +8,7 @@ import { STORED_KEY_MAX } from '../sites/key.ts';
 /** An index that the cluster watches. Times are real Unix ms, and 0 for never. */
 export interface Watch {
   readonly key: ResourceKey;
-  /** The scheme of its last client. Responses vary by it, so copies must use it too. */
+  /** The scheme of its last client. Responses vary by it, so background requests must use it too. */
   readonly isHttps: boolean;
   /** When a client last requested it, or any URL of its host if `watch` spells out its path. */
   readonly usedAt: number;

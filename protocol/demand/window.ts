@@ -10,7 +10,7 @@ const PAIRS_MAX = 4096;
 export const QUERY_PREFIXES_MIN = 3;
 /** Maximum number of resources with a query whose client prefixes are counted. */
 const QUERIES_MAX = 16_384;
-/** Maximum number of pairs of companions that one window counts, and that its summary lists. */
+/** Maximum number of pairs of co-requested files that one window counts, and that its summary lists. */
 const CO_REQUESTS_COUNTED = 8_192;
 const CO_REQUESTED_MAX = 2_048;
 
@@ -32,7 +32,7 @@ export interface Observation {
   readonly shareable: boolean;
   /** Whether the client waited for its own request to the origin. */
   readonly askedOrigin?: boolean;
-  /** Whether the request was a miss, or the first use of a copy. */
+  /** Whether the request was a miss, or the first use of a proactive replica. */
   readonly isCold?: boolean;
   /** Whether the key has a query. A summary lists it only after requests from `QUERY_PREFIXES_MIN` client prefixes. */
   readonly query?: boolean;
@@ -177,7 +177,7 @@ export class DemandWindow {
     return summary;
   }
 
-  /** Removes and returns the most frequent pairs of companions, as indices into the summary. */
+  /** Removes and returns the most frequent pairs of co-requested files, as indices into the summary. */
   #takeCoRequests(places: ReadonlyMap<Key16, number>): Summary['coRequested'] {
     const pairs = [...this.#coRequested].flatMap(([pair, count]) => {
       const leader = places.get(pair.slice(0, 32) as Key16);

@@ -1,10 +1,10 @@
-/** Maximum number of companions per resource. */
+/** Maximum number of co-requested files per resource. */
 const CO_REQUESTED_MAX = 16;
-/** Maximum number of resources with companions, at 196 bytes each. */
+/** Maximum number of resources with co-requested files, at 196 bytes each. */
 const ROWS_MAX = 65_536;
 const NONE = -1;
 
-/** Visits in which a companion followed a resource. */
+/** Visits in which a co-requested file followed a resource. */
 export interface CoRequestCount {
   readonly coRequest: number;
   readonly visits: number;
@@ -21,8 +21,8 @@ function bitCount(bits: number): number {
 }
 
 /**
- * Counts, over all PoPs, how often one resource follows another within a visit. Each resource with companions has a
- * row. When rows run out, the clock algorithm (second chance) evicts one.
+ * Counts, over all PoPs, how often one resource follows another within a visit. Each resource with co-requested files
+ * has a row. When rows run out, the clock algorithm (second chance) evicts one.
  */
 export class CoRequestCounts {
   readonly #visits: Float32Array;
@@ -59,7 +59,7 @@ export class CoRequestCounts {
     this.#add(bitOf(pop), resource, coRequest, visits);
   }
 
-  /** Calls `visit` with each companion of a resource. */
+  /** Calls `visit` with each co-requested file of a resource. */
   save(resource: number, visit: (count: CoRequestCount) => void): void {
     const row = this.#rowOf[resource] ?? NONE;
     if (row === NONE) return;
@@ -87,7 +87,7 @@ export class CoRequestCounts {
       }
       if ((this.#counts[place] ?? 0) < (this.#counts[rarest] ?? 0)) rarest = place;
     }
-    // A new companion first reduces the count of the rarest one, so that one-off pairs do not displace frequent ones.
+    // A new file first reduces the count of the rarest one, so that one-off pairs do not displace frequent ones.
     const left = (this.#counts[rarest] ?? 0) - visits;
     if (left > 0) {
       this.#counts[rarest] = left;
@@ -99,8 +99,8 @@ export class CoRequestCounts {
   }
 
   /**
-   * Calls `visit` with each companion of `resource`, the chance that it follows, and how often it did. Skips pairs that
-   * neither `pop` nor more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent companions.
+   * Calls `visit` with each co-requested file of `resource`, the chance that it follows, and how often it did. Skips
+   * pairs that neither `pop` nor more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent pairs.
    */
   forEach(
     resource: number,

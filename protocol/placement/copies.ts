@@ -1,15 +1,15 @@
 import { WasteLimit } from './waste-limit.ts';
 
-/** Target share of copied bytes that stay unused. It is below the limit of 50 %, because uses lag behind copies. */
+/** Target share of replicated bytes that stay unused. It is below the limit of 50 %, because first uses come later. */
 const UNUSED = 0.4;
 /** Learning rate of trust. */
 const STEP = 0.02;
-/** Loss of trust for an evicted copy while the limit is exceeded. By `STEP` alone, it would take hundreds of copies. */
+/** Loss of trust per unused eviction while the limit is exceeded. By `STEP` alone, it would take hundreds of them. */
 const OVER_LIMIT_STEP = 0.1;
 const TRUST_MIN = 0.01;
-/** Weight of the newest copy in the moving average of sizes. */
+/** Weight of the newest proactive replica in the moving average of sizes. */
 const SIZE_STEP = 0.01;
-/** Maximum weight of one copy in a trust update, as a multiple of the mean size. */
+/** Maximum weight of one proactive replica in a trust update, as a multiple of the mean size. */
 const SIZE_FACTOR_MAX = 3;
 /**
  * Weight of a part, segment or new file in a trust update. It is fixed because their size is unknown when they are ordered, and
@@ -24,9 +24,9 @@ const PART_FACTORS: Partial<Record<ReplicationKind, number>> = {
 };
 
 /**
- * Why a PoP copies: companions of a request, demand at other PoPs, an announcement, another PoP's report of a burst,
- * the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself, the
- * dependencies of a package, or the trail of an earlier visit.
+ * Why a PoP replicates: co-requested files (`companions`), demand at other PoPs, an announcement, a peer's report of a
+ * burst, the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself,
+ * the dependencies of a package, or the request sequence of an earlier visit (`trails`).
  */
 export const COPY_KINDS = [
   'companions',
@@ -42,14 +42,14 @@ export const COPY_KINDS = [
   'trails',
 ] as const;
 export type ReplicationKind = (typeof COPY_KINDS)[number];
-/** Kinds of copies that are predicted from content. Each site has its own account for them. */
+/** Kinds of prefetch, in which content names the files. Each site has its own account for them. */
 export type PartKind = Extract<ReplicationKind, 'parts' | 'segments' | 'dependencies'>;
-/** Kinds of copies that restore lost content. They come all at once, long before their use, so trust cannot steer them. */
+/** Kinds of warming. Their replicas arrive in bulk, long before their use, so trust cannot regulate them. */
 export type WarmKind = Extract<ReplicationKind, 'purge' | 'join'>;
 
 export const isWarming = (kind: ReplicationKind): kind is WarmKind => kind === 'purge' || kind === 'join';
 
-/** Whether such copies come long before their use, on an operator's word. `WasteLimit` leaves them out. */
+/** Whether the operator wants replicas of this kind long before their use. `WasteLimit` leaves them out. */
 const isStock = (kind: ReplicationKind): boolean =>
   isWarming(kind) || kind === 'announcement' || kind === 'published';
 
@@ -68,17 +68,17 @@ const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
   join: 1,
 };
 
-/** Totals over a set of copies. Bytes that are neither used nor evicted still wait for their first use. */
+/** Totals over a set of proactive replicas. Bytes that are neither used nor evicted still wait for their first use. */
 export interface ReplicationOutcome {
   readonly copies: number;
   readonly bytes: number;
   readonly usedBytes: number;
   readonly evictedBytes: number;
-  /** Factor that discounts the predicted chance of use of such copies, 0.01 … 1. */
+  /** Factor that discounts the predicted chance of use of such replicas, 0.01 … 1. */
   readonly trust: number;
 }
 
-/** Numbers of copies that were used, or evicted without use, since the start of this PoP. */
+/** Numbers of proactive replicas that were used, or evicted without use, since the start of this PoP. */
 export interface ReplicationCounts {
   readonly uses: number;
   readonly evictions: number;
@@ -86,7 +86,7 @@ export interface ReplicationCounts {
   readonly savedMs: number;
 }
 
-/** The copies of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
+/** The proactive replicas of one kind. Each PoP that announces demand or reports bursts has an account of its own. */
 export interface ReplicationAccount extends ReplicationOutcome {
   readonly kind: ReplicationKind;
   /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
@@ -95,13 +95,13 @@ export interface ReplicationAccount extends ReplicationOutcome {
 
 type OpenAccount = { -readonly [K in keyof ReplicationAccount]: ReplicationAccount[K] };
 
-/** A copy that no client has used yet. */
+/** A proactive replica that no client has used yet. */
 export interface UnusedCopy {
   readonly account: ReplicationAccount;
   /** Chance of use when it was ordered. */
   readonly chance: number;
   readonly size: number;
-  /** The copy is not evicted before this time, s. */
+  /** The replica is not evicted before this time, s. */
   readonly protectedUntil: number;
 }
 
@@ -121,8 +121,8 @@ export interface SavedCopies {
 }
 
 /**
- * Tracks whether copies are used before they are evicted. Each copy lowers the trust in its kind and each use raises
- * it, so that trust settles where `UNUSED` of the copied bytes stay unused. Resources are numbered.
+ * Tracks whether proactive replicas are used before they are evicted. Each lowers the trust in its kind and each use
+ * raises it, so that trust settles where `UNUSED` of the replicated bytes stay unused. Resources are numbered.
  */
 export class ReplicationAccounts {
   readonly waste = new WasteLimit();
@@ -155,7 +155,7 @@ export class ReplicationAccounts {
     return bytes - usedBytes - evictedBytes;
   }
 
-  /** Number of unused copies of a kind without a reporter. All those of earlier runs count as unused. */
+  /** Number of unused replicas of a kind without a reporter. All those of earlier runs count as unused. */
   unusedCopies(kind: ReplicationKind): number {
     return (this.#accounts.get(`${kind} 0`)?.copies ?? 0) - this.countsOf(kind).uses;
   }
@@ -174,7 +174,7 @@ export class ReplicationAccounts {
     return this.#unused.get(resource);
   }
 
-  /** Records a copy that is ordered. `size` is 0 if it is not known yet. */
+  /** Records a replication order. `size` is 0 if it is not known yet. */
   add(
     resource: number,
     { kind, reporter, chance }: Pick<ReplicationAccount, 'kind' | 'reporter'> & Pick<UnusedCopy, 'chance'>,
@@ -188,7 +188,7 @@ export class ReplicationAccounts {
     this.#unused.set(resource, { account, chance, size, protectedUntil });
   }
 
-  /** Records that an ordered copy was stored. */
+  /** Records that an ordered replica was stored. */
   arrived(resource: number, size: number, protectedUntil: number): void {
     const copy = this.#unused.get(resource);
     if (!copy) return;
@@ -196,7 +196,7 @@ export class ReplicationAccounts {
     copy.protectedUntil = protectedUntil;
   }
 
-  /** Records that an ordered copy failed, and restores the trust that it cost. */
+  /** Records that a replication failed, and restores the trust that it cost. */
   cancelled(resource: number): void {
     const copy = this.#unused.get(resource);
     if (!copy) return;
@@ -205,12 +205,12 @@ export class ReplicationAccounts {
     this.#book(copy.account, -1, -copy.size);
   }
 
-  /** Records a client's request. Returns the copy if this was its first use. */
+  /** Records a client's request. Returns the replica if this was its first use. */
   used(resource: number, size: number): UnusedCopy | undefined {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
-    // The copy of a sliced file is larger than the head that clients request.
+    // The replica of a sliced file is larger than the head that clients request.
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
     if (!isStock(copy.account.kind)) this.waste.used(copy.size);
@@ -219,19 +219,22 @@ export class ReplicationAccounts {
     return copy;
   }
 
-  /** Records that the first use of a copy has saved a miss of `ms`. */
+  /** Records that the first use of a proactive replica has saved a miss of `ms`. */
   saved({ account }: UnusedCopy, ms: number): void {
     this.#count(account.kind, 'savedMs', ms);
   }
 
   /**
-   * Raises the trust in `reporter`, because a client requested a resource that it announced but that was not copied.
+   * Raises the trust in `reporter`, because a client requested a resource that it announced but that was not
+   * replicated.
    */
   missed(kind: ReplicationKind, reporter: number, size: number): void {
     this.#adjustTrust(this.#open(kind, reporter), size, STEP / (1 - UNUSED));
   }
 
-  /** Records that a purge has removed a replica, which says nothing about trust. Returns the copy if it was unused. */
+  /**
+   * Records that a purge has removed a replica, which says nothing about trust. Returns the replica if it was unused.
+   */
   purged(resource: number): UnusedCopy | undefined {
     return this.#lose(resource);
   }
@@ -240,12 +243,12 @@ export class ReplicationAccounts {
     const copy = this.#lose(resource);
     if (!copy) return;
     const { account, size } = copy;
-    // Copies that a reporter causes have a limit of their own.
+    // Proactive replicas that a reporter causes have a limit of their own.
     if (account.reporter === 0 && account.evictedBytes > account.usedBytes)
       this.#adjustTrust(account, size, -OVER_LIMIT_STEP);
   }
 
-  /** All accounts, and the unused copies with the index of their account. */
+  /** All accounts, and the unused replicas with the index of their account. */
   save(): SavedCopies {
     const accounts = [...this.#accounts.values()];
     const unused = [...this.#unused].map(([resource, { account, chance, size, protectedUntil }]) => ({
@@ -306,7 +309,7 @@ export class ReplicationAccounts {
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
     if (isWarming(account.kind)) return;
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
-    // The size of an announced resource is unknown until it is copied, so assume the mean.
+    // The size of an announced resource is unknown until it is replicated, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;
     const factor = PART_FACTORS[account.kind] ?? bySize;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));

@@ -15,10 +15,12 @@ const FAMILIES_MAX = 1_024;
 export const FRESH_S = 18 * 3_600;
 /** Half-life of the evidence, s. A family that has not published for long gets a new chance. */
 const EVIDENCE_S = 14 * DAY_S;
-/** A copy that failed or was removed is ordered again after this time, which quadruples with each order, s. */
+/**
+ * A file that failed to arrive or was removed is ordered again after this time, which quadruples with each order, s.
+ */
 const AGAIN_S = 60;
 const ORDERS_MAX = 4;
-/** No store has room for this, so a release that knows no families never tries to copy one. */
+/** No store has room for this, so a release that knows no families never tries to replicate one. */
 const FAMILY_BYTES = sizeOfClass(SIZE_CLASS_MAX);
 
 /**
@@ -28,7 +30,7 @@ const FAMILY_BYTES = sizeOfClass(SIZE_CLASS_MAX);
 const CLUES = ['family', 'predecessor', 'novelty'] as const;
 type ByClue = Record<(typeof CLUES)[number], number>;
 
-/** Requests per second for a file that is merely new. A family without evidence is thus copied to every PoP. */
+/** Requests per second for a file that is merely new. A family without evidence is thus replicated to every PoP. */
 const NOVELTY_RATE = 3 / FRESH_S;
 const NEGLIGIBLE_RATE = 0.05 / FRESH_S;
 /** Weight of the assumption that a clue is exactly right, in first requests. */
@@ -56,9 +58,9 @@ export interface Borrowed {
   readonly rate: number;
   /** The same if the family had its mean demand of the day, but at least `rate`. */
   readonly dailyRate: number;
-  /** Whether the demand is too low for a copy under any conditions. */
+  /** Whether the demand is too low for replication under any conditions. */
   readonly isNegligible: boolean;
-  /** False while the last order of a copy is too recent, or after too many. */
+  /** False while the last replication order is too recent, or after too many. */
   readonly mayOrder: boolean;
 }
 
@@ -119,7 +121,7 @@ interface Member {
   orderedAt: number;
 }
 
-/** The number of a family's account of copies. It is never 0, and bounded, so that a peer cannot fill the memory. */
+/** The number of a family's replication account. It is never 0, and bounded, so that a peer cannot fill the memory. */
 export const accountOf = (family: Key16): number => 1 + (hash32(family) % FAMILIES_MAX);
 
 const none = (): ByClue => ({ family: 0, predecessor: 0, novelty: 0 });
@@ -137,7 +139,8 @@ const weighted = (clues: ByClue, evidence: Evidence): ByClue => ({
 /**
  * Estimates the demand at one PoP for files that have no history, because an index has only just listed them. The new
  * files of an index are a family, whose requests form one series for the forecaster. Each family learns how much its
- * clues count here, from the first requests for all its files, whether they were copied or not. Times are in seconds.
+ * clues count here, from the first requests for all its files, whether they were replicated or not. Times are in
+ * seconds.
  */
 export class Families {
   readonly #members = new BoundedMap<Key16, Member>(NEW_FILES_MAX);

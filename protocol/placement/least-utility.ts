@@ -2,11 +2,11 @@ import type { Random } from '../core/ports/random.ts';
 
 /** Number of items compared per eviction. A larger sample gains almost nothing. */
 const SAMPLE = 64;
-/** Newcomers that are compared with the result of one sample, if they are worth less. */
+/** Number of new items that one sample may reject for their lower utility. */
 const REFUSALS_PER_SAMPLE = 8;
 
 /**
- * The item with the least worth in a random sample. Worth changes all the time, so keeping all items in order would
+ * The item with the least utility in a random sample. Utility changes all the time, so keeping all items in order would
  * cost more than it gains.
  */
 export function leastUtility<Item>(
@@ -25,12 +25,12 @@ export function leastUtility<Item>(
   return least;
 }
 
-/** A map from which the value with the least worth can be drawn. */
+/** A map from which the value with the least utility can be drawn. */
 export class EvictableMap<Key, Value> {
   readonly #slots = new Map<Key, Slot<Value>>();
   /** In no particular order, for random samples. */
   readonly #list: Slot<Value>[] = [];
-  /** The least worth in the last sample that has refused a newcomer, and how many more it may refuse. */
+  /** The least utility in the last sample that has refused a newcomer, and how many more it may refuse. */
   #bar = { utility: 0, refusals: 0 };
 
   get size(): number {
@@ -69,7 +69,7 @@ export class EvictableMap<Key, Value> {
     return leastUtility(this.#list, random, ({ value }) => utilityOf(value), sample)?.value;
   }
 
-  /** Returns the value that must make room for a newcomer of this worth, unless it is worth more. */
+  /** Returns the value to evict for a new one of this utility, unless its own utility is higher. */
   displacedBy(
     utility: number,
     random: Random,

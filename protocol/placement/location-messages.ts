@@ -12,7 +12,7 @@ export const LOCATION_NAME_MAX = 63;
 /** Whether the caller stores a file. It is `new` if the origin has just sent or confirmed it. */
 export const HOLDINGS = ['none', 'held', 'new'] as const;
 
-/** What a PoP tells the keeper of a file. It names no URL. */
+/** What a PoP tells the owner of a file. It names no URL. */
 export interface FileUse {
   readonly key16: Key16;
   readonly site: SiteId;
@@ -34,14 +34,14 @@ export interface LocationCall extends Whereabouts {
 }
 
 export interface LocationReply extends Whereabouts {
-  /** The caller's files that the keeper could not take. */
+  /** The caller's files that the owner could not take. */
   readonly unwanted: readonly Key16[];
 }
 
 const whereabouts = [text(LOCATION_NAME_MAX), v.pipe(uint(), v.minValue(1))] as const;
 const use = v.strictTuple([key16, siteId, uint(), uint(REQUESTS_MAX), uint(HOLDINGS.length - 1)]);
 
-/** Finds the PoPs of a location, and reports files to their keeper. It replies when it has taken those that it lacks. */
+/** Finds the PoPs of a location, and reports files to their owner. It replies when it has taken those that it lacks. */
 export const LOCATION_PROTOCOL = streamProtocol({
   name: 'location',
   id: '/presage/location/1',

@@ -2,7 +2,7 @@ import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, SiteId } from '../core/ids.ts';
 import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 
-/** Maximum number of files that a PoP keeps in place of their keepers. */
+/** Maximum number of files that a PoP keeps in place of their owners. */
 const RETAINED_MAX = 32_768;
 const NONE: readonly PopId[] = [];
 
@@ -14,15 +14,15 @@ export interface LocationMember {
 }
 
 /**
- * The PoPs in one place that divide the files among themselves. A rendezvous hash selects the *keeper* of each file, so
- * only the files of a PoP that comes or goes change theirs. The others take a file from its keeper, and store it only
+ * The PoPs in one place that divide the files among themselves. A rendezvous hash selects the *owner* of each file, so
+ * only the files of a PoP that comes or goes change theirs. The others take a file from its owner, and store it only
  * while it is hot.
  */
 export class Location {
   /** Undefined if this PoP is in no location. */
   readonly name: string | undefined;
   readonly self: LocationMember;
-  /** Files that their keeper does not have yet, or cannot take. Until then, this PoP keeps them like its own. */
+  /** Files that their owner does not have yet, or cannot take. Until then, this PoP keeps them like its own. */
   readonly retained = new BoundedMap<Key16, 'offered' | 'unwanted'>(RETAINED_MAX);
   /** Whether the files of a site are divided with a PoP. */
   divides: (site: SiteId, pop: PopId) => boolean = () => false;
@@ -53,7 +53,7 @@ export class Location {
   }
 
   /**
-   * Returns the keeper of a file, and then the PoPs that would replace it. Empty if the site is not divided.
+   * Returns the owner of a file, and then the PoPs that would replace it. Empty if the site is not divided.
    *
    * @param tag see `tagOf`; the store knows no more of the entries on its disk
    */
@@ -66,7 +66,7 @@ export class Location {
       .map(({ pop }) => pop);
   }
 
-  /** Returns the keeper of a file, unless that is this PoP. */
+  /** Returns the owner of a file, unless that is this PoP. */
   otherOwnerOf(tag: number, site: SiteId | undefined): PopId | undefined {
     const [owner] = this.ownersOf(tag, site);
     return owner === this.self.pop ? undefined : owner;

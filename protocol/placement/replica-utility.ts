@@ -38,12 +38,12 @@ import {
 /** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
 const MILLI = 1000;
 
-/** A copy that this PoP should make. */
+/** A request to replicate a resource to this PoP. */
 export interface ReplicationRequest {
   readonly key16: Key16;
   readonly kind: ReplicationKind;
   readonly size: number;
-  /** Expected uses per MiB, in thousandths. The greatest value is copied first. */
+  /** Expected uses per MiB, in thousandths. The greatest value is replicated first. */
   readonly value: number;
   /** Set if content named the resource. */
   readonly part?: Part;
@@ -57,7 +57,7 @@ export interface Part {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
-  /** Whether the copy must bypass the home PoP, because its URL may be personal. */
+  /** Whether the fetch must bypass the home PoP, because its URL may be personal. */
   readonly isLocal: boolean;
   /** The request headers by which the client that will request the part selects a variant. */
   readonly fields: Replica['headers'];
@@ -65,7 +65,7 @@ export interface Part {
   readonly clientHeaders?: Replica['clientHeaders'];
 }
 
-/** The parts of a resource's worth: expected requests × latency saved ÷ bytes. */
+/** The parts of a resource's utility: expected requests × latency saved ÷ bytes. */
 export interface UtilityExplanation {
   readonly requestsPerHour: number;
   readonly savedMs: number;
@@ -102,7 +102,7 @@ export interface ReportedDemand {
   readonly requests: number;
 }
 
-/** A file that lies ahead of a client on a trail of `reporter`, with the measured chance of its request. */
+/** A file that comes next in a request sequence of `reporter`, with the measured chance that the client requests it. */
 export interface SequenceFile extends Omit<ReportedDemand, 'requests'> {
   readonly site: SiteId;
   readonly chance: number;
@@ -128,11 +128,11 @@ export interface StoredReplicas {
 }
 
 /**
- * Worth of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so this
- * value ranks untracked ones below nearly all of them.
+ * Utility of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so
+ * this value ranks untracked ones below nearly all of them.
  */
 const UNTRACKED_UTILITY = 1e-6;
-/** Half-life of the worth that a slice inherits from its file, ms. Slices of old versions must not keep it. */
+/** Half-life of the utility that a slice inherits from its file, ms. Slices of old versions must not keep it. */
 const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 
 /** Time for which a slice that was read ahead counts as needed, ms, and the maximum number of such slices. */
@@ -144,11 +144,11 @@ interface PeerHoldings {
   holders(key16: Key16): readonly { readonly pop: PopId }[];
 }
 
-/** What the charter says about copies of each site. */
+/** The charter's replication settings for each site. */
 export interface SitePolicy {
-  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no copies here. */
+  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no replication here. */
   isTarget(site: SiteId): boolean;
-  /** See `Site.prefetch`, which also covers companions. */
+  /** See `Site.prefetch`, which also covers co-requested files. */
   prefetches(site: SiteId): boolean;
   /** See `Site.originPrice`. */
   originPriceOf(site: SiteId): number;
@@ -169,7 +169,7 @@ export const newEstimates = (): Estimates => ({
 
 const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
 
-/** Ranks resources by worth, to decide which ones this PoP evicts and copies. Times are demand time, ms. */
+/** Ranks resources by utility, to decide which ones this PoP evicts and replicates. Times are demand time, ms. */
 export class ReplicaUtility {
   readonly fetchTimes: FetchTimes;
   readonly sizeGuesses: SizeGuesses;
@@ -195,9 +195,9 @@ export class ReplicaUtility {
   readonly #lastRequests: LastRequests;
   readonly #utility: Utility;
   readonly #sums = new Map<PopId, RateSums>();
-  /** Worth of the last evicted replica; undefined before the first eviction. */
+  /** Utility of the last evicted replica; undefined before the first eviction. */
   #lastEvicted: number | undefined;
-  /** Copies that were ordered and have not arrived. */
+  /** Proactive replicas that were ordered and have not arrived. */
   readonly #ordered = new Set<Key16>();
   /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
   readonly #uncounted = new Set<Key16>();
@@ -263,7 +263,7 @@ export class ReplicaUtility {
     return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
   }
 
-  /** Outcome of the copies, by kind. */
+  /** Outcome of the proactive replicas, by kind. */
   get copies(): readonly (ReplicationOutcome & ReplicationCounts & { readonly kind: ReplicationKind })[] {
     const { copies } = this.#utility;
     return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
@@ -274,12 +274,12 @@ export class ReplicaUtility {
     return this.#utility.weights.ofForecast;
   }
 
-  /** In off-peak hours, copies need a lower chance of use. */
+  /** In off-peak hours, proactive replicas need a lower chance of use. */
   setOffPeak(isOffPeak: boolean): void {
     this.#utility.isOffPeak = isOffPeak;
   }
 
-  /** Counts requests of clients at this PoP. Returns the companions to copy. */
+  /** Counts requests of clients at this PoP. Returns the co-requested files to replicate. */
   request(requests: readonly Observation[]): ReplicationRequest[] {
     const now = (requests.at(-1)?.at ?? 0) / 1000;
     this.#uncounted.clear();
@@ -290,12 +290,12 @@ export class ReplicaUtility {
       resources.set(key16, known);
       known.size = Math.max(known.size, size);
       known.count += count;
-      // A private response must not become a companion, because other clients cannot use it.
+      // A private response must not become a co-requested file, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
     return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
       const resource = this.#use(key16, size, site);
-      // A copy counts as used only if it saved a client the wait for the origin.
+      // A proactive replica counts as used only if it saved a client the wait for the origin.
       if (askedOrigin && !this.#ordered.has(key16)) this.#utility.copies.evicted(resource);
       this.#utility.count(resource, now, count);
       this.#unread.delete(key16);
@@ -315,7 +315,7 @@ export class ReplicaUtility {
     }
   }
 
-  /** Whether to store a file that its keeper in this location has sent: if it is hot, or until space gets short. */
+  /** Whether to store a file that its owner in this location has sent: if it is hot, or until space gets short. */
   admitsSecondCopy(key16: Key16, now: number): boolean {
     if (this.#lastEvicted === undefined) return true;
     const resource = this.#numbers.find(key16);
@@ -323,7 +323,7 @@ export class ReplicaUtility {
     return this.#asSecondCopy(resource, this.#utility.utility(resource, now / 1000), now) !== SPARE;
   }
 
-  /** Adds the summary of a PoP. Returns resources to copy because clients of that PoP request them. */
+  /** Adds the summary of a PoP. Returns resources to replicate because clients of that PoP request them. */
   fold(summary: Summary, pops: number): ReplicationRequest[] {
     const { pop, resources, coRequested, rateSums } = summary;
     const now = summary.to / 1000;
@@ -378,7 +378,7 @@ export class ReplicaUtility {
     return [...this.published('all', now), ...this.#copyForDemand(resources, now / 1000)];
   }
 
-  /** Estimates the demand for the new files in `families`. Returns those to copy now. */
+  /** Estimates the demand for the new files in `families`. Returns those to replicate now. */
   published(scope: FamilyScope, nowMs: number): ReplicationRequest[] {
     const now = nowMs / 1000;
     for (const key16 of scope === 'all' ? this.families.expire(now) : []) {
@@ -403,7 +403,7 @@ export class ReplicaUtility {
     });
   }
 
-  /** Replaces all announcements; `start`: when demand begins. Returns the resources to copy now. */
+  /** Replaces all announcements; `start`: when demand begins. Returns the resources to replicate now. */
   announce(
     announced: readonly (ReportedDemand & { readonly start: number })[],
     now: number,
@@ -417,13 +417,13 @@ export class ReplicaUtility {
     return this.#order(this.#utility.announce(demand, now / 1000), now / 1000);
   }
 
-  /** Counts a burst that another PoP reports. Returns the copy to make. */
+  /** Counts a burst that another PoP reports. Returns what to replicate. */
   burst({ key16, size, reporter, requests }: ReportedDemand, now: number): ReplicationRequest[] {
     const order = this.#utility.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 
-  /** Notes that a resource has begun to rise at another PoP. Returns the copy to make. */
+  /** Notes that a resource has begun to rise at another PoP. Returns what to replicate. */
   rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): ReplicationRequest[] {
     const order = this.#utility.rising(this.#use(key16, size), hash32(reporter), now / 1000);
     return order ? this.#order([order], now / 1000) : [];
@@ -440,20 +440,20 @@ export class ReplicaUtility {
     return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
   }
 
-  /** Returns the copy to make because a client received content that refers to `part`. */
+  /** Returns what to prefetch because a client received content that refers to `part`. */
   part(part: Part, now: number): ReplicationRequest[] {
     const { key16, kind, site } = part;
     const order = this.#utility.part(this.#use(key16, 0, site), kind, hash32(site));
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
-  /** Returns the copy to make because a client follows a trail. */
+  /** Returns what to replicate because a client follows a request sequence. */
   inSequence({ key16, site, size, reporter, chance }: SequenceFile, now: number): ReplicationRequest[] {
     const order = this.#utility.inSequence(this.#use(key16, size, site), hash32(reporter), chance);
     return order ? this.#order([order], now / 1000) : [];
   }
 
-  /** Returns the copy to make when the turn of a warming order has come, unless one is already on its way. */
+  /** Returns the request for a warming order that is due, unless the resource is already being replicated. */
   warm({ key16, kind, chance, size }: WarmOrder, now: number): ReplicationRequest | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
@@ -461,12 +461,12 @@ export class ReplicaUtility {
     return request && { ...request, size };
   }
 
-  /** Whether a copy of the resource was ordered and has not arrived yet. */
+  /** Whether a replica of the resource was ordered and has not arrived yet. */
   isOrdered(key16: Key16): boolean {
     return this.#ordered.has(key16);
   }
 
-  /** Whether the resource was copied, and no request for it has been counted yet. */
+  /** Whether the resource was replicated, and no request for it has been counted yet. */
   isUnusedCopy(key16: Key16): boolean {
     const resource = this.#numbers.find(key16);
     return resource !== undefined && this.#utility.copies.get(resource) !== undefined;
@@ -480,13 +480,13 @@ export class ReplicaUtility {
     return sourceOfMiss(peer, this.#originOf(site), size).firstByteMs;
   }
 
-  /** Whether the resource is a sliced file that a copy could complete. */
+  /** Whether the resource is a sliced file that replication could complete. */
   isPartial(key16: Key16): boolean {
     return this.#stored.lacksSlices?.(key16, COPY_SHARE_MAX * this.#stored.budgetBytes) ?? false;
   }
 
   /**
-   * Returns how many bytes a copy takes from the start of a sliced file. Demand at an edge has the size of the head,
+   * Returns how many bytes are replicated from the start of a sliced file. Demand at an edge has the size of the head,
    * because slices have their own. Demand from a log has the size of the response.
    */
   extentOf({ kind, part, file, size }: ReplicationRequest): number {
@@ -495,7 +495,7 @@ export class ReplicaUtility {
       : size;
   }
 
-  /** Records that an ordered copy was stored. `copiedBytes` includes the slices that were copied with a head. */
+  /** Records that an ordered replica was stored. `copiedBytes` includes the slices that were replicated with a head. */
   copied(key16: Key16, size: number, now: number, copiedBytes = size): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
@@ -504,7 +504,7 @@ export class ReplicaUtility {
     this.#utility.arrived(resource, now / 1000, copiedBytes);
   }
 
-  /** Records that an ordered copy failed. */
+  /** Records that a replication failed. */
   notCopied(key16: Key16): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
@@ -524,12 +524,12 @@ export class ReplicaUtility {
     for (const { resource } of unused) if (!this.#isStored(resource)) this.#utility.copies.evicted(resource);
   }
 
-  /** Cancels all copies that have not arrived yet. */
+  /** Cancels all open replication orders. */
   cancelOrders(): void {
     for (const key16 of this.#ordered) this.notCopied(key16);
   }
 
-  /** Returns the factors of a resource's worth, or undefined if it is not tracked. */
+  /** Returns the factors of a resource's utility, or undefined if it is not tracked. */
   explain(key16: Key16, now: number): UtilityExplanation | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
@@ -577,7 +577,7 @@ export class ReplicaUtility {
     return this.#policy.location?.otherOwnerOf(tag, undefined) ? SPARE : utility;
   }
 
-  /** Lowers the worth of a replica if its keeper in this location has it too. */
+  /** Lowers the utility of a replica if its owner in this location has it too. */
   #inLocation(resource: number, utility: number, now: number): number {
     const key16 = this.#hasOtherOwner(resource) && this.#numbers.keyOf(resource);
     if (!key16 || this.#policy.location?.retained.has(key16)) return utility;
@@ -595,7 +595,9 @@ export class ReplicaUtility {
     return key16 !== undefined && location?.otherOwnerOf(tagOf(key16), this.#sites[resource]) !== undefined;
   }
 
-  /** Returns the worth that a slice has from the demand for its file. The later the slice, the fewer clients reach it. */
+  /**
+   * Returns the utility that a slice has from the demand for its file. The later the slice, the fewer clients reach it.
+   */
   #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
     const resource = this.#numbers.find(file);
     if (resource === undefined) return 0;
@@ -607,7 +609,7 @@ export class ReplicaUtility {
 
   stored(replica: Replica, now: number): void {
     const { key, key16, size, site, source, status } = replica;
-    // A shadow never has demand, so once it is tracked it has no worth, and is evicted first.
+    // A shadow entry never has demand, so once it is tracked it has no utility, and is evicted first.
     if (isShadowKey(key)) {
       this.#use(key16, size, site);
       return;
@@ -627,7 +629,7 @@ export class ReplicaUtility {
     this.#lastEvicted = resource === undefined ? 0 : this.#utility.savedPerByte(resource, now / 1000);
     if (resource === undefined) return;
     const utility = this.#inLocation(resource, this.#lastEvicted, now);
-    // A spare copy goes at once, which says nothing about how long others stay.
+    // A spare replica is evicted first, so its age does not show how long others stay.
     if (utility === SPARE) {
       this.#utility.copies.evicted(resource);
       return;
@@ -655,7 +657,7 @@ export class ReplicaUtility {
     return resources.filter((resource) => sites.has(this.#sites[resource]));
   }
 
-  /** Orders one copy after the other, because each lowers the trust in the next. */
+  /** Places the orders one by one, because each lowers the trust in the next. */
   #copyForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
     return this.#targeted(resources).flatMap((resource) => {
       if (this.#isLeftToWarming(resource, now)) return [];

@@ -9,11 +9,11 @@ import type { UtilityState } from './utility-snapshot.ts';
 /** Time after a purge in which summaries and forecasts still show the requests before it, ms. */
 const AFTER_PURGE_MS = 120_000;
 
-/** A copy that warming has chosen. It counts as a copy only once it begins, which may be much later. */
+/** A resource that warming has chosen. It enters the accounts only when its fetch begins, which may be much later. */
 export interface WarmOrder extends Pick<ReplicationOrder, 'chance'> {
   readonly key16: Key16;
   readonly kind: WarmKind;
-  /** Includes the slices that are copied with a head. */
+  /** Includes the slices that are replicated with a head. */
   readonly size: number;
 }
 
@@ -25,7 +25,7 @@ interface WarmingState extends UtilityState {
 
 /** The part of `ReplicaUtility` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
 export class ReplicaWarming {
-  /** Resources that wait for the choice or their turn. A copy for demand would take their place, and cost trust. */
+  /** Resources that wait to be chosen or fetched. Replicating them for demand would preempt that, and cost trust. */
   readonly queued = new Set<Key16>();
   readonly #state: WarmingState;
   readonly #sitesPurgedAt = new Map<SiteId, number>();
@@ -61,7 +61,7 @@ export class ReplicaWarming {
     return Array.from(this.#state.numbers, ([key16]) => key16);
   }
 
-  /** See `Utility.warm`. `candidates`: the size of each copy, or 0 for that of the response. */
+  /** See `Utility.warm`. `candidates`: the size of each replica, or 0 for that of the response. */
   choose(kind: WarmKind, candidates: ReadonlyMap<Key16, number>, now: number): WarmOrder[] {
     const { numbers, sizes, utility } = this.#state;
     const keyOf = (resource: number) => numbers.keyOf(resource)!;

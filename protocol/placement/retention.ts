@@ -1,4 +1,4 @@
-/** Maximum time that an unused copy is assumed to stay stored, s. */
+/** Maximum time that an unused replica is assumed to stay stored, s. */
 const STAY_MAX_S = 72 * 3_600;
 /** Share of the storage below which it may well have room for everything. */
 const FILLING_SHARE = 1 / 4;
@@ -6,11 +6,11 @@ const FILLING_SHARE = 1 / 4;
 const FILLING_MIN_S = 600;
 /** Weight of the newest eviction in the moving averages. */
 const STEP = 0.02;
-/** Share of the usual worth of evicted replicas below which a replica does not last. Eviction only takes samples. */
+/** Share of the usual utility of evicted replicas below which a replica does not last. Eviction only takes samples. */
 const LASTING_SHARE = 0.5;
 /** Share of the storage above which a file is among the first to go when the store fills. */
 const LARGE_SHARE = 1 / 128;
-/** Time that a PoP gives its first copies to be used, s: all hours of a day. */
+/** Time that a PoP gives its first proactive replicas to be used, s: all hours of a day. */
 const MAX_WAIT_S = 86_400;
 
 /** Estimates how long the store of a PoP keeps a replica that no client requests. Times are in seconds. */
@@ -22,7 +22,7 @@ export class Retention {
   #requestedBytes = 0;
   #firstRequestAt: number | undefined;
   #lastRequestAt = 0;
-  /** Geometric mean of the worth of evicted replicas. */
+  /** Geometric mean of the utility of evicted replicas. */
   #evictedUtility = 0;
   #evictedAt = Number.NEGATIVE_INFINITY;
 
@@ -43,16 +43,17 @@ export class Retention {
     this.#evictedAt = now;
   }
 
-  /** Returns the worth below which a replica is soon evicted; 0 while the store has room. */
+  /** Returns the utility below which a replica is soon evicted; 0 while the store has room. */
   lastingUtility(now: number): number {
     const isFull = now - this.#evictedAt < Math.max(FILLING_MIN_S, this.stay);
     return isFull ? LASTING_SHARE * this.#evictedUtility : 0;
   }
 
   /**
-   * Returns how long a copy would stay. Until the first eviction, that is the time in which the requests of clients
-   * would fill the storage. If all copies seemed to stay for days, a single request anywhere would justify one. That
-   * time is too short for a site that fits, so a mostly empty storage does assume days for what `isRepeated`.
+   * Returns how long a proactive replica would stay. Until the first eviction, that is the time in which the requests
+   * of clients would fill the storage. If all proactive replicas seemed to stay for days, a single request anywhere
+   * would justify one. That time is too short for a site that fits, so a mostly empty storage does assume days for what
+   * `isRepeated`.
    */
   stayOfCopy(isRepeated: boolean, now: number): number {
     if (this.stay > 0) return Math.min(STAY_MAX_S, this.stay);
@@ -61,7 +62,10 @@ export class Retention {
     return Math.min(STAY_MAX_S, Math.max(FILLING_MIN_S, now - (this.#firstRequestAt ?? now)) / share);
   }
 
-  /** Returns the time that a new PoP's copies of a size have to be used, as a multiple of its age; at least 1. */
+  /**
+   * Returns the time that a new PoP's proactive replicas of a size have to be used, as a multiple of its age; at least
+   * 1.
+   */
   reach(size: number): number {
     if (size > LARGE_SHARE * this.#storage) return 1;
     const now = this.#lastRequestAt;

@@ -4,7 +4,7 @@ import { BoundedMap } from '../core/bounded-map.ts';
 const RISING_S = 10;
 /** Factor by which each report decays the earlier ones of its PoP. */
 const FADE = 0.98;
-/** Reports without any effect with which each PoP starts, so that one coincidence causes no copies. */
+/** Reports without any effect with which each PoP starts, so that one coincidence causes no replication. */
 const PRIOR = 3;
 /** Maximum number of requests that count for one report. Otherwise one hit would speak for many failures. */
 const REQUESTS_MAX = 4;

@@ -13,9 +13,9 @@ const KEY_BYTES = 16;
 const OWN_COUNTS = 2;
 const CLUSTER_COUNTS = OWN_COUNTS + 1 + SPEEDS;
 const RESOURCE_FIELDS = CLUSTER_COUNTS + 1 + SPEEDS;
-/** Resource, companion, visits in which it followed, and the PoPs that reported it. */
+/** Resource, co-requested file, visits in which it followed, and the PoPs that reported it. */
 const CO_REQUEST_FIELDS = 4;
-/** Minimum number of visits for a pair of companions to be saved. */
+/** Minimum number of visits for a pair of co-requested files to be saved. */
 const CO_REQUEST_VISITS_MIN = 2;
 
 const finite = v.pipe(v.number(), v.finite());
@@ -124,7 +124,7 @@ export function* takeSnapshot(
   };
 }
 
-/** Returns the copies that no client had used. Throws `STORE_CORRUPT` and changes nothing if `saved` is damaged. */
+/** Returns the replicas that no client had used. Throws `STORE_CORRUPT` and changes nothing if `saved` is damaged. */
 export function restoreSnapshot(
   { numbers, sizes, cluster, utility }: UtilityState,
   saved: unknown,

@@ -23,49 +23,49 @@ const METADATA_BYTES = 512;
  * Bonus per request for the last replica in the cluster. It stands for the latency saved at other PoPs, ms, and for the
  * origin traffic saved, as a multiple of the transfer time.
  */
-const LAST_COPY_MS = 300;
-const LAST_COPY_TRANSFERS = 1;
+const LAST_REPLICA_MS = 300;
+const LAST_REPLICA_TRANSFERS = 1;
 /** Time after which an estimate is compared with the actual requests, s. */
 const CHECK_AFTER_S = 3_600;
 /** Shortest time between two estimates that are checked, s. */
 const CHECK_EVERY_S = 0.5;
-/** Minimum chance of use for a copy from another PoP, and from the origin. */
+/** Minimum chance of use to replicate from another PoP, and from the origin. */
 const PEER_CHANCE_MIN = 0.1;
 const ORIGIN_CHANCE_MIN = 0.25;
-/** Price of a copied byte that stays unused, ms: three times its transfer time. */
+/** Price of a replicated byte that stays unused, ms: three times its transfer time. */
 const UNUSED_BYTE_MS = 0.0003;
-/** The same price in off-peak hours, when copies hardly compete with clients. */
+/** The same price in off-peak hours, when replication hardly competes with clients. */
 const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
 /**
- * Maximum share of the storage for one copy. The same limit applies to the sum of unused copies of each kind that has a
+ * Maximum share of the storage for one proactive replica. It also limits the sum of unused ones of each kind that has a
  * reporter.
  */
 export const COPY_SHARE_MAX = 1 / 5;
 /** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
 const BURST_REQUESTS_MAX = 100;
-/** How long before and after its start an announcement causes copies, s. */
+/** How long before and after its start an announcement causes replication, s. */
 export const ANNOUNCED_S = 600;
 /** Requests from which the rate of a file is a first guess for its class. */
 const REPEATED_REQUESTS = 3;
-/** Requests from which the rate of a file says more than its class does, unless clients here shun that class. */
+/** Requests from which a file's own rate predicts better than its class, unless that class is rarely used here. */
 const TELLING_REQUESTS = 8;
 /** Weight of a class that promises more than the rate of its file. One that promises less decides alone. */
 const HOPEFUL_CLASS_WEIGHT = 0.25;
-/** Number of unused copies that a new PoP risks for files with so many requests within minutes, whatever their class. */
-const FIRST_COPIES = { unused: 32, requests: 3 };
+/** A new PoP risks up to `unused` replicas for files with `requests` requests within minutes, whatever their class. */
+const FIRST_REPLICAS = { unused: 32, requests: 3 };
 /** Maximum number of parts that are remembered after they were refused for lack of trust. */
-const DOUBTED_MAX = 4_096;
+const DISTRUSTED_MAX = 4_096;
 /** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
 const NEW_REQUESTS_MAX = 2;
 
-/** Time until which an unused copy is not evicted, s. */
+/** Time until which an unused replica is not evicted, s. */
 const protectionOf = (kind: ReplicationKind, now: number): number =>
   kind === 'demand' || isWarming(kind) ? 0 : now + VISIT_S;
 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
   isStored(resource: number): boolean;
-  /** Whether the resource is a sliced file that a copy could complete. */
+  /** Whether the resource is a sliced file that replication could complete. */
   isPartial?(resource: number): boolean;
   /** Size of the response, bytes. */
   sizeOf(resource: number): number;
@@ -73,7 +73,7 @@ export interface Surroundings {
   nearestPeer(resource: number): FetchSource | undefined;
   /** Whether another PoP of this location keeps the resource. */
   isKeptElsewhere?(resource: number): boolean;
-  /** Like `nearestPeer`, without the PoPs of this location, which rely on its keeper. */
+  /** Like `nearestPeer`, without the PoPs of this location, which rely on its owner. */
   nearestOutside?(resource: number): FetchSource | undefined;
   originOf(resource: number): FetchSource;
   /** Number of the resource's site, if there may be several. */
@@ -90,9 +90,9 @@ export interface ReplicationOrder {
   readonly kind: ReplicationKind;
   /** Number of the PoP that sent the announcement or burst report, or of the site of a part; 0 for the other kinds. */
   readonly reporter: number;
-  /** Estimated chance that a client uses the copy before it is evicted. */
+  /** Estimated chance that a client uses the replica before it is evicted. */
   readonly chance: number;
-  /** End of the announcement, s: until then, the unused copy is not evicted. */
+  /** End of the announcement, s: until then, the unused replica is not evicted. */
   readonly until?: number;
 }
 
@@ -107,10 +107,10 @@ export interface AnnouncedDemand {
   readonly start: number;
 }
 
-/** Why a resource is not copied. */
+/** Why a resource is not replicated. */
 export type ReplicationRefusal = 'stored' | 'unlikely' | 'too-large' | 'not-worth-its-bytes';
 
-/** The reasons for an unused copy, or for a possible one. `refusal` is set if the copy would not be made. */
+/** Why a resource was or could be replicated. `refusal` is set if it would not be. */
 export interface ReplicationExplanation {
   readonly kind: ReplicationKind;
   readonly chance: number;
@@ -136,9 +136,9 @@ export interface UtilityOptions {
 }
 
 /**
- * Ranks the resources of one PoP by worth: expected requests × latency saved ÷ bytes. The ranking decides evictions,
- * and which resources are copied before clients request them. Worth is computed on demand, so it reflects changes of
- * demand and holders immediately. Times are in seconds.
+ * Ranks the resources of one PoP by utility: expected requests × latency saved ÷ bytes. The ranking decides evictions,
+ * and which resources are replicated before clients request them. Utility is computed on demand, so it reflects changes
+ * of demand and holders immediately. Times are in seconds.
  */
 export class Utility {
   readonly weights = new RateWeights();
@@ -158,8 +158,8 @@ export class Utility {
   readonly #visits = new Visits<number>();
   /** Announcements whose first request is awaited. */
   #announced = new Map<number, AnnouncedDemand[]>();
-  /** Parts that were not copied for lack of trust. Requests for them restore it, for example after a crawl. */
-  readonly #doubted = new BoundedMap<number, ReplicationOrder>(DOUBTED_MAX);
+  /** Parts that were not replicated for lack of trust. Requests for them restore it, for example after a crawl. */
+  readonly #distrusted = new BoundedMap<number, ReplicationOrder>(DISTRUSTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
   /** Whether the region of this PoP is in an off-peak window. */
@@ -193,7 +193,7 @@ export class Utility {
     this.uses.drop(resource);
     this.#borrowed[resource] = 0;
     this.#purges.clear(resource);
-    this.#doubted.delete(resource);
+    this.#distrusted.delete(resource);
     this.#announced.delete(resource);
     this.copies.evicted(resource);
   }
@@ -216,10 +216,10 @@ export class Utility {
       for (const { reporter } of announced)
         if (copy?.account.reporter !== reporter) this.copies.missed('announcement', reporter, size);
     }
-    const doubted = this.#doubted.get(resource);
-    if (doubted) {
-      this.#doubted.delete(resource);
-      this.copies.missed(doubted.kind, doubted.reporter, size);
+    const distrusted = this.#distrusted.get(resource);
+    if (distrusted) {
+      this.#distrusted.delete(resource);
+      this.copies.missed(distrusted.kind, distrusted.reporter, size);
     }
     this.#borrowed[resource] = 0;
     this.#purges.requested(resource);
@@ -227,7 +227,7 @@ export class Utility {
     this.#requests[resource] = (this.#requests[resource] ?? 0) + requests;
   }
 
-  /** Adds a resource to the visit of a client, and returns its companions that should be copied now. */
+  /** Adds a resource to the visit of a client, and returns its co-requested files that should be replicated now. */
   visit(resource: number, client: number, now: number): ReplicationOrder[] {
     const { cluster, pop } = this.#options;
     const before = this.#visits.add(client, resource, now);
@@ -252,7 +252,7 @@ export class Utility {
     return orders;
   }
 
-  /** Begins trials for the resources in a summary. Returns those to pass to `demandElsewhere`. */
+  /** Opens predictions for the resources in a summary. Returns those to pass to `demandElsewhere`. */
   reported(resources: readonly number[], now: number): readonly number[] {
     const { surroundings } = this.#options;
     this.copies.waste.fade(now);
@@ -268,7 +268,7 @@ export class Utility {
     return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
   }
 
-  /** Returns an order if demand at other PoPs justifies a copy now. */
+  /** Returns an order if demand at other PoPs justifies replication now. */
   demandElsewhere(resource: number, now: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
@@ -291,7 +291,7 @@ export class Utility {
 
   /**
    * Chooses among resources that this PoP has lost or never had, and returns their orders, the most valuable first.
-   * `bytesOf` includes the slices that are copied with a head.
+   * `bytesOf` includes the slices that are replicated with a head.
    */
   warm(
     kind: WarmKind,
@@ -313,7 +313,7 @@ export class Utility {
     });
   }
 
-  /** Replaces all announcements. Returns the resources that should be copied now. */
+  /** Replaces all announcements. Returns the resources that should be replicated now. */
   announce(announced: readonly AnnouncedDemand[], now: number): ReplicationOrder[] {
     const open = announced.filter(({ resource, start }) => {
       const requestedAt = now - this.counts.silence(resource, now);
@@ -325,8 +325,9 @@ export class Utility {
   }
 
   /**
-   * Raises the worth of a resource for which `reporter` expects `requests` at each PoP, and returns an order if they
-   * justify a copy. Burst reports and summaries of a PoP share one volume limit, so a faulty PoP gains no extra weight.
+   * Raises the utility of a resource for which `reporter` expects `requests` at each PoP, and returns an order if they
+   * justify replication. Burst reports and summaries of a PoP share one volume limit, so a faulty PoP gains no extra
+   * weight.
    */
   burst(resource: number, reporter: number, requests: number, now: number): ReplicationOrder | undefined {
     const trust = this.copies.trustIn('burst', reporter);
@@ -346,12 +347,14 @@ export class Utility {
     return this.#refusal(order) ? undefined : order;
   }
 
-  /** Returns an order if a resource that a page or playlist of `site` names should be copied. */
+  /** Returns an order if a resource that a page or playlist of `site` names should be prefetched. */
   part(resource: number, kind: PartKind, site: number): ReplicationOrder | undefined {
     return this.#named({ resource, kind, reporter: site }, (trust) => trust);
   }
 
-  /** Returns an order if a file that lies ahead on a trail of the PoP `reporter` should be copied from a peer. */
+  /**
+   * Returns an order if a file that comes next in a request sequence of `reporter` should be replicated from a peer.
+   */
   inSequence(resource: number, reporter: number, chance: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     const peer = surroundings.nearestPeer(resource);
@@ -359,7 +362,7 @@ export class Utility {
     return this.#named({ resource, kind: 'trails', reporter }, (trust) => trust * chance);
   }
 
-  /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be copied now. */
+  /** Sets the demand for a new file of the family `reporter`. Returns an order if it should be replicated now. */
   published(
     resource: number,
     reporter: number,
@@ -367,25 +370,25 @@ export class Utility {
   ): ReplicationOrder | undefined {
     this.#borrowed[resource] = rate;
     if (!mayOrder) return undefined;
-    // A copy that the next busy hours will need is cheaper now.
+    // A file that the next busy hours will need is cheaper to replicate now.
     const requests = (this.isOffPeak ? dailyRate : rate) * Math.min(FRESH_S, this.retention.stay || FRESH_S);
-    // Trust scales the requests and not the chance, so that a strong forecast counts after many unused copies.
+    // Trust scales the requests and not the chance, so that a strong forecast counts after many unused replicas.
     return this.#named({ resource, kind: 'published', reporter }, (trust) => 1 - Math.exp(-trust * requests));
   }
 
-  /** Records that a file is no longer new. In a store with room, its unused copy would block later ones forever. */
+  /** Records that a file is no longer new. In a store with room, its unused replica would block later ones forever. */
   outdated(resource: number): void {
     this.#borrowed[resource] = 0;
     if (this.copies.get(resource)?.account.kind === 'published') this.copies.evicted(resource);
   }
 
-  /** Records that a copy was ordered. */
+  /** Records a replication order. */
   copied(order: ReplicationOrder, now: number): void {
     const size = this.#options.surroundings.sizeOf(order.resource);
     this.copies.add(order.resource, order, size, order.until ?? protectionOf(order.kind, now));
   }
 
-  /** Records that a copy has been stored, which may have taken a while. */
+  /** Records that a proactive replica has been stored, which may have taken a while. */
   arrived(resource: number, now: number, copiedBytes = 0): void {
     const copy = this.copies.get(resource);
     if (!copy) return;
@@ -394,13 +397,13 @@ export class Utility {
     const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
     const protectedUntil =
       kind === 'announcement' ? copy.protectedUntil : copy.protectedUntil && protectionOf(kind, now);
-    // The size of announced content is not known before the first copy, which may be larger than the gate allows.
+    // The size of announced content is unknown until it arrives, and may exceed what `#refusal` allows.
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
     const isTooLarge = unused > surroundings.storage * COPY_SHARE_MAX;
     this.copies.arrived(resource, size, isTooLarge ? 0 : protectedUntil);
   }
 
-  /** Explains why the resource was copied, or else the strongest reason to copy it. */
+  /** Explains why the resource was replicated, or else the strongest reason to replicate it. */
   explainCopy(resource: number, now: number): ReplicationExplanation {
     const copy = this.copies.get(resource);
     if (copy) {
@@ -422,7 +425,7 @@ export class Utility {
     return Math.max(measured, this.#borrowed[resource] ?? 0);
   }
 
-  /** The worth by which replicas are evicted: infinite for copies that are still protected. */
+  /** The utility by which replicas are evicted: infinite for proactive replicas that are still protected. */
   utility(resource: number, now: number): number {
     const isProtected = now < (this.copies.get(resource)?.protectedUntil ?? 0);
     return isProtected ? Number.POSITIVE_INFINITY : this.savedPerByte(resource, now);
@@ -441,8 +444,8 @@ export class Utility {
     const size = surroundings.sizeOf(resource);
     const peer = (surroundings.nearestOutside ?? surroundings.nearestPeer)(resource);
     const origin = surroundings.originOf(resource);
-    const lastCopyMs = peer ? 0 : LAST_COPY_MS + LAST_COPY_TRANSFERS * size * origin.byteMs;
-    return costMs(sourceOfMiss(peer, origin, size), size) + lastCopyMs;
+    const lastReplicaMs = peer ? 0 : LAST_REPLICA_MS + LAST_REPLICA_TRANSFERS * size * origin.byteMs;
+    return costMs(sourceOfMiss(peer, origin, size), size) + lastReplicaMs;
   }
 
   /** Records an eviction. `storedAt`: when the replica was stored, s. */
@@ -482,7 +485,7 @@ export class Utility {
     const order = { ...named, chance: chanceWith(this.copies.trustIn(named.kind, named.reporter)) };
     const refusal = this.#refusal(order);
     if (refusal && !this.#refusal({ ...named, chance: chanceWith(1) }))
-      this.#doubted.set(order.resource, order);
+      this.#distrusted.set(order.resource, order);
     return refusal ? undefined : order;
   }
 
@@ -517,8 +520,8 @@ export class Utility {
     if (!this.#wouldLast(resource, now)) return 0;
     counts.read(resource, now, this.#clusterCounts);
     const isFirst =
-      (this.#clusterCounts[0] ?? 0) >= FIRST_COPIES.requests &&
-      this.copies.unusedCopies('demand') < FIRST_COPIES.unused;
+      (this.#clusterCounts[0] ?? 0) >= FIRST_REPLICAS.requests &&
+      this.copies.unusedCopies('demand') < FIRST_REPLICAS.unused;
     return isFirst ? Math.max(guess, chance) : chance;
   }
 
@@ -531,7 +534,7 @@ export class Utility {
     );
   }
 
-  /** Whether a copy of the resource is in the store, or is worth enough to stay there. */
+  /** Whether the resource has an unused replica here, or enough utility for one to stay. */
   #wouldLast(resource: number, now: number): boolean {
     const least = this.retention.lastingUtility(now);
     return least === 0 || !!this.copies.get(resource) || this.savedPerByte(resource, now) >= least;
@@ -542,7 +545,7 @@ export class Utility {
     return { resource, kind: 'announcement', reporter, chance, until: start + ANNOUNCED_S };
   }
 
-  /** The gate for every copy: the latency that it probably saves must be worth the bytes that may stay unused. */
+  /** Checks every replication order: the expected latency saved must outweigh the bytes that may stay unused. */
   #refusal({ resource, kind, reporter, chance }: ReplicationOrder): ReplicationRefusal | undefined {
     const { surroundings } = this.#options;
     // A soft purge leaves the replica in the store.
@@ -557,7 +560,7 @@ export class Utility {
     const origin = surroundings.originOf(resource);
     const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);
     const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);
-    // If the copy is used, the price of its traffic would have been paid anyway.
+    // If the replica is used, the price of its traffic would have been paid anyway.
     const pays =
       chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
     if (!pays) return 'not-worth-its-bytes';

@@ -1,19 +1,19 @@
-/** Chance that is always enough, because such copies lower the share even if it is somewhat overstated. */
+/** Chance of use that is always enough. Such replicas lower the unused share even if it is somewhat overstated. */
 const CHANCE_ENOUGH = 0.6;
-/** Price of the chance that a copy of the mean size lacks, in hits, when half of the bytes are unused. */
+/** Penalty, in hits, per unit of chance below `CHANCE_ENOUGH`, at the mean size and with half of the bytes unused. */
 const PRICE_AT_HALF = 2;
 /** Rise of the unused share that doubles this price. */
 const DOUBLING = 0.06;
-/** Limit of the price, so that copies far below the mean size go on: they save much time for few bytes. */
+/** Limit of the price, so that proactive replicas far below the mean size go on: they save much time for few bytes. */
 const PRICE_MAX = 32;
-/** How much faster copies are requested than all the files among which they were chosen. */
+/** How much faster proactive replicas are requested than all the files among which they were chosen. */
 const CHOSEN = 2;
-/** Time after which a copy counts half, s. */
+/** Half-life of the totals, s. */
 const HALF_LIFE_S = 14 * 86_400;
 
 /**
- * Steers the unused share of a PoP's copied bytes below a half. Trust cannot do that: it has a floor, and weighs a large
- * file like three ordinary ones.
+ * Steers the unused share of a PoP's replicated bytes below a half. Trust cannot do that: it has a floor, and weighs a
+ * large file like three ordinary ones.
  */
 export class WasteLimit {
   #copies = 0;
@@ -21,7 +21,7 @@ export class WasteLimit {
   #usedBytes = 0;
   #at = 0;
 
-  /** Adds copies and their bytes. Both are negative for a copy that failed. */
+  /** Adds proactive replicas and their bytes. Both are negative for a replication that failed. */
   copied(copies: number, bytes: number): void {
     this.#copies = Math.max(0, this.#copies + copies);
     this.#bytes = Math.max(0, this.#bytes + bytes);
@@ -41,7 +41,7 @@ export class WasteLimit {
     this.#at = now;
   }
 
-  /** Whether one more copy is likely enough for its size. For `pending`, see `UseForecast`. */
+  /** Whether one more proactive replica is likely enough for its size. For `pending`, see `UseForecast`. */
   admits(size: number, chance: number, pending: number): boolean {
     if (size === 0 || chance >= CHANCE_ENOUGH) return true;
     const bytes = this.#bytes + size;

@@ -4,8 +4,8 @@ import { type Rate, TokenBucket } from '../core/token-bucket.ts';
 const BURST_MIN_BYTES = 1 << 20;
 
 /**
- * Limits the bandwidth of mirroring to the share of the link that clients leave unused. At least a tenth always
- * remains, so that mirroring cannot starve. Times are real ms.
+ * Limits the bandwidth of replication to the share of the link that clients leave unused. At least a tenth always
+ * remains, so that replication cannot starve. Times are real ms.
  */
 export class Bandwidth {
   readonly #bytesPerSecond: number;

@@ -27,7 +27,7 @@ export class Breakers {
     return breaker !== undefined && breaker.failures >= FAILURES_MAX && now < breaker.retryAt;
   }
 
-  /** Records the start of a request. If it is the trial of a failing peer, other requests keep skipping that peer. */
+  /** Records the start of a request. If it probes a failing peer, other requests keep skipping that peer. */
   started(peer: PopId, service: PeerService, now: number): void {
     const breaker = this.#failing.get(keyOf(peer, service));
     if (breaker) breaker.retryAt = now + SKIP_MS;

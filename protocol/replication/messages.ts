@@ -74,7 +74,7 @@ export interface ReplicaRequest {
   readonly traceparent?: string | undefined;
   /**
    * - `range`: has no effect. PoPs without claims send it.
-   * - `copy`: a holder may delay its reply, so that the PoPs that copy a file keep their order for all slices.
+   * - `copy`: a holder may delay its reply, so that the PoPs that replicate a file keep their order for all slices.
    * - `relay`: a PoP that is pulling or fetching the replica replies when it can forward it.
    */
   readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
@@ -151,7 +151,7 @@ const requestsCodec = (
     (list) => list.map(requestOf),
   );
 
-/** Whether a response may be copied to other PoPs. One that sets a cookie may be meant for a single client. */
+/** Whether a response may be replicated to other PoPs. One that sets a cookie may be meant for a single client. */
 export const isShareable = (fields: Replica['headers']): boolean =>
   fields.every(([name]) => name !== 'set-cookie');
 

@@ -99,8 +99,8 @@ export function locationOf(rule: CompiledRule, target: string, query: string): s
 }
 
 /**
- * Whether the rules keep every GET of a resource from the cache, or give it another key than they did before. A copy or
- * refresh would be in vain.
+ * Whether the rules keep every GET of a resource from the cache, or give it another key than they did before.
+ * Replication or a refresh would then be wasted.
  */
 export function isNeverCached(site: KeyedSite, key: string): boolean {
   const url = key.replace(/#.*/s, '');

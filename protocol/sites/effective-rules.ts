@@ -24,7 +24,7 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
 const COMBINATIONS_MAX = 256;
-/** Length of a recipe that is not empty, hex digits. */
+/** Length of a config hash that is not empty, hex digits. */
 export const CONFIG_HASH_LENGTH = 16;
 
 /** The parts of a site that decide its rules. Results are memoized for the object, so it must not change. */
@@ -58,8 +58,8 @@ export interface EffectiveRules {
   readonly bypassers: readonly CompiledRule[];
   readonly limiters: readonly CompiledRule[];
   /**
-   * The rule that makes responses reusable without the origin's consent. The origin has then not promised that a
-   * response suits everyone, so credentials must not shape a shared one.
+   * The rule that makes responses reusable against the origin's headers. The origin has then not promised that a
+   * response is the same for all, so credentials must not shape a shared one.
    */
   readonly overruledBy: CompiledRule | undefined;
   /** The path for the origin, without a query, if `rewrite` applies. */
@@ -68,7 +68,7 @@ export interface EffectiveRules {
   readonly configHash: string;
 }
 
-/** The ruling of a URL that no rule matches. */
+/** The effective rules of a URL that no rule matches. */
 export const NO_RULES: EffectiveRules = {
   settings: {},
   sources: [],
@@ -89,7 +89,7 @@ interface Group extends UrlConditions {
 interface Compiled {
   readonly groups: readonly Group[];
   readonly index: RuleIndex;
-  /** Rulings by the positions of the matching groups. */
+  /** Effective rules by the positions of the matching groups. */
   readonly combinations: BoundedMap<string, EffectiveRules>;
 }
 
@@ -174,7 +174,10 @@ export function effectiveRulesOf(site: RuledSite, host: string, target: string):
   return effectiveRules.settings.rewrite === undefined ? effectiveRules : withRewrite(effectiveRules, path);
 }
 
-/** Like `effectiveRulesOf`, for the key of a resource or of one of its slices. Rules in trial apply only to a `shadowKey`. */
+/**
+ * Like `effectiveRulesOf`, for the key of a resource or of one of its slices. Rules in shadow mode apply only to a
+ * `shadowKey`.
+ */
 export function effectiveRulesOfKey(site: RuledSite, key: string): EffectiveRules {
   const slash = key.indexOf('/');
   return effectiveRulesOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));

@@ -6,7 +6,7 @@ export interface Misspelling {
   readonly meant?: readonly string[];
 }
 
-/** Judges an entry without its `!`. */
+/** Validates an entry without its `!`. */
 export type SpellingCheck = (entry: string) => Misspelling | undefined;
 
 /** Maximum number of entries that alternatives such as `{a,b}` are expanded to. */

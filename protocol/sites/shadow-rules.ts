@@ -2,12 +2,12 @@ import type { Site } from '../cluster/charter/charter.ts';
 import type { Rule } from '../cluster/charter/rule.ts';
 import type { ResourceKey } from '../core/ids.ts';
 
-// Rules in trial are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
+// Rules in shadow mode are kept apart in `Site.trial`, so that nothing that serves clients can apply them by mistake.
 
 /** No client can request a key with this ending, because keys have no fragment. */
 const SHADOW = '#trial';
 
-/** Returns the key under which the rules in trial store what they would share of a resource. */
+/** Returns the key of a resource's shadow entry, which holds what the rules in shadow mode would share. */
 export const shadowKey = (key: ResourceKey): ResourceKey => (key + SHADOW) as ResourceKey;
 
 export const isShadowKey = (key: string): boolean => key.endsWith(SHADOW);
@@ -20,31 +20,31 @@ type ShadowedSite = Pick<Site, 'rules' | 'trial'>;
 
 const candidates = new WeakMap<ShadowedSite, ShadowedSite>();
 
-/** Returns a site as it would be if its rules in trial were switched on. Memoized. */
+/** Returns a site as it would be if its rules in shadow mode were switched on. Memoized. */
 export function candidateOf<S extends ShadowedSite>(site: S): S {
   if (!site.trial) return site;
   let candidate = candidates.get(site);
   if (!candidate) {
     const { trial, ...live } = site;
-    const { rules: tried, positions, ...ofPreset } = trial;
+    const { rules: shadowed, positions, ...ofPreset } = trial;
     const rules: Rule[] = [...(live.rules ?? [])];
-    for (const [at, rule] of tried.entries()) rules.splice(positions[at] ?? 0, 0, rule);
+    for (const [at, rule] of shadowed.entries()) rules.splice(positions[at] ?? 0, 0, rule);
     candidate = { ...live, ...ofPreset, ...(rules.length > 0 && { rules }) };
     candidates.set(site, candidate);
   }
   return candidate as S;
 }
 
-/** Returns the rules of each trial of a site by its name, which is that of a rule or of the preset. */
+/** Returns a site's rules in shadow mode, grouped by the name of the rule or of the preset. */
 export function trialsOf({ trial }: Pick<Site, 'trial'>): Map<string, readonly Rule[]> {
-  const trials = new Map<string, readonly Rule[]>(trial?.rules.map((rule) => [rule.name, [rule]]));
+  const groups = new Map<string, readonly Rule[]>(trial?.rules.map((rule) => [rule.name, [rule]]));
   const preset = trial?.preset;
-  return preset ? trials.set(preset.name, [...(trials.get(preset.name) ?? []), ...preset.rules]) : trials;
+  return preset ? groups.set(preset.name, [...(groups.get(preset.name) ?? []), ...preset.rules]) : groups;
 }
 
 const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
 
-/** Returns the name of the trial to which a rule of the candidate belongs, if it is not live. */
+/** Returns the name of the group to which a rule in shadow mode belongs; undefined for a live rule. */
 export function shadowOfRule(site: Site, rule: Rule): string | undefined {
   let known = owners.get(site);
   if (!known) {

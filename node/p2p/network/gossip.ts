@@ -54,7 +54,7 @@ export function gossipOptions(genesis: Genesis): Partial<GossipsubOpts> {
     // Gossipsub caches an id only after it has verified the signature.
     fastMsgIdFn: ({ signature }) => Buffer.from(signature ?? []).toString('latin1'),
     msgIdToStrFn: (id) => Buffer.from(id.buffer, id.byteOffset, id.length).toString('latin1'),
-    // Lost gossip is harmless: agreement resends, and purges and versions are reconciled over request streams. The
+    // Lost gossip is harmless: consensus resends, and purges and versions are reconciled over request streams. The
     // default announces each message three times to a quarter of the peers outside the mesh. With 300 PoPs, that costs
     // more than the messages themselves.
     Dlazy: LAZY_PEERS,

@@ -11,7 +11,7 @@ const DEADLINE_MS = 5_000;
 /** Time without any data after which a peer counts as dead, real ms. */
 const SILENCE_MS = 20_000;
 /** Time without any data after which a connection may be broken: the longest interval and a round trip, real ms. */
-const DOUBT_MS = 6_500;
+const SUSPECT_MS = 6_500;
 /** Number and spacing of extra pings on a new connection. A busy start must not make a near peer look distant. */
 const FIRST_SAMPLES = 20;
 const FIRST_PAUSE_MS = 200;
@@ -89,7 +89,7 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
   return {
     roundTripMs: (peer, kind) =>
       kind === 'without-stalls' ? samples.get(peer)?.withoutStallsMs : samples.get(peer)?.measuredMs,
-    isResponsive: (peer) => clock.monotonic() - (deps.lastReceived(peer) ?? -DOUBT_MS) < DOUBT_MS,
+    isResponsive: (peer) => clock.monotonic() - (deps.lastReceived(peer) ?? -SUSPECT_MS) < SUSPECT_MS,
     up(peer) {
       samples.set(peer, new RoundTrips());
       since.set(peer, clock.monotonic());

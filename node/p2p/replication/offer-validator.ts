@@ -111,7 +111,7 @@ export class OfferValidator {
     const receivedAt = Math.max(0, Math.min(offered.receivedAt, signature.receivedAt + toleranceMs, now));
     const requestedAt = Math.max(0, Math.min(offered.requestedAt, receivedAt));
     const provenance = { sources, witnesses: [], acceptedAt: Math.floor(clock.now()), signature };
-    // An offer does not state its recipe. The signature is valid only if the signer had the same as this PoP.
+    // An offer does not state its config hash. The signature is valid only if the signer had the same one as this PoP.
     const configHash = effectiveRulesOfKey(site, offered.key).configHash || undefined;
     const replica = { ...offered, key16, requestedAt, receivedAt, provenance, configHash };
     if (!signatures.isValid(replica, signature))

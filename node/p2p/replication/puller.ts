@@ -68,7 +68,9 @@ export interface Pull extends Waiter {
   readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
   /** Called if a fetcher could not share the origin's response, or has not got one in time. */
   readonly refused?: (code: 'CONTENT_UNCACHEABLE' | 'ORIGIN_TIMEOUT') => void;
-  /** Whether a slice is part of a download or a copy, for which throughput matters more than latency. */
+  /**
+   * Whether a slice is part of a download or of proactive replication, for which throughput matters more than latency.
+   */
   readonly isBulk?: boolean;
   /** Set if a client waits or will come soon: the expected size, for which one request should then be enough. */
   readonly urgentBytes?: number;
@@ -104,7 +106,7 @@ export class Puller {
   readonly #inline = new InlineBodies();
   readonly #arriving = new Map<Key16, OfferedContent>();
   readonly #bulkPulls = new Map<Key16, PromiseWithResolvers<void>>();
-  /** The last holder of each copied file. It knows the order of the chain, so it is preferred to nearer ones. */
+  /** The last holder of each replicated file. It knows the order of the chain, so it is preferred to nearer ones. */
   readonly #chainHolders = new BoundedMap<ResourceKey, PopId>(CHAINS_MAX);
   /** Running transfers with their start, monotonic ms. */
   readonly #running = new Map<ContentTransfer, number>();
@@ -302,12 +304,13 @@ export class Puller {
   }
 
   /**
-   * Waits until the PoP that requested a slice last is receiving it. PoPs that copy the same file thus form a chain, in
-   * which each one sends every slice once. A relay provides only a token; metadata and hash come from the offer.
+   * Waits until the PoP that requested a slice last is receiving it. PoPs that replicate the same file thus form a
+   * chain, in which each one sends every slice once. A relay provides only a token; metadata and hash come from the
+   * offer.
    */
   async #lastRelay(request: Pull, offered: OfferedReplica, holder: PopId) {
     const { peers } = this.#deps;
-    // A busy link lengthens round trips, which must not break the chain of a copy.
+    // A busy link lengthens round trips, which must not break a replication chain.
     const roundTripMax = request.pace
       ? Number.POSITIVE_INFINITY
       : (peers.roundTripMs(holder) ?? 0) + DETOUR_MS;

@@ -21,7 +21,7 @@ const PEERS_MAX = 4_096;
 /** Shortest deadline of a call that a peer answers from its own state, ms. */
 const CALL_MS = 3_000;
 
-/** Returns the deadline of such a call, ms. It must not end the call before the patience does. */
+/** Returns the deadline of such a call, ms. It must not end the call before `maxWaitMs` has passed. */
 export const callDeadlineMs = (maxWaitMs: number): number => Math.max(CALL_MS, maxWaitMs + USUAL_MAX_MS);
 
 export interface WatchdogDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
@@ -45,7 +45,7 @@ type Offer = Promise<OfferedReplica | undefined>;
 
 /**
  * Limits how long clients wait for other PoPs, and tracks the PoPs that keep failing. The short deadlines begin when a
- * client waits. A copy in the background has only those of its calls.
+ * client waits. A background pull has only those of its calls.
  */
 export class PeerWatchdog {
   readonly #requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>;

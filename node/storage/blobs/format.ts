@@ -14,7 +14,7 @@ import { SALT_BYTES, TAG_BYTES } from './cipher.ts';
  *    12  chunk length            u32
  *    16  size of the body        u64
  *    24  hash of the blob        32
- *    56  group                   u32  reserved: companions that are replicated together
+ *    56  group                   u32  reserved: co-requested files that are replicated together
  *    60  manifest                u32  reserved: 0, the chunk table is in this file
  *    64  rules                   u32  reserved
  *    68  salt                    16   of the file's key, if it is encrypted

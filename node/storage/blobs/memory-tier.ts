@@ -10,10 +10,12 @@ const BLOB_BYTES_MAX = 8 * 1024 * 1024;
 const SAMPLE = 8;
 /** Estimated overhead per blob. */
 const ENTRY_BYTES = 256;
-/** Factor by which a blob in the page cache must exceed the worth of those that it displaces. Equals would take turns. */
+/**
+ * Factor by which a blob in the page cache must exceed the utility of those that it displaces. It prevents thrashing.
+ */
 const ADVANTAGE = 3;
 
-/** Blobs that are cached in memory. When the tier is full, it evicts those with the least worth. */
+/** Blobs that are cached in memory. When the tier is full, it evicts those with the least utility. */
 export class MemoryTier {
   readonly #blobs = new EvictableMap<BlobHash, { readonly hash: BlobHash; readonly bytes: Buffer }>();
   readonly #budgetBytes: number;
@@ -47,7 +49,9 @@ export class MemoryTier {
     this.add(hash, bytes, this.#utilityOf(hash));
   }
 
-  /** Makes room for a blob that could also be sent from the page cache, if it is worth it. Returns whether it has. */
+  /**
+   * Makes room for a blob that could also be sent from the page cache, if its utility suffices. Returns whether it has.
+   */
   makesRoomFor({ hash, size }: { readonly hash: BlobHash; readonly size: number }): boolean {
     return !this.get(hash) && this.#makeRoom(size, this.#utilityOf(hash) / ADVANTAGE);
   }

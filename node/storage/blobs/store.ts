@@ -51,7 +51,7 @@ export interface BlobDependencies {
   readonly freeSpace?: FreeSpace;
   /** Bytes of the budget that are used for other things than blobs. */
   readonly usedElsewhere?: () => number;
-  /** Returns the worth by which blobs are evicted from memory. By default, all are equal. */
+  /** Returns the utility by which blobs are evicted from memory. By default, all are equal. */
   readonly utilityOf?: (hash: BlobHash) => number;
   /** Called after a damaged or missing blob was removed from the index. */
   readonly lost?: (hash: BlobHash) => void;

@@ -14,8 +14,8 @@ const EVICTED_AT_ONCE = 8;
 /** Maximum share of a segment that is kept while new entries wait for space. */
 const KEPT_SHARE = 0.75;
 /**
- * Quantile of the entries' worth that competes with the least valuable blob. With the median, small duplicates of other
- * PoPs' responses would displace the last copies of large ones.
+ * Quantile of the entries' utility that competes with the least valuable blob. With the median, small duplicates of
+ * other PoPs' responses would displace the last replicas of large ones.
  */
 const LOW_QUANTILE = 0.125;
 /**
@@ -75,7 +75,7 @@ export class Cleaner {
     this.#options.policy.removed(summary, 'evicted');
   }
 
-  /** Frees a segment if enough of the stored bytes are dead, or worth less than `utility`. */
+  /** Frees a segment if enough of the stored bytes are dead, or have a utility below `utility`. */
   async evictBelow(utility: number): Promise<boolean> {
     while (this.#cleaning) await this.#cleaning;
     const { oldest } = this.#log;
@@ -184,14 +184,14 @@ export class Cleaner {
     return summary.bytes <= room && this.#options.policy.utilityOf(summary) > floor;
   }
 
-  /** Estimates two quantiles of the worth of the stored bytes from a random sample. */
+  /** Estimates two quantiles of the utility of the stored bytes from a random sample. */
   #estimateUtility(): { readonly low: number; readonly median: number } {
     const { policy } = this.#options;
     const sample = this.#sample().map(({ summary }) => ({
       utility: policy.utilityOf(summary),
       bytes: summary.bytes,
     }));
-    // Worth may be infinite, so a difference would not always be a number.
+    // Utility may be infinite, so a difference would not always be a number.
     sample.sort((a, b) => (a.utility < b.utility ? -1 : 1));
     const total = sample.reduce((sum, { bytes }) => sum + bytes, 0);
     const quantile = (share: number): number => {

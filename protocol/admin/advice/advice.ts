@@ -82,8 +82,8 @@ export const shareWithoutLifetime = ({ requests, bytes, bytesWithoutLifetime }: 
   requests < REQUESTS_MIN ? 0 : Math.min(1, bytesWithoutLifetime / (bytes || 1));
 
 /**
- * Returns the changes that are worth a trial, in the order of their waiting time. None is proven: the visitor who gets
- * another response may use another PoP. No proposed rule overrules the origin.
+ * Returns the changes that should be tried in shadow mode, in the order of their waiting time. None is proven: the
+ * visitor who gets another response may use another PoP. No proposed rule overrules the origin.
  */
 export function propose(
   record: SiteRecord,

@@ -229,7 +229,7 @@ function sample({ pattern, evidence }: Group, wait: Wait, seen: Seen, now: numbe
     return undefined;
   const { path } = seen;
   const kind = kindOf(seen);
-  // The pages of users differ from those of guests, who can still share theirs.
+  // Signed-in users get other pages than anonymous clients, whose pages can still be shared.
   if (cookies !== NO_COOKIES && kind !== 'asset') return undefined;
   const isNamed = kind && isPlain(path) && !(kind === 'page' && key.includes('?'));
   const subject = isNamed ? { path, kind } : undefined;

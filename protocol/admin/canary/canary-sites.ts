@@ -26,15 +26,15 @@ export function hasNewRoutes(old: Site | undefined, site: Site): boolean {
 }
 
 /**
- * Returns the sites with which a PoP serves clients in a trial. They differ from `after`, so that a trial leaves nothing
+ * Returns the sites with which a canary PoP serves clients. They differ from `after`, so that the canary leaves nothing
  * behind, even if the PoP is killed:
  *
  * - Clients and their caches get `no-store` from a changed site.
- * - Rules that shape a response already change its recipe. A site with other origins gets a recipe of its own, too. No
- *   other PoP and no other charter then uses what it stores, and the trial sees the new origin at once.
+ * - Rules that shape a response already change its config hash. A site with other origins gets its own hash, too. No
+ *   other PoP and no other charter then uses what it stores, and the canary sees the new origin at once.
  * - What concerns other PoPs, purges or the disk stays as it is. A removed site only loses its hosts.
  *
- * @param id unique to this trial; letters and digits
+ * @param id unique to this canary run; letters and digits
  */
 export function canarySites(before: readonly Site[], after: readonly Site[], id: string): Site[] {
   const [standing, next] = [new Sites({ sites: before }), new Sites({ sites: after })];

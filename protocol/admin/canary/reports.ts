@@ -6,7 +6,7 @@ import { rows, text, uint } from '../../core/wire/schemas.ts';
 
 export const SHIFTS_MAX = 256;
 export const ORIGINS_MAX = 64;
-/** Bounds of the time for which a trial counts responses, real ms. It must end within a minute. */
+/** Bounds of the time for which a canary counts responses, real ms. It must end within a minute. */
 export const CANARY_MIN_MS = 1_000;
 export const CANARY_MAX_MS = 45_000;
 

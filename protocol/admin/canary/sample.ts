@@ -39,7 +39,7 @@ export interface SampledRequest {
  * cookies, parameters and headers, but only the values of `PLAIN_HEADERS`.
  */
 export class RequestSample {
-  /** Set during a trial, whose responses say nothing about the charter in effect. */
+  /** Set on a canary, whose responses do not reflect the charter in effect. */
   isPaused = false;
   readonly #sampler = new Sampler(SAMPLED_PER_SECOND, evenlySpread());
   /** JSON, which is compact and shares no memory with the request. */

@@ -16,9 +16,9 @@ export const figuresOf = (value: (name: keyof CanaryFigures) => number): CanaryF
 export const sumOfFigures = (all: readonly (CanaryFigures | undefined)[]): CanaryFigures =>
   figuresOf((name) => all.reduce((sum, one) => sum + (one?.[name] ?? 0), 0));
 
-/** Standard deviations by which a count must exceed its expectation. High, because a trial is judged many times. */
+/** Standard deviations by which a count must exceed its expectation. High, because a canary is evaluated many times. */
 const DEVIATIONS = 4;
-/** Fewest surplus responses that end a trial early, and that fail it at its end. */
+/** Fewest surplus responses that end a canary early, and that fail it at its end. */
 const EARLY_SURPLUS = 10;
 const FINAL_SURPLUS = 3;
 /** Rise of a share that counts for a site without earlier requests. */
@@ -30,9 +30,9 @@ const FORESEEN_REDIRECTS_MAX = 0.75;
 const LATEST_PERIODS = 2;
 
 export interface Observations {
-  /** The sites that the trial changes, and `NO_SITE` if it takes hosts away. */
+  /** The sites that the canary changes, and `NO_SITE` if it takes hosts away. */
   readonly sites: readonly string[];
-  /** Counts before the trial, the oldest period first. */
+  /** Counts before the canary, the oldest period first. */
   readonly periods: readonly SiteFigures[];
   readonly during: SiteFigures;
   /** Rise in the number of requests that have long been waiting for a new origin, by site. */
@@ -51,7 +51,10 @@ interface Share {
 const ratio = ({ count, of }: Share): number => (of > 0 ? count / of : 0);
 const percent = (share: Share): string => `${Math.round(100 * ratio(share))} %`;
 
-/** Returns a warning if the share of hits has halved. That fails no trial, because a new key or a purge does it for a while. */
+/**
+ * Returns a warning if the hit ratio has halved. The canary still passes, because a new cache key or a purge has the
+ * same effect for a while.
+ */
 export function hitWarnings({ before, during }: Pick<CanaryReport, 'before' | 'during'>): string[] {
   const past = { count: before.hits, of: before.requests };
   const now = { count: during.hits, of: during.requests };
@@ -61,7 +64,7 @@ export function hitWarnings({ before, during }: Pick<CanaryReport, 'before' | 'd
   ];
 }
 
-/** Returns what got worse for clients in a trial. Empty if nothing did, or chance could explain it. */
+/** Returns what got worse for clients of the canary. Empty if nothing did, or chance could explain it. */
 export function judge({ sites, periods, during, stuck, expected, isFinal }: Observations): string[] {
   const leastSurplus = isFinal ? FINAL_SURPLUS : EARLY_SURPLUS;
   const compare = (what: string, now: Share, pasts: readonly Share[], margin: (past: number) => number) => {

@@ -19,7 +19,10 @@ export function addFew(set: Set<string>, values: readonly string[], max = NAMED_
   for (const value of values) if (set.size < max && !set.has(value)) set.add(structuredClone(value));
 }
 
-/** Which URLs a trial has compared at one PoP, and which it could not. A popular logo must not prove a rule for the rest. */
+/**
+ * The URLs that shadow mode has compared at one PoP, and those that it could not. Otherwise one popular logo could
+ * validate a rule for all URLs.
+ */
 export class Coverage {
   /** Whether each was compared, or only needs no comparison. */
   readonly #settled = new BoundedMap<number, boolean>(URLS_MAX);

@@ -167,7 +167,7 @@ export class RuleRecord {
 
 type Subject = Pick<RuleReport, 'site' | 'rule' | 'isTrial'>;
 
-/** The results of trials and spot checks at one PoP, in bounded memory and without the value of any cookie. */
+/** The results of shadow mode and spot checks at one PoP, in bounded memory and without the value of any cookie. */
 export class CheckLedger {
   readonly #records = new BoundedMap<string, Subject & { readonly record: RuleRecord }>(RULES_MAX);
 

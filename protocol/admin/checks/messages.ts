@@ -22,7 +22,7 @@ export const FINDINGS_MAX = 12;
 export const NAMED_MAX = 3;
 export const EXAMPLE_LENGTH_MAX = 200;
 export const PART_LENGTH_MAX = 64;
-/** Maximum numbers of the patterns, and of the rules, that a trial names as compared. */
+/** Maximum numbers of the patterns, and of the rules, that shadow mode lists as compared. */
 export const COVERED_MAX = 24;
 
 const finding = v.object({
@@ -84,7 +84,7 @@ const ruleReport1 = v.object({
 const ruleReport = v.object({
   ...ruleReport1.entries,
   counts,
-  /** Absent for spot checks, and from releases whose trials have no shadows. */
+  /** Absent for spot checks, and from releases without shadow entries. */
   covered: v.exactOptional(covered),
 });
 export type RuleReport = v.InferOutput<typeof ruleReport>;

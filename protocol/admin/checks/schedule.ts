@@ -10,11 +10,11 @@ const EAGER_CHECKS = 3;
 const GAP_MAX = 12_800;
 /** Fewest hits between two checks of minor requests. A site has many kinds of them. */
 const MINOR_GAP = 500;
-/** Further checks that a kind gets at once after a difference, and the hits for which others leave them the means. */
-const DOUBT = { checks: 16, hits: 3_000 };
+/** Extra checks of a kind after a difference, and the number of hits for which other kinds leave budget for them. */
+const RECHECK = { checks: 16, hits: 3_000 };
 
 interface Kind {
-  /** Checks since the last difference. Negative while that is in doubt. */
+  /** Checks since the last difference. Negative while that difference is unverified. */
   streak: number;
   /** The number of hits from which the next check is due. */
   dueAt: number;
@@ -29,7 +29,7 @@ interface Kind {
 export class Schedule {
   #hits = 0;
   #spent = 0;
-  #doubtUntil = 0;
+  #recheckUntil = 0;
   #minorAt = 0;
   readonly #kinds = new BoundedMap<string, Kind>(KINDS_MAX);
 
@@ -49,7 +49,7 @@ export class Schedule {
 
   /** `isMinor` marks a request that is seldom wrong, such as one for an image. */
   isDue(kinds: readonly string[], network: string, isMinor: boolean): boolean {
-    const reserve = this.#hits < this.#doubtUntil ? 1 : 0;
+    const reserve = this.#hits < this.#recheckUntil ? 1 : 0;
     return kinds.some((name) => {
       const { streak = 0, dueAt = 0, witnesses } = this.#kinds.get(name) ?? {};
       if (streak < 0 && !witnesses?.has(network)) return this.saved >= 1;
@@ -74,8 +74,8 @@ export class Schedule {
 
   /** Asks for checks of these kinds from other networks. */
   suspect(kinds: readonly string[], witnesses: ReadonlySet<string>): void {
-    this.#doubtUntil = this.#hits + DOUBT.hits;
-    for (const name of kinds) this.#kinds.set(name, { streak: -DOUBT.checks, dueAt: 0, witnesses });
+    this.#recheckUntil = this.#hits + RECHECK.hits;
+    for (const name of kinds) this.#kinds.set(name, { streak: -RECHECK.checks, dueAt: 0, witnesses });
   }
 
   /** Ends the suspicion of these kinds. */

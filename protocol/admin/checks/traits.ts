@@ -15,7 +15,10 @@ export const TRAIT_LENGTH_MAX = 112;
 /** The part of a name that differs between users or installations. */
 const SERIAL = /[a-z\d]{20,}|(?=[a-z]*\d)[a-z\d]{6,}|\d{3,}/gi;
 
-/** Headers that origins often heed without Vary, each reduced to a class. The class of a made-up request is empty. */
+/**
+ * Headers on which responses often depend without Vary, each reduced to a class. Background requests have the empty
+ * class.
+ */
 const CLASSES: Readonly<Record<string, (value: string) => string>> = {
   accept: (value) => /^[\w.+-]+\/[\w.+*-]+/.exec(value)?.[0] ?? '',
   'accept-language': (value) => /^[a-z]{2}/i.exec(value)?.[0].toLowerCase() ?? '',

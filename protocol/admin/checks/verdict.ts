@@ -34,7 +34,7 @@ const TESTED: readonly SettingName[] = [
   'originTimeout',
 ];
 
-/** Returns the settings about which a trial can say nothing, such as `rewrite`. */
+/** Returns the settings that shadow mode cannot test, such as `rewrite`. */
 export const untestedIn = (rules: readonly Rule[]): SettingName[] =>
   SETTING_NAMES.filter((name) => !TESTED.includes(name) && rules.some((rule) => name in rule));
 

@@ -97,7 +97,7 @@ export const asReport1 = ({ at, ...report }: PopReport): v.InferInput<typeof pop
   })),
 });
 
-/** The kinds of copies in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
+/** The kinds of replication in version 1 of the protocol. A PoP shows a kind that its release lacks as `demand`. */
 const FIRST_KINDS = v.picklist(['companions', 'demand', 'announcement', 'burst', 'parts', 'segments']);
 const kindIn = (known: readonly ReplicationKind[], name: string): ReplicationKind =>
   known.find((kind) => kind === name) ?? 'demand';
@@ -112,13 +112,13 @@ const copiedWith = <S extends v.GenericSchema>(kind: S) =>
 /** One resource at one PoP. */
 const copyReport = v.object({
   state: v.picklist(['ahead', 'held', 'pulling', 'missing', 'unneeded']),
-  /** Progress, or the reason why there is no copy. */
+  /** Progress, or the reason why the resource is not replicated. */
   detail: text(64),
   responses: uint(0xffff_ffff),
   size: whole,
-  /** A recent copy, with the predicted chance of a request that led to it. */
+  /** A recent proactive replica, with the predicted chance of a request that led to it. */
   copied: copiedWith(anyKind),
-  /** The first request for the copy. */
+  /** The first request for the replica. */
   used: v.nullable(v.object({ at: whole, waitMs: amount, missMs: amount })),
   worth: v.nullable(
     v.object({ requestsPerHour: amount, savedMs: amount, value: amount, lastEvicted: v.nullable(amount) }),

@@ -79,7 +79,7 @@ const failureOf = ({ last: { status, rule, code } }: Run, since: number): Observ
   since,
 });
 
-/** Judges one site by the responses that its clients get. Times are monotonic ms. */
+/** Evaluates the health of one site from the responses that its clients get. Times are monotonic ms. */
 export class SiteEvidence {
   readonly #pages = new Map<string, Page>();
   /** When each network has last got an error for a URL that has worked. */

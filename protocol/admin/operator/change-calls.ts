@@ -52,7 +52,7 @@ export const PREVIEW_CALL = operatorCall({
   reply: named('preview', PREVIEW),
 });
 
-/** Reserves a PoP for one run, or extends that, and reports on its trial. Fails with `CHANGE_BUSY`. */
+/** Reserves a PoP for one run, or extends that, and reports on its canary. Fails with `CHANGE_BUSY`. */
 export const HOLD_CALL = operatorCall({
   name: 'hold',
   role: 'charter',
@@ -60,7 +60,7 @@ export const HOLD_CALL = operatorCall({
   reply: named('trial', v.nullable(CANARY_REPORT)),
 });
 
-/** Ends a hold, and its trial. */
+/** Ends a hold, and its canary. */
 export const PRELOAD_CALL = operatorCall({
   name: 'release',
   role: 'charter',
@@ -68,7 +68,7 @@ export const PRELOAD_CALL = operatorCall({
   reply: NOTHING,
 });
 
-/** Starts the trial of a draft. The PoP must obey the charter with the hash `base`. */
+/** Makes the PoP a canary for a draft. Its active charter must have the hash `base`. */
 export const TRY_CALL = operatorCall({
   name: 'try',
   role: 'charter',

@@ -34,7 +34,7 @@ export interface Charter {
   readonly acme?: Acme;
 }
 
-/** The certificate authority for automatic certificates. The operator has accepted its terms. */
+/** The certificate authority for automatic certificates. The operator has accepted its terms of service. */
 export interface Acme {
   /** URL of its ACME directory. */
   readonly directory: string;
@@ -75,7 +75,7 @@ export interface Site {
   readonly httpsRedirect?: boolean;
   /** Whether requests carry `X-Forwarded-For` to the origin. Default: true. */
   readonly clientAddress?: boolean;
-  /** The client address that Presage states in its own requests, or false for none. Default: one in no allow list. */
+  /** The client address that Presage sends in background requests, or false for none. Default: one in no allow list. */
   readonly ownAddress?: string | false;
   /** Whether a stored response keeps its `Set-Cookie` for all clients. Default: false. */
   readonly shareCookies?: boolean;
@@ -88,9 +88,11 @@ export interface Site {
    * little time, always, or never. With `home`, a miss also prefers any holder to the origin.
    */
   readonly shield: 'auto' | 'home' | 'off';
-  /** `false` ends all copies of what a client will request next. See also `prefetchesFromOrigin`. */
+  /** `false` disables all prefetching of what a client will request next. See also `prefetchesFromOrigin`. */
   readonly prefetch?: boolean | undefined;
-  /** Paths, URLs and patterns of the indexes whose new files are copied before clients request them. Never empty. */
+  /**
+   * Paths, URLs and patterns of the indexes whose new files are replicated before clients request them. Never empty.
+   */
   readonly watch?: readonly string[];
   /** Time between two checks of such an index, real ms. */
   readonly watchInterval?: number;
@@ -114,7 +116,7 @@ export interface ShadowRules {
   readonly rules: readonly Rule[];
   /** The place of each among all rules of the site, ascending. */
   readonly positions: readonly number[];
-  /** A preset in trial, and the `normalise` that the site would have with it. */
+  /** A preset in shadow mode, and the `normalise` that the site would have with it. */
   readonly preset?: Preset;
   readonly normalise?: Normalization;
 }
@@ -162,7 +164,7 @@ export const siteAllows = (site: Site, popName: string): boolean =>
 
 /**
  * Whether PoPs may ask the origin for URLs that only content has named. Such a URL may work once, or its file may be half
- * written, so this needs the operator's word. Without it, PoPs copy only what another PoP stores.
+ * written, so the operator must opt in. Otherwise PoPs prefetch only what another PoP stores.
  */
 export const prefetchesFromOrigin = ({ prefetch, preset }: Pick<Site, 'prefetch' | 'preset'>): boolean =>
   prefetch ?? preset !== undefined;

@@ -2,22 +2,22 @@ import type { RegionId } from '../../core/ids.ts';
 
 export const DAY_MINUTES = 24 * 60;
 
-/** When the links of a region are quiet, and how much each of its PoPs may copy. */
+/** The off-peak hours of a region, and the replication bandwidth of each of its PoPs. */
 export interface RegionHours {
   readonly region: RegionId;
   /** IANA name, such as `Europe/Berlin`. */
   readonly timeZone: string;
   /** Daily windows, minutes after local midnight. `to` is exclusive; if it is less than `from`, it is on the next day. */
   readonly offPeak: readonly (readonly [from: number, to: number])[];
-  /** Bandwidth for copies, bytes per second. With null, only the PoP's own limit applies. */
+  /** Bandwidth for replication, bytes per second. With null, only the PoP's own limit applies. */
   readonly peakBudget: number | null;
   readonly offPeakBudget: number | null;
 }
 
-/** The conditions for copies at one time. */
+/** The conditions for replication at one time. */
 export interface Tariff {
   readonly isOffPeak: boolean;
-  /** Bandwidth for copies, bytes per second; may be infinite. */
+  /** Bandwidth for replication, bytes per second; may be infinite. */
   readonly budget: number;
 }
 

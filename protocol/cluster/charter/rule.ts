@@ -14,7 +14,9 @@ import {
 
 /** Conditions that follow from the URL. */
 export const URL_CONDITIONS = ['host', 'path'] as const;
-/** Conditions that need a client's request. Copies and purges have none, so these cannot shape a stored response. */
+/**
+ * Conditions that need a client's request. Replication and purges have none, so these cannot shape a stored response.
+ */
 export const REQUEST_CONDITIONS = ['method', 'query', 'cookie', 'header', 'from'] as const;
 
 export const CONDITIONS = [...URL_CONDITIONS, ...REQUEST_CONDITIONS];

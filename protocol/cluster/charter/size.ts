@@ -3,7 +3,7 @@ import { CONDITIONS, type Rule } from './rule.ts';
 
 /** Maximum size of an encoded charter. */
 export const CHARTER_BYTES = 8 << 20;
-/** Maximum size of one that releases up to 0.2.0 can read. */
+/** Maximum size of a charter that releases up to 0.2.0 can read. */
 export const SMALL_CHARTER_BYTES = 512 * 1024;
 /** Maximum number of host names of a site, and of client networks in a charter. */
 export const HOSTS_MAX = 20_000;

@@ -9,7 +9,7 @@ import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
 import { rawPublicKey } from './pop-key.ts';
 
 /**
- * The first members of a cluster, signed by its operator. The agreement starts from this list, so it must be the same
+ * The first members of a cluster, signed by its operator. Consensus starts from this list, so it must be the same
  * at every PoP and must never change. Later members are added and removed by decisions.
  */
 

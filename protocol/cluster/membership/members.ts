@@ -9,7 +9,7 @@ import { FOUNDERS_BYTES, FOUNDERS_MAX, type Founder } from './founders.ts';
 import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
 
 /**
- * A list of members, with which the operator restarts the agreement. The founders are generation 1, and each list begins
+ * A list of members, with which the operator restarts consensus. The founders are generation 1, and each list begins
  * a further one. No PoP can do this by itself, because it cannot tell a dead peer from one that it does not reach.
  */
 
@@ -19,7 +19,7 @@ export interface RetiredPop {
   readonly name: string;
 }
 
-/** What orders lists, and tells their agreements apart. */
+/** Orders member lists, and keeps the votes of different lists apart. */
 export interface Generation {
   readonly number: number;
   /** When the list was signed, Unix ms. Two lists have one number if the operator's directory was restored in between. */
@@ -30,7 +30,7 @@ export interface Generation {
 
 export interface MemberList {
   readonly generation: Generation;
-  /** The PoPs with which the agreement starts. Those that are neither here nor retired join by themselves. */
+  /** The PoPs with which consensus starts. Those that are neither here nor retired join by themselves. */
   readonly members: readonly Founder[];
   /** All PoPs that were ever retired. */
   readonly retired: readonly RetiredPop[];

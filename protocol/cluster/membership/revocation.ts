@@ -68,7 +68,7 @@ export function verifyRevocations(
 }
 
 /**
- * Whether a list has today's format. Agreement ignores older ones: some releases cannot read them, and would compute
+ * Whether a list has today's format. Consensus ignores older ones: some releases cannot read them, and would compute
  * another roster. Connections obey them all the same, and the roster evicts the absent PoPs.
  */
 export function isDecidable(bytes: Uint8Array): boolean {

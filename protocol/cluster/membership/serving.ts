@@ -4,7 +4,7 @@ export interface Acquaintance {
   readonly self: PopId;
   /** All PoPs whose certificate this PoP has ever seen, including expired ones. */
   readonly known: Iterable<PopId>;
-  /** The members of the agreement, and those with which it started. */
+  /** The voting members, and those with which consensus started. */
   readonly members: Iterable<PopId>;
   /** Whether the operator has retired or revoked a PoP. */
   isExcluded(pop: PopId): boolean;
@@ -12,7 +12,7 @@ export interface Acquaintance {
 
 /**
  * Returns the other PoPs that may be serving clients, sorted. Only the operator can end that: a PoP that is silent, has
- * left the agreement or has an expired certificate still responds to the clients that reach it.
+ * left the roster or has an expired certificate still responds to the clients that reach it.
  */
 export const mayBeServing = ({ self, known, members, isExcluded }: Acquaintance): PopId[] =>
   [...new Set([...known, ...members])].filter((pop) => pop !== self && !isExcluded(pop)).sort();

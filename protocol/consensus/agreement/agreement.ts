@@ -18,7 +18,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 const JOIN_REQUESTS = 4;
 
 /**
- * Leaderless agreement on what all PoPs propose: a batched asynchronous common subset at each height. `HeightSequence`
+ * Leaderless consensus on what all PoPs propose: a batched asynchronous common subset at each height. `HeightSequence`
  * and `ActiveHeight` have its rules R1 to R12; this class connects them to peers, disk and timers. Votes are
  * cumulative, so a PoP that lost messages or restarted only needs the newest copy. `Journal` sends nothing before the
  * state that it depends on is on disk.

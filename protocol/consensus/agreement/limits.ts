@@ -3,10 +3,10 @@ import type { PopId } from '../../core/ids.ts';
 import { type Rate, TokenBucket } from '../../core/token-bucket.ts';
 
 /*
- * Timers of agreement, real ms. They matter for progress and for the quality of decisions, never for safety.
+ * Timers of consensus, real ms. They matter for progress and for the quality of decisions, never for safety.
  */
 
-/** Shortest and longest epoch that agreement follows. */
+/** Shortest and longest epoch that consensus follows. */
 export const EPOCH_MIN_MS = 1_000;
 export const EPOCH_MAX_MS = 60_000;
 /** Number of epochs after its last proposal at which a PoP proposes even if no `propose` input has arrived. */

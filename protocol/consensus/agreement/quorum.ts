@@ -1,5 +1,5 @@
 /**
- * Sizes that make agreement safe in a roster. Any two quorums have at least `maxFaulty + 1` members in common, hence a
+ * Sizes that make consensus safe in a roster. Any two quorums have at least `maxFaulty + 1` members in common, hence a
  * correct one. The correct members alone are a quorum, even if up to `crashes` of them are offline.
  */
 export interface Quorum {

@@ -62,7 +62,7 @@ export interface Equivocation {
 }
 export type SignedProposal = readonly [id: Digest, signature: Uint8Array];
 
-/** Tables of the agreement on disk. */
+/** Tables in which consensus stores its state. */
 export type ConsensusTable = 'own' | 'body' | 'header' | 'snapshot';
 /** Writes a record or, if `value` is undefined, deletes it. */
 export interface ConsensusWrite {

@@ -23,7 +23,7 @@ export interface ForecastApplicationOptions {
 
 const EMPTY = new Uint8Array(0);
 
-/** Makes the agreement decide on forecasts: creates and validates proposals, and applies them to the state. */
+/** Connects consensus to forecasts: creates and validates proposals, and applies them to the state. */
 export class ForecastApplication implements Application {
   readonly #options: ForecastApplicationOptions;
   // Caches of decoded bytes.

@@ -24,7 +24,7 @@ import { chainIdOf, type LaterGeneration } from './roster.ts';
 import { committeesOf, type DecidedState, genesisState, knowsRules, nextCommitteesOf } from './state.ts';
 import { encodeState } from './state-codec.ts';
 
-/** Settings and stored state with which a PoP takes part in the agreement. */
+/** Settings and stored state with which a PoP takes part in consensus. */
 export interface ConsensusSetup {
   readonly genesis: Genesis;
   /** Undefined for the generation of the founders. */
@@ -95,7 +95,7 @@ export interface DecidedResource {
 /** Replacements for the simulator, which checks a signature and decodes a broadcast only once for all PoPs. */
 export type ConsensusSeams = Partial<Pick<ConsensusOptions, 'verify' | 'decode'>>;
 
-/** Takes part in the agreement on forecasts for one PoP, and keeps the newest decision. */
+/** Takes part in consensus on forecasts for one PoP, and keeps the newest decision. */
 export class Participant {
   readonly #self: PopId;
   readonly #generation: number;

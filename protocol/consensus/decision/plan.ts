@@ -18,7 +18,7 @@ export class Plan {
   readonly pops: readonly TargetPop[];
   /** One entry for each site and region with expected requests, sorted by both. */
   readonly targets: readonly Targets[];
-  /** SHA-256 of the targets, 64 hex digits. Operators can compare it; the agreement does not use it. */
+  /** SHA-256 of the targets, 64 hex digits. Operators can compare it; consensus does not use it. */
   readonly hash: string;
   readonly #first: ReadonlyMap<string, PopId | undefined>;
 

@@ -23,7 +23,7 @@ const JOIN_PROOF_HEIGHTS = 3;
 const PENALTY_HEIGHTS = 1_000;
 const ROSTER_MAX = 512;
 
-/** A generation of the agreement after that of the founders. */
+/** A generation of consensus after that of the founders. */
 export interface LaterGeneration extends Generation {
   /** PoPs that cannot join. */
   readonly retired: readonly PopId[];

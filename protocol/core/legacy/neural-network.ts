@@ -10,7 +10,7 @@ export interface NeuralNetwork1 {
 }
 
 /**
- * Reads a trained network in version 1: a magic number; time, trial and parameters as little-endian doubles; and the
+ * Reads a trained network in version 1: a magic number; time, backtest and parameters as little-endian doubles; and the
  * SHA-256 of all that. Returns undefined if it is damaged.
  */
 export function readNeuralNetwork1(saved: unknown): NeuralNetwork1 | undefined {

@@ -8,7 +8,7 @@ export interface Clock {
 
 /**
  * The demand clock: offset + speed × real time, Unix ms. Windows, rings, seasons, announcements and TTLs use it;
- * agreement, gossip, transfers and deadlines use real time. In production the two are the same.
+ * consensus, gossip, transfers and deadlines use real time. In production the two are the same.
  */
 export interface DemandClock {
   readonly speed: number;

@@ -39,20 +39,20 @@ export interface EntryLocation {
   readonly units: number;
 }
 
-/** Worth of a copy that is hardly needed, because a machine nearby keeps another one. No worth is lower. */
+/** Utility of a replica that is hardly needed, because a PoP nearby has another one. It is the lowest possible. */
 export const SPARE = -1;
 
 /** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
-  /** An entry is evicted before all that are worth more. */
+  /** Entries with a lower utility are evicted first. */
   utilityOf(entry: EntrySummary): number;
-  /** Whether an entry stays however short space is. Its worth must be infinite. */
+  /** Whether an entry stays however short space is. Its utility must be infinite. */
   isKept?(key: EntryKey): boolean;
   /** Called after the store has removed an entry by itself: to free space, or because it is damaged. */
   removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
   /** Bytes of the budget that are used for other things than entries. */
   usedElsewhere(): number;
-  /** Frees some of the bytes used elsewhere if they are worth less than `utility`. Returns false otherwise. */
+  /** Frees some of the bytes used elsewhere if their utility is below `utility`. Returns false otherwise. */
   evictElsewhere(utility: number): Promise<boolean>;
 }
 
@@ -105,7 +105,7 @@ export interface Entries {
   delete(key: EntryKey): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
-  /** Frees space if enough of the stored bytes are worth less than `utility`. Returns false if they are not. */
+  /** Frees space if enough of the stored bytes have a utility below `utility`. Returns false otherwise. */
   evictBelow(utility: number): Promise<boolean>;
   /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;

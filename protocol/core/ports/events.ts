@@ -16,7 +16,7 @@ export interface EventData {
     readonly jumped: boolean;
     readonly again: boolean;
   };
-  /** Agreement lost its quorum, or has it again. */
+  /** Consensus lost its quorum, or has it again. */
   readonly degraded: { readonly degraded: boolean };
   /** A PoP was drained, is stopping, or serves clients again. */
   readonly drain: { readonly pop: PopId; readonly state: 'serving' | 'drained' | 'stopping' };
@@ -37,16 +37,16 @@ export interface EventData {
     readonly pulls: number;
     readonly pulledBytes: number;
     readonly speculativeBytes: number;
-    /** Retired: a plan orders no copies. */
+    /** Retired: a plan causes no replication. */
     readonly wanted: 0;
   };
-  /** A replica was mirrored to this PoP. */
+  /** A proactive replica has arrived at this PoP. */
   readonly mirror: {
     readonly key16: Key16;
     readonly key: ResourceKey;
     readonly size: number;
     readonly source: MirrorSource;
-    /** Retired: a copy is for no particular region. */
+    /** Retired: a proactive replica is for no particular region. */
     readonly region: null;
   };
   readonly 'mirror-failed': {
@@ -54,7 +54,7 @@ export interface EventData {
     readonly outcome: string;
     readonly source: MirrorSource;
   };
-  /** A client requested a mirrored replica for the first time. `missMs` is the estimated wait without it. */
+  /** A client requested a proactive replica for the first time. `missMs` is the estimated wait without it. */
   readonly 'mirror-used': { readonly key16: Key16; readonly waitMs: number; readonly missMs: number };
   /** Another PoP stopped responding, or responds again. */
   readonly peer: { readonly pop: PopId; readonly name: string; readonly state: 'lost' | 'back' };

@@ -4,7 +4,7 @@ import { BoundedMap } from '../../core/bounded-map.ts';
 const CONFIRM_S = 300;
 /** Maximum number of files with open predictions. The oldest then count as failed. */
 const OPEN_MAX = 4_096;
-/** Failures with which a tally starts, so that nothing is copied before some predictions have come true. */
+/** Failures with which a tally starts, so that nothing is replicated before some predictions have come true. */
 const PRIOR = 4;
 /** Outcomes after which a tally halves, so that it follows changes. */
 const OUTCOMES_MAX = 1_024;
@@ -15,7 +15,9 @@ export class PredictionTally {
   #failed = 0;
   #open = 0;
 
-  /** An open prediction counts as failed, so a client cannot cause many more copies than were confirmed before. */
+  /**
+   * An open prediction counts as failed, so a client cannot cause many more replications than were confirmed before.
+   */
   get chance(): number {
     return this.#confirmed / (this.#confirmed + this.#failed + this.#open + PRIOR);
   }
@@ -39,7 +41,9 @@ interface Prediction {
   readonly tallies: PredictionTally[];
 }
 
-/** The files for which trails have predicted a request, whether or not they were copied. Times are in seconds. */
+/**
+ * The files for which sequences have predicted a request, whether or not they were replicated. Times are in seconds.
+ */
 export class Predictions<File> {
   readonly #open = new BoundedMap<File, Prediction>(OPEN_MAX);
 

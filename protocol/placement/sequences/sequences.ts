@@ -6,20 +6,20 @@ import { VISIT_S } from '../../demand/visits.ts';
 import { Predictions, PredictionTally } from './predictions.ts';
 import { AHEAD, BEFORE, type Match, RECENT, type RequestSequence, SequenceStore } from './store.ts';
 
-/** Maximum number of files that a PoP sends of a trail. The next stretch is asked for when half of them are left. */
+/** Maximum number of files of a sequence in one reply. The next part is requested when half of them are left. */
 export const STRETCH_MAX = BEFORE + 1 + 2 * AHEAD;
-/** Files from which a visit leaves a trail. Companions cover shorter ones. */
+/** Minimum number of files for a visit to be stored as a sequence. Co-requested files cover shorter visits. */
 const LENGTH_MIN = 16;
-/** Files after which a new trail begins, because the visit of a network with many clients may never end. */
+/** Files after which a new sequence begins, because the visit of a network with many clients may never end. */
 const LENGTH_MAX = 2_048;
 const VISITS_MAX = 2_048;
 const SITES_MAX = 256;
-/** Minimum measured chance of a request for a copy. */
+/** Minimum measured chance of a request at which a file is replicated. */
 const CHANCE_MIN = 0.5;
-/** Misses of a visit before its first question. Each round in vain adds as many, up to the maximum. */
+/** Misses before a visit queries peers. Backs off linearly, up to the maximum, while no peer has a match. */
 const MISSES_MIN = 4;
 const MISSES_MAX = 32;
-/** Questions for each site, and the part of one that a confirmed prediction earns. Useless trails thus cost few calls. */
+/** Rate limit of queries per site, and the fraction of a query that each confirmed prediction refunds. */
 const QUESTIONS = { perSecond: 0.2, burst: 16 } as const;
 const EARNED = 1 / 16;
 
@@ -29,7 +29,7 @@ export interface SequenceStep<File> {
   /** 32-bit number of the client's network. */
   readonly client: number;
   readonly file: File;
-  /** Whether it was a miss, or the first use of a copy. Ordinary hits look for no trail. */
+  /** Whether it was a miss, or the first use of a proactive replica. Ordinary hits look for no sequence. */
   readonly isCold: boolean;
 }
 
@@ -40,15 +40,15 @@ export interface Visit<File, Peer> {
   readonly files: File[];
   sequence: RequestSequence<File, Peer> | undefined;
   at: number;
-  /** Cold requests since the last question, and rounds in a row in which no holder had a trail. */
+  /** Cold requests since the last query, and consecutive rounds in which no holder had a matching sequence. */
   misses: number;
-  inVain: number;
+  failedRounds: number;
   /** The peers of this round. */
   asked: readonly Peer[];
   isAsking: boolean;
 }
 
-/** A part of a trail, from shortly before a client's place. */
+/** A part of a sequence, from shortly before a client's place. */
 export interface SequenceStretch<File> {
   readonly files: readonly File[];
   readonly hasMore: boolean;
@@ -56,7 +56,7 @@ export interface SequenceStretch<File> {
 
 export const NO_STRETCH: SequenceStretch<never> = { files: [], hasMore: false };
 
-/** A file that a client will probably request soon. `source` is that of its trail. */
+/** A file that a client will probably request soon. `source` is that of its sequence. */
 export interface Likely<File, Peer> {
   readonly site: SiteId;
   readonly file: File;
@@ -83,7 +83,7 @@ export interface SequenceDeps<File, Peer> {
   holders(file: File, site: SiteId): readonly Peer[];
 }
 
-/** What trails have achieved for a site. */
+/** The prediction accuracy and the query budget of a site. */
 interface SiteRecord {
   /** By the quality of the match, and the distance ahead in powers of two. */
   readonly tallies: Map<number, PredictionTally>;
@@ -93,7 +93,7 @@ interface SiteRecord {
 /** Recognizes clients that repeat an earlier visit to any PoP, and names the files that came next. Times are in seconds. */
 export class RequestSequences<File, Peer> {
   readonly #surroundings: SequenceDeps<File, Peer>;
-  readonly #book = new SequenceStore<File, Peer>();
+  readonly #store = new SequenceStore<File, Peer>();
   readonly #predictions = new Predictions<File>();
   readonly #visits = new BoundedMap<number, Visit<File, Peer>>(VISITS_MAX);
   readonly #records = new BoundedMap<SiteId, SiteRecord>(SITES_MAX);
@@ -125,9 +125,9 @@ export class RequestSequences<File, Peer> {
     return effects;
   }
 
-  /** Answers the question of a peer. What other PoPs have sent is not passed on, so each answers for its own trails. */
+  /** Answers a peer's query from this PoP's own sequences only, so that each PoP is accountable for what it sends. */
   stretchAfter(site: SiteId, recent: readonly File[]): SequenceStretch<File> {
-    const match = this.#book.match(
+    const match = this.#store.match(
       recent,
       (sequence) => sequence.site === site && sequence.source === undefined,
     );
@@ -143,12 +143,12 @@ export class RequestSequences<File, Peer> {
     stretch: SequenceStretch<File>,
     now: number,
   ): Likely<File, Peer>[] {
-    if (stretch.files.length > 0) this.#book.open(visit.site, stretch.files, peer, stretch.hasMore);
+    if (stretch.files.length > 0) this.#store.open(visit.site, stretch.files, peer, stretch.hasMore);
     const match = this.#matchOf(visit);
     visit.isAsking = false;
     visit.asked = match ? [] : [...visit.asked, peer];
     if (!match) return [];
-    visit.inVain = 0;
+    visit.failedRounds = 0;
     return this.#predict(match, now);
   }
 
@@ -158,7 +158,16 @@ export class RequestSequences<File, Peer> {
     const visit =
       known?.site === site && now - known.at <= VISIT_S
         ? known
-        : { site, files: [], sequence: undefined, at: now, misses: 0, inVain: 0, asked: [], isAsking: false };
+        : {
+            site,
+            files: [],
+            sequence: undefined,
+            at: now,
+            misses: 0,
+            failedRounds: 0,
+            asked: [],
+            isAsking: false,
+          };
     visit.at = now;
     this.#visits.set(id, visit);
     return visit;
@@ -168,12 +177,12 @@ export class RequestSequences<File, Peer> {
     const { site, files, sequence } = visit;
     if (files.push(file) > LENGTH_MIN) files.shift();
     if (sequence && sequence.files.length > 0 && sequence.files.length < LENGTH_MAX)
-      this.#book.extend(sequence, file);
-    else if (files.length === LENGTH_MIN) visit.sequence = this.#book.open(site, files);
+      this.#store.extend(sequence, file);
+    else if (files.length === LENGTH_MIN) visit.sequence = this.#store.open(site, files);
   }
 
   #matchOf({ site, files, sequence: own }: Visit<File, Peer>): Match<File, Peer> | undefined {
-    return this.#book.match(files.slice(-RECENT), (sequence) => sequence !== own && sequence.site === site);
+    return this.#store.match(files.slice(-RECENT), (sequence) => sequence !== own && sequence.site === site);
   }
 
   #predict({ sequence, index, shared, left }: Match<File, Peer>, now: number): Likely<File, Peer>[] {
@@ -198,10 +207,10 @@ export class RequestSequences<File, Peer> {
     match: Match<File, Peer> | undefined,
     now: number,
   ): SequenceQuery<File, Peer> | undefined {
-    const { site, files, misses, inVain, asked, isAsking } = visit;
+    const { site, files, misses, failedRounds, asked, isAsking } = visit;
     const isDue = match
       ? match.sequence.hasMore && match.left < AHEAD
-      : asked.length > 0 || misses >= Math.min(MISSES_MAX, MISSES_MIN * (inVain + 1));
+      : asked.length > 0 || misses >= Math.min(MISSES_MAX, MISSES_MIN * (failedRounds + 1));
     if (isAsking || !isDue) return undefined;
     const { questions } = this.#recordOf(site, now);
     if (questions.available(1000 * now) < 1) return undefined;
@@ -214,13 +223,15 @@ export class RequestSequences<File, Peer> {
     return { visit, peer, recent: files.slice(-RECENT) };
   }
 
-  /** A holder may have the file by a copy, and so no trail. All are asked in turn before the visit pauses. */
+  /**
+   * A holder that got the file by replication has no sequence for it, so all are queried before the visit backs off.
+   */
   #nextHolder(visit: Visit<File, Peer>): Peer | undefined {
     const holders = this.#surroundings.holders(visit.files.at(-1)!, visit.site);
     const next = holders.find((peer) => !visit.asked.includes(peer));
     if (next !== undefined || holders.length === 0) return next;
     visit.asked = [];
-    visit.inVain += 1;
+    visit.failedRounds += 1;
     return undefined;
   }
 

@@ -1,22 +1,22 @@
 import type { SiteId } from '../../core/ids.ts';
 
-/** Number of a client's last files that are compared with a trail, and how many of them it must share. */
+/** Number of a client's last files that are compared with a sequence, and how many of them it must share. */
 export const RECENT = 8;
 const SHARED_MIN = 3;
 /** Places before and after a file within which the others may lie, because parallel requests change places. */
 export const BEFORE = 16;
 const AFTER = 3;
-/** Maximum number of files by which copies are ahead of a client. */
+/** Maximum number of files by which replication runs ahead of a client. */
 export const AHEAD = 128;
-/** Number of trails through which a file is found. */
+/** Number of sequences through which a file is found. */
 const PLACES_MAX = 6;
-/** Maximum number of files in all trails. Each takes up to 200 bytes. */
+/** Maximum number of files in all sequences. Each takes up to 200 bytes. */
 export const STEPS_MAX = 32_768;
 
 /** The distinct files of one visit to a site, in order. It names no client and no time. */
 export interface RequestSequence<File, Peer> {
   readonly site: SiteId;
-  /** Empty once the trail is forgotten. */
+  /** Empty once the sequence is forgotten. */
   readonly files: File[];
   /** The PoP that has sent it; undefined for a visit to this one. */
   readonly source: Peer | undefined;
@@ -29,7 +29,7 @@ interface Place<File, Peer> {
   readonly index: number;
 }
 
-/** The place of a client in an earlier trail. */
+/** The place of a client in an earlier sequence. */
 export interface Match<File, Peer> extends Place<File, Peer> {
   /** Number of the client's last files that lie near this place. */
   readonly shared: number;
@@ -37,20 +37,22 @@ export interface Match<File, Peer> extends Place<File, Peer> {
   readonly left: number;
 }
 
-/** The trails of a site, oldest first, and the number of their files. */
+/** The sequences of a site, oldest first, and the number of their files. */
 interface Chapter<File, Peer> {
   readonly sequences: RequestSequence<File, Peer>[];
   steps: number;
 }
 
-/** The trails that a PoP knows. The site with the most files forgets its oldest, so a busy one displaces no other. */
+/**
+ * The sequences that a PoP knows. The site with the most files forgets its oldest, so a busy one displaces no other.
+ */
 export class SequenceStore<File, Peer> {
   /** Newest first. */
   readonly #places = new Map<File, readonly Place<File, Peer>[]>();
   readonly #chapters = new Map<SiteId, Chapter<File, Peer>>();
   #steps = 0;
 
-  /** Adds a trail with at least one file. */
+  /** Adds a sequence with at least one file. */
   open(site: SiteId, files: Iterable<File>, source?: Peer, hasMore = false): RequestSequence<File, Peer> {
     const sequence: RequestSequence<File, Peer> = { site, files: [], source, hasMore };
     const chapter = this.#chapters.get(site) ?? { sequences: [], steps: 0 };
@@ -61,13 +63,15 @@ export class SequenceStore<File, Peer> {
     return sequence;
   }
 
-  /** Adds a file to a trail that is not forgotten, unless it has the file already. */
+  /** Adds a file to a sequence that is not forgotten, unless it has the file already. */
   extend(sequence: RequestSequence<File, Peer>, file: File): void {
     this.#append(this.#chapters.get(sequence.site)!, sequence, file);
     this.#trim();
   }
 
-  /** Returns the trail that goes on after the last of `recent`, and shares most of them; of equal ones, the longest. */
+  /**
+   * Returns the sequence that goes on after the last of `recent`, and shares most of them; of equal ones, the longest.
+   */
   match(
     recent: readonly File[],
     counts: (sequence: RequestSequence<File, Peer>) => boolean,

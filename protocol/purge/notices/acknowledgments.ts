@@ -90,19 +90,19 @@ export class Acknowledgments {
 
   /**
    * Removes and returns the waits that have ended. `reachable`: peers that may still answer. Acknowledgments of a notice
-   * do not count while it `isInDoubt`.
+   * do not count while it `isUnverified`.
    */
   settle(
     reachable: readonly PopId[],
     now: number,
-    isInDoubt: (id: string) => boolean,
+    isUnverified: (id: string) => boolean,
   ): { token: number; result: Acknowledged }[] {
     const isWaiting = (waiter: Waiter) =>
-      now < waiter.until && reachable.some((peer) => isOpen(waiter, peer) || isInDoubt(waiter.notice.id));
+      now < waiter.until && reachable.some((peer) => isOpen(waiter, peer) || isUnverified(waiter.notice.id));
     const ended = this.#waiters.filter((waiter) => !isWaiting(waiter));
     if (ended.length > 0) this.#waiters = this.#waiters.filter(isWaiting);
     return ended.map(({ token, batch, notice: { issuer, seq, id }, acknowledged, refused }) => {
-      if (isInDoubt(id)) acknowledged.clear();
+      if (isUnverified(id)) acknowledged.clear();
       const others = new Set([...reachable, ...this.#roster()]);
       others.delete(issuer);
       const missing = [...others].filter((peer) => !acknowledged.has(peer)).sort();

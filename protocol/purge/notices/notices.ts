@@ -374,8 +374,8 @@ export class Notices {
     if (this.#acknowledgments.size === 0) return;
     const reachable = new Set(this.#peers.ids());
     for (const call of this.#calls.values()) if (call.type === 'push') reachable.add(call.peer);
-    const isInDoubt = (id: string) => this.#early.has(id);
-    for (const { token, result } of this.#acknowledgments.settle([...reachable], this.#now, isInDoubt))
+    const isUnverified = (id: string) => this.#early.has(id);
+    for (const { token, result } of this.#acknowledgments.settle([...reachable], this.#now, isUnverified))
       this.#effects.push({ type: 'settled', token, result });
   }
 

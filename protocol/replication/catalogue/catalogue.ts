@@ -98,7 +98,7 @@ export class Catalogue {
   readonly inventory = new Inventory();
   readonly stems = new Stems();
   readonly references = new BlobReferences();
-  /** Decides which replicas are evicted first and which resources are copied to this PoP. */
+  /** Decides which replicas are evicted first and which resources are replicated to this PoP. */
   readonly utility: ReplicaUtility;
   readonly kept: KeptReplicas;
   /**
@@ -323,7 +323,7 @@ export class Catalogue {
         version: version.stamp,
         provenance,
         rules: SHARING_RULES,
-        // Otherwise each revalidation would be followed by another first use of the copy.
+        // Otherwise each revalidation would be followed by another first use of the proactive replica.
         source: existing.uses > 0 ? 'client' : existing.source,
       },
       handle,
@@ -629,7 +629,8 @@ export class Catalogue {
 
   /**
    * Whether a large replica can be stored without evicting another one. Entries do not count, or a store that is full of
-   * them would evict every blob. Both have competed by worth in `ReplicaStore.freeSpace`, before the blob was written.
+   * them would evict every blob. Both have competed by utility in `ReplicaStore.freeSpace`, before the blob was
+   * written.
    */
   #fits(id: VariantId, content: BlobHash, size: number): boolean {
     const { budgetBytes, entries } = this.#options;

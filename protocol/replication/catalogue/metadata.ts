@@ -2,8 +2,8 @@ import type { BlobHash, ResourceKey, SiteId } from '../../core/ids.ts';
 import type { Stamp } from '../../core/replica.ts';
 
 /**
- * Status of a resource at this PoP. `none`: not stored. `speculative`: copied because another PoP reported a burst.
- * `mirrored`: copied for another reason, and not requested yet. `client`: requested by a client.
+ * Status of a resource at this PoP. `none`: not stored. `speculative`: replicated because another PoP reported a burst.
+ * `mirrored`: replicated for another reason, and not requested yet. `client`: requested by a client.
  */
 export type ReplicationStatus = 'none' | 'speculative' | 'mirrored' | 'client';
 

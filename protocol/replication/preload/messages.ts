@@ -8,7 +8,7 @@ import { STORED_KEY_MAX } from '../../sites/key.ts';
 import { HASH, type ListedFile, PAGE_FILES, PRELOAD_ID, PRELOADS_MAX, type Preload } from './preload.ts';
 import { DETAIL_MAX, EXAMPLES_MAX, isFailureReason, type PreloadFailure, type Report } from './progress.ts';
 
-/** Maximum number of files of one site in a release. */
+/** Maximum number of files of one site in a preload. */
 export const FILES_MAX = 2 ** 24;
 /** Maximum size of an exchange, bytes. Only one for a single id has examples. */
 const EXCHANGE_BYTES = 1 << 20;
@@ -49,7 +49,7 @@ const packPreload = (preload: Preload) => [
   [preload.revision, preload.issuer, preload.forgetAt],
 ];
 
-/** A release on disk. */
+/** A preload on disk. */
 export const PRELOAD = messageCodec('release', preloadRow, packPreload, (preload) => preload);
 
 /** A newer version of Presage may send a reason that this one does not know. */
@@ -92,18 +92,18 @@ export interface PreloadSync {
   readonly releases: readonly Preload[];
 }
 
-/** The releases of a PoP, and what it can take on. */
+/** The preloads of a PoP, and what it can take on. */
 export interface PreloadPopReport {
   /** See `KeptReplicas.room`. */
   readonly room: { readonly bytes: number; readonly replicas: number };
-  /** Bytes that it has yet to copy for releases that are not in this report. */
+  /** Bytes that it has yet to replicate for preloads that are not in this report. */
   readonly pendingBytes: number;
-  /** Its limit for copies. */
+  /** Its limit for replication. */
   readonly bytesPerSecond: number;
   readonly releases: readonly { readonly release: Preload; readonly report: Report }[];
 }
 
-/** Exchanges the releases of the sites that allow both PoPs. */
+/** Exchanges the preloads of the sites that allow both PoPs. */
 export const PRELOADS_PROTOCOL = streamProtocol({
   name: 'releases',
   id: '/presage/releases/1',
@@ -142,7 +142,7 @@ export const PRELOADS_PROTOCOL = streamProtocol({
   ),
 });
 
-/** Names a page or a file of a release by its number. */
+/** Names a page or a file of a preload by its number. */
 export interface Place {
   readonly id: string;
   readonly site: SiteId;
@@ -197,7 +197,7 @@ export const PRELOAD_PAGE_PROTOCOL = streamProtocol({
 });
 
 export type FileReply =
-  /** The caller can copy this variant. `size` is that of the whole file. */
+  /** The caller can pull this variant. `size` is that of the whole file. */
   | { readonly kind: 'held'; readonly variant: string; readonly size: number }
   /** Any PoP would fail in this way. */
   | { readonly kind: 'failed'; readonly failure: PreloadFailure }
@@ -211,7 +211,7 @@ function packFileReply(reply: FileReply): unknown[] {
   return reply.kind === 'failed' ? [1, packFailure(reply.failure)] : [2, reply.kind === 'pending'];
 }
 
-/** Asks a PoP to get a file of a release into its own store, if necessary from the origin. */
+/** Asks a PoP to get a file of a preload into its own store, if necessary from the origin. */
 export const PRELOAD_FILE_PROTOCOL = streamProtocol({
   name: 'release-file',
   id: '/presage/release-file/1',

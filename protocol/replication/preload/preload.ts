@@ -4,7 +4,7 @@ import type { PopId, RegionId, ResourceKey, SiteId } from '../../core/ids.ts';
 
 /** Number of files in a page, the unit in which a list is sent, stored and checked. */
 export const PAGE_FILES = 256;
-/** Maximum number of releases that a PoP knows, including those that have ended within the last day. */
+/** Maximum number of preloads that a PoP knows, including those that have ended within the last day. */
 export const PRELOADS_MAX = 1_024;
 export const DAY_MS = 86_400_000;
 /** Maximum time until the deadline, and from then until the end, ms. */
@@ -45,13 +45,13 @@ export interface Preload {
   /** Time of the last change, and the PoP that made it. */
   readonly revision: number;
   readonly issuer: PopId;
-  /** Later than `until` of all revisions. Otherwise a PoP that was down could bring back a cancelled release. */
+  /** Later than `until` of all revisions. Otherwise a PoP that was down could bring back a cancelled preload. */
   readonly forgetAt: number;
 }
 
 export type PreloadTerms = Omit<Preload, 'revision' | 'forgetAt'>;
 
-/** Names a release in memory and on disk. */
+/** Names a preload in memory and on disk. */
 export const nameOf = ({ id, site }: Pick<Preload, 'id' | 'site'>): string => `${id}/${site}`;
 
 export const pageCount = ({ files }: Pick<Preload, 'files'>): number => Math.ceil(files / PAGE_FILES);
@@ -63,7 +63,7 @@ export const urlOf = ({ key, isHttps }: ListedFile): string => `${isHttps ? 'htt
 
 export const PRELOAD_ID = /^[0-9a-f]{12}$/;
 
-/** Returns 12 hex digits that follow from the files and the region, so that repeating a command changes its release. */
+/** Returns 12 hex digits that follow from the files and the region, so that repeating a command changes its preload. */
 export function preloadId(files: Iterable<ListedFile>, region: RegionId | undefined): string {
   const hash = createHash('sha256').update(region ?? '');
   for (const file of files) hash.update(`\n${urlOf(file)} ${file.hash ?? ''}`);

@@ -29,7 +29,7 @@ export const failure = (reason: FailureReason, detail = ''): PreloadFailure => (
   detail: detail.slice(0, DETAIL_MAX),
 });
 
-/** The state of a release on one PoP. */
+/** The state of a preload on one PoP. */
 export interface Report {
   /** Number of pages from the start of the list whose files the PoP has tried to get. */
   readonly pages: number;
@@ -77,7 +77,9 @@ export function proofsDiffer(pops: readonly PopProgress[]): boolean {
   return proven.some(({ site, proof }) => proofs.get(site) !== proof);
 }
 
-/** Returns the state of a release from those of its target PoPs. A PoP that is down is awaited, unless it is drained. */
+/**
+ * Returns the state of a preload from those of its target PoPs. A PoP that is down is awaited, unless it is drained.
+ */
 export function stateOfPreload(preload: Preload, pops: readonly PopProgress[], now: number): State {
   if (preload.isCancelled) return 'cancelled';
   if (now >= preload.until) return 'ended';

@@ -2,7 +2,7 @@ import { type RegionHours, tariffAt } from '../../cluster/charter/hours.ts';
 import type { RegionId } from '../../core/ids.ts';
 import { DAY_MS } from './preload.ts';
 
-/** Shortest lifetime that a release keeps fresh, and the lifetime that each of its files adds to that, ms. */
+/** Shortest lifetime that a preload keeps fresh, and the lifetime that each of its files adds to that, ms. */
 const LIFETIME_MIN_MS = 4_000;
 const LIFETIME_PER_FILE_MS = 100;
 /** Resolution of an estimate, ms. Windows of the charter seldom start in between. */
@@ -18,7 +18,7 @@ export interface PreloadRenewal {
 
 /**
  * Returns when a response that is fresh from `receivedAt` to `expiresAt` is renewed. Returns undefined if that time is so
- * short that a release of this many files would cost the origin more than 20 requests per second.
+ * short that a preload of this many files would cost the origin more than 20 requests per second.
  */
 export function renewalOf(receivedAt: number, expiresAt: number, files: number): PreloadRenewal | undefined {
   const freshMs = expiresAt - receivedAt;

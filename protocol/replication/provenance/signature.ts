@@ -48,7 +48,7 @@ export const packSignature = (signature: ReplicaSignature): unknown[] => [
 /** A leaf is the hash of a JSON array, so it cannot pass for an inner node, which is the hash of hex digits. */
 function leafOf({ signer, reliesOn, receivedAt, replica }: Statement): string {
   const { key16, site, variant, status, headers, content, size, fence, tags, version, configHash } = replica;
-  // Without a recipe, the statement is that of releases without rules.
+  // Without a config hash, the statement is that of releases without rules.
   const response = [
     key16,
     site,

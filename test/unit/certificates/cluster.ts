@@ -79,7 +79,7 @@ export interface TestPop {
   process: Process | undefined;
 }
 
-/** Real keepers on virtual time, with a network, disks and a certificate authority in memory. */
+/** Real renewers on virtual time, with a network, disks and a certificate authority in memory. */
 export class Cluster {
   readonly pops: readonly TestPop[];
   issuer = new Issuer();

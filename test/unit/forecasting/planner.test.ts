@@ -129,7 +129,7 @@ class Driver {
 }
 
 describe('Planner with signals', () => {
-  it('mirrors a resource before its first request after a trusted signal', () => {
+  it('replicates a resource before its first request after a trusted signal', () => {
     const driver = new Driver();
     for (let i = 0; i < 40; i += 1) driver.horizon(100 * i, true);
     expect(driver.planner.status().signals[0]?.trust).toBeGreaterThan(0.5);

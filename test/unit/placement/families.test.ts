@@ -36,7 +36,7 @@ const fileOf = (n: number, at: number, predecessor?: number): NewFile => ({
   fields: [],
 });
 
-/** One PoP, whose copies arrive at once. Its methods return the numbers of the new files that it copies. */
+/** One PoP, whose replicas arrive at once. Its methods return the numbers of the new files that it replicates. */
 class Pop {
   readonly #stored = new Set<Key16>();
   readonly utility: ReplicaUtility;
@@ -80,7 +80,7 @@ class Pop {
 }
 
 describe('A new file', () => {
-  it('of a family without history is copied at once', () => {
+  it('of a family without history is replicated at once', () => {
     expect(new Pop().publish(1)).toEqual([1]);
   });
 
@@ -90,7 +90,7 @@ describe('A new file', () => {
     expect([pop.publish(1), pop.hour(), pop.hour(2)]).toEqual([[], [], [1]]);
   });
 
-  it('is not copied for a forecast that has been wrong', () => {
+  it('is not replicated for a forecast that has been wrong', () => {
     const pop = new Pop();
     pop.ignore(30, 2);
     pop.hour(0.2);
@@ -98,14 +98,14 @@ describe('A new file', () => {
     expect(pop.utility.families.explain(key(1))?.accuracy).toBeLessThan(0.1);
   });
 
-  it('is copied if clients here request its predecessor', () => {
+  it('is replicated if clients here request its predecessor', () => {
     const pop = new Pop();
     pop.ignore(30);
     pop.utility.request([{ ...request(7, pop.now), count: 5 }]);
     expect([pop.publish(1, 7), pop.publish(2, 8)]).toEqual([[1], []]);
   });
 
-  it('is copied in off-peak hours if its family has demand at other times of the day', () => {
+  it('is replicated in off-peak hours if its family has demand at other times of the day', () => {
     const pop = new Pop();
     pop.ignore(30);
     for (let hours = 0; hours < 12; hours += 1) pop.hour(2);
@@ -115,7 +115,7 @@ describe('A new file', () => {
     expect(pop.hour()).toEqual([1]);
   });
 
-  it('is worth keeping until its first request, although it has no counts', () => {
+  it('has utility until its first request, although it has no counts', () => {
     const pop = new Pop();
     pop.publish(1);
     pop.hour(10);

@@ -62,7 +62,7 @@ describe('ReplicaWorth', () => {
     expect(of(9)).toBeGreaterThan(of(0, START - 48 * 60 * MINUTE_MS));
   });
 
-  it('restores worth after a restart, decayed by the elapsed time', () => {
+  it('restores utility after a restart, decayed by the elapsed time', () => {
     const before = createUtility();
     before.request([request(1, START), request(1, START), request(2, START)]);
     const after = createUtility();
@@ -73,7 +73,7 @@ describe('ReplicaWorth', () => {
     expect(after.of(replicaOf(1), later)).toBeGreaterThan(after.of(replicaOf(2), later));
   });
 
-  it('restores companions after a restart', () => {
+  it('restores co-requested files after a restart', () => {
     const before = createUtility(100, [1, 2]);
     for (let client = 1; client < 6; client += 1)
       before.request([request(1, START, client), request(2, START, client)]);
@@ -83,7 +83,7 @@ describe('ReplicaWorth', () => {
     expect(copies).toMatchObject([{ key16: key(2), kind: 'companions' }]);
   });
 
-  it('restores the outcomes of copies, counting missing ones as evicted', () => {
+  it('restores the outcomes of replicas, counting missing ones as evicted', () => {
     const before = createUtility();
     for (const n of [1, 2, 3]) {
       before.burst({ key16: key(n), size: 1_000, reporter: OTHER, requests: 10 }, START);
@@ -122,7 +122,7 @@ describe('ReplicaWorth', () => {
     expect(after.of(replicaOf(1), START)).toBe(0);
   });
 
-  it('orders only one copy of a resource that two PoPs announced', () => {
+  it('orders only one replica of a resource that two PoPs announced', () => {
     const utility = createUtility();
     const announced = [OTHER, 'third' as PopId].map((reporter) => ({
       key16: key(1),

@@ -52,15 +52,15 @@ describe('DecayingCounts', () => {
   });
 });
 
-describe('Worth', () => {
-  it('copies large content with a low chance of use only in off-peak hours', () => {
+describe('Utility', () => {
+  it('replicates large content with a low chance of use only in off-peak hours', () => {
     const { utility } = createUtility({ sizeOf: () => MIB, storage: 100 * MIB });
     expect(announce(utility, { requests: 0.25 }, 900)).toHaveLength(0);
     utility.isOffPeak = true;
     expect(announce(utility, { requests: 0.25 }, 900)).toHaveLength(1);
   });
 
-  it('values the last copy more, and risks fewer copies, if origin traffic has a price', () => {
+  it('values the last replica more, and risks fewer replicas, if origin traffic has a price', () => {
     const priced = (price: number) =>
       createUtility({
         sizeOf: () => MIB,
@@ -97,7 +97,7 @@ describe('Worth', () => {
     expect(lastCopy).toBeGreaterThan(once ?? 0);
   });
 
-  it('orders the companions of a page once visits have shown them', () => {
+  it('orders the co-requested files of a page once visits have shown them', () => {
     const { utility } = createUtility();
     const orders = Array.from({ length: 5 }, (_, client) => {
       const coRequested = utility.visit(0, client, 100 * client);
@@ -107,7 +107,7 @@ describe('Worth', () => {
     expect(orders).toEqual([[], [1], [1], [1], [1]]);
   });
 
-  it('needs a second visit for a companion while most such copies are unused', () => {
+  it('needs a second visit for a co-requested file while most such replicas are unused', () => {
     const { utility } = createUtility();
     utility.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 0);
     const ordersOf = (client: number) =>
@@ -115,7 +115,7 @@ describe('Worth', () => {
     expect([1, 2, 3].map(ordersOf)).toEqual([0, 0, 1]);
   });
 
-  it('orders no copy of a resource that is stored, too large or hardly requested', () => {
+  it('orders no replica of a resource that is stored, too large or hardly requested', () => {
     const rate = 1 / 60;
     const request = ({ cluster, utility }: ReturnType<typeof createUtility>) => {
       cluster.add(1, [[5, 600 * rate]], 600);
@@ -127,7 +127,7 @@ describe('Worth', () => {
     expect(createUtility().utility.demandElsewhere(5, 600)).toBeUndefined();
   });
 
-  it('does not copy what one client elsewhere wanted, if the storage will soon be full', () => {
+  it('does not replicate what one client elsewhere wanted, if the storage will soon be full', () => {
     const orderAfter = (ownFiles: number, requests = 1) => {
       const { cluster, utility } = createUtility({ sizeOf: () => 10_000 });
       for (let resource = 0; resource < ownFiles; resource += 1) utility.count(resource, 10);
@@ -140,27 +140,27 @@ describe('Worth', () => {
     expect(orderAfter(40, 2)).toBeUndefined();
   });
 
-  it('protects a copied companion from eviction for a minute', () => {
+  it('protects a replicated co-requested file from eviction for a minute', () => {
     const { utility } = createUtility();
     utility.copied({ resource: 7, kind: 'companions', reporter: 0, chance: 1 }, 100);
     expect(utility.utility(7, 159)).toBe(Number.POSITIVE_INFINITY);
     expect(utility.utility(7, 161)).toBeLessThan(1);
   });
 
-  it('orders a copy of an announced resource from ten minutes before the start until ten minutes after it', () => {
+  it('orders a replica of an announced resource from ten minutes before the start until ten minutes after it', () => {
     const { utility } = createUtility();
     const ordered = [399, 400, 1_600, 1_601].map((now) => announce(utility, { start: 1_000 }, now).length);
     expect(ordered).toEqual([0, 1, 1, 0]);
   });
 
-  it('orders no copy of an announced resource with negligible demand or a recent request', () => {
+  it('orders no replica of an announced resource with negligible demand or a recent request', () => {
     const { utility } = createUtility();
     expect(announce(utility, { requests: 0.01 }, 900)).toEqual([]);
     utility.count(7, 900);
     expect(announce(utility, {}, 901)).toEqual([]);
   });
 
-  it('protects an announced copy until its first use, at most until ten minutes after the start', () => {
+  it('protects an announced replica until its first use, at most until ten minutes after the start', () => {
     const { utility } = createUtility();
     const [order] = announce(utility, {}, 900);
     if (order) utility.copied(order, 900);
@@ -172,7 +172,7 @@ describe('Worth', () => {
     expect(utility.utility(7, 1_001)).toBeLessThan(1);
   });
 
-  it('does not change the worth of a resource when it is announced', () => {
+  it('does not change the utility of a resource when it is announced', () => {
     const { utility } = createUtility();
     utility.count(7, 100);
     const before = utility.utility(7, 900);
@@ -196,7 +196,7 @@ describe('Worth', () => {
     expect(trust()).toBeGreaterThan(fallen);
   });
 
-  it('stops copies for burst reports when unused ones take a fifth of the storage', () => {
+  it('stops replication for burst reports when unused ones take a fifth of the storage', () => {
     const { utility } = createUtility({ sizeOf: () => MIB / 10 });
     const orders = [1, 2, 3].map((resource) => {
       const order = utility.burst(resource, 5, 100, 100);
@@ -206,7 +206,7 @@ describe('Worth', () => {
     expect(orders).toEqual([true, true, false]);
   });
 
-  it('raises the worth of a stored resource as soon as a burst is reported', () => {
+  it('raises the utility of a stored resource as soon as a burst is reported', () => {
     const { utility } = createUtility({ isStored: () => true });
     utility.count(1, 100, 5);
     utility.count(2, 100);
@@ -230,7 +230,7 @@ describe('Worth', () => {
     expect(Math.min(...utility.weights.sums.actual)).toBeGreaterThan(0);
   });
 
-  it('explains a refused copy by its chance, the trust and the reason', () => {
+  it('explains a refused replication by its chance, the trust and the reason', () => {
     const { utility } = createUtility();
     expect(utility.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
   });
@@ -281,7 +281,7 @@ describe('CopyAccounts', () => {
 
   const order = { kind: 'demand', reporter: 0, chance: 0.5 } as const;
 
-  it('lowers trust when most copies stay unused, and raises it when most are used', () => {
+  it('lowers trust when most replicas stay unused, and raises it when most are used', () => {
     const copies = new ReplicationAccounts();
     const copy = (usedOfTen: number) => {
       for (let i = 0; i < 1_000; i += 1) {
@@ -311,7 +311,7 @@ describe('CopyAccounts', () => {
     expect(copies.unusedBytes('demand')).toBe(100);
   });
 
-  it('restores the trust when an ordered copy cannot be made', () => {
+  it('restores the trust when a replication fails', () => {
     const copies = new ReplicationAccounts();
     copies.add(1, order, 100, 0);
     copies.cancelled(1);
@@ -412,7 +412,7 @@ describe('Trends', () => {
     expect(utility.trends.takeRisen()).toEqual([]);
   });
 
-  it('copies what rises at a PoP only if clients here have followed its reports', () => {
+  it('replicates what rises at a PoP only if clients here have followed its reports', () => {
     const { utility } = createUtility();
     expect(utility.rising(0, LEADER, 990)).toBeUndefined();
     for (let resource = 1; resource <= 10; resource += 1) {
@@ -422,7 +422,7 @@ describe('Trends', () => {
     }
     expect(utility.rising(50, LEADER, 1_020)?.chance).toBeGreaterThan(0.6);
     expect(utility.rising(51, OTHER, 1_020)).toBeUndefined();
-    // The copy outranks what was requested once, but only while its crowd is expected.
+    // The replica outranks what was requested once, but only while its crowd is expected.
     expect(utility.utility(50, 1_025)).toBeGreaterThan(utility.utility(1, 1_025));
     expect(utility.utility(50, 1_040)).toBeLessThan(utility.utility(1, 1_040));
   });

@@ -58,7 +58,7 @@ describe('Warming after a purge', () => {
     expect(purge(utility, [1])).toEqual([]);
   });
 
-  it('gives up after three copies in vain until the next request, and changes no trust', () => {
+  it('pauses after three unused replicas until the next request, and changes no trust', () => {
     const utility = createUtility();
     request(utility, 1, 30);
     const trust = () => utility.copies.map((account) => account.trust);

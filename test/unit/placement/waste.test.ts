@@ -21,7 +21,9 @@ function createPop() {
   let at = Date.UTC(2026, 0, 5);
   let files = 0;
   const window = new DemandWindow('other' as PopId, at, 1);
-  /** Lets clients of the other PoP request new files. Returns the number of copies, and a way to request them here. */
+  /**
+   * Lets clients of the other PoP request new files. Returns the number of replicas, and a way to request them here.
+   */
   return (count: number, clients: readonly number[], traits: Partial<Observation> = {}) => {
     const requests = Array.from({ length: count }, () => String(files++).padStart(32, '0') as Key16).flatMap(
       (key16) =>
@@ -40,22 +42,22 @@ function createPop() {
 describe('Demand at another PoP', () => {
   const CROWD = [1, 2, 3, 4, 5, 6, 7, 8];
 
-  it.each([[[1]], [[1, 1, 1, 1, 1, 1]]])('causes no copies if one client sweeps a site: %j', (clients) => {
+  it.each([[[1]], [[1, 1, 1, 1, 1, 1]]])('causes no replicas if one client sweeps a site: %j', (clients) => {
     expect(createPop()(800, clients).copies).toBe(0);
   });
 
-  it('causes a few copies of popular files at a PoP without clients, but none of live segments', () => {
+  it('causes a few replicas of popular files at a PoP without clients, but none of live segments', () => {
     expect(createPop()(10, CROWD).copies).toBe(10);
     expect(createPop()(500, CROWD).copies).toBeLessThan(50);
     expect(createPop()(10, CROWD, { kind: VIDEO }).copies).toBe(0);
   });
 
-  it('causes copies of a popular film in its first minute', () => {
+  it('causes replicas of a popular film in its first minute', () => {
     for (const size of [STORED_HEAD_BYTES, SLICE_BYTES])
       expect(createPop()(1, CROWD, { kind: VIDEO, size }).copies).toBe(1);
   });
 
-  it('is learned without copies, and apart for sweeps, kinds and sites', () => {
+  it('is learned without replicas, and apart for sweeps, kinds and sites', () => {
     const elsewhere = createPop();
     for (let epoch = 0; epoch < 10; epoch += 1) {
       const { copies, follow } = elsewhere(10, [1]);
@@ -78,13 +80,13 @@ describe('WasteLimit', () => {
     return limit;
   }
 
-  it('admits unlikely copies only while most bytes are used, or will be', () => {
+  it('admits unlikely replicas only while most bytes are used, or will be', () => {
     expect(limitWith(0.7).admits(1e4, 0.2, 0)).toBe(true);
     expect(limitWith(0.4).admits(1e4, 0.2, 0)).toBe(false);
     expect(limitWith(0.4).admits(1e4, 0.2, 0.5)).toBe(true);
   });
 
-  it('demands more of a large copy, and never stops the sure or tiny ones', () => {
+  it('demands more of a large replica, and never stops the sure or tiny ones', () => {
     expect(limitWith(0.7).admits(1e8, 0.4, 0)).toBe(false);
     expect(limitWith(0).admits(1e8, 0.9, 0)).toBe(true);
     expect(limitWith(0).admits(100, 0.2, 0)).toBe(true);

@@ -37,14 +37,14 @@ function createQueue(deps: Partial<ReplicationQueueDeps> = {}) {
 }
 
 describe('CopyQueue', () => {
-  it('begins with the most valuable copies', async () => {
+  it('begins with the most valuable replications', async () => {
     const { clock, queue, fetched } = createQueue();
     queue.add([3, 1, 5, 2, 4].map((n) => request(n)));
     await clock.advance(0);
     expect(fetched).toEqual([5, 4, 3, 2, 1].map(key));
   });
 
-  it('lets a trail repeat a copy at once whose name was unknown', async () => {
+  it('retries at once when a request sequence brings a name that was unknown', async () => {
     const names = [undefined, { key: 'www/a' as ResourceKey, site: 'www' as SiteId }];
     const { clock, queue, copied } = createQueue({ nameOf: async () => names.shift() });
     for (const kind of ['demand', 'demand', 'trails'] as const) {
@@ -54,7 +54,7 @@ describe('CopyQueue', () => {
     expect(copied.map(([, isCopied]) => isCopied)).toEqual([false, false, true]);
   });
 
-  it('runs few large copies concurrently, but many small ones', async () => {
+  it('runs few large replications concurrently, but many small ones', async () => {
     const atOnce = async (size: number) => {
       let count = 0;
       const { clock, queue } = createQueue({
@@ -86,7 +86,7 @@ describe('CopyQueue', () => {
     expect(copied).toHaveLength(copies);
   });
 
-  it('does not count a copy if a client has fetched the resource meanwhile', async () => {
+  it('does not count a replication if a client has fetched the resource meanwhile', async () => {
     const { clock, queue, copied } = createQueue({ fetch: async () => ({ source: 'client' }) as Replica });
     queue.add([request(1)]);
     await clock.advance(0);
@@ -94,7 +94,7 @@ describe('CopyQueue', () => {
     expect(queue.resultOf(key(1))).toBe('left-to-client');
   });
 
-  it('retries a failed copy after 30 seconds, and an uncacheable one after an hour', async () => {
+  it('retries a failed replication after 30 seconds, and an uncacheable one after an hour', async () => {
     let tries = 0;
     const { clock, queue } = createQueue({
       fetch: async () => {

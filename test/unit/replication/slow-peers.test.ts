@@ -117,7 +117,7 @@ describe('Peer fill with a slow peer', () => {
     expect(called).toEqual([SLOW, NEXT, NEXT]);
   });
 
-  it.each([[[]], [[SLOW]]])('keeps to a patience of many seconds, with the holders %j', async (known) => {
+  it.each([[[]], [[SLOW]]])('respects a timeout of many seconds, with the holders %j', async (known) => {
     start(8_000);
     holders = known;
     expect(await miss()).toBeGreaterThanOrEqual(8_000);

@@ -40,7 +40,7 @@ describe('Origin settings', () => {
     ['rules = [{ origin = "https://b.example" }]', true],
     ['originAuth.kind = "s3"', true],
     ['follow = ["*"]', true],
-  ])('%s changes the recipe: %s', (toml, changes) => {
+  ])('%s changes the config hash: %s', (toml, changes) => {
     expect(effectiveRulesOf(site(toml), 'a.test', '/').configHash !== '').toBe(changes);
   });
 

@@ -197,7 +197,7 @@ describe('key.query', () => {
   });
 });
 
-describe('Recipe', () => {
+describe('Config hash', () => {
   const configHash = (toml: string) => effectiveRules(site(toml)).configHash;
 
   it.each([

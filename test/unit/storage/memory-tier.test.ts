@@ -22,7 +22,7 @@ it('A full memory tier takes a blob from disk only in place of a less valuable o
   for (let utility = 10; utility < 20; utility += 1) tier.offer(blob(utility), bytes);
   tier.offer(blob(1), bytes);
   tier.offer(blob(99), bytes);
-  // The worth of a new blob is not known yet.
+  // The utility of a new blob is not known yet.
   tier.add(blob(0), bytes);
   expect([tier.get(blob(1)), tier.get(blob(0))]).toEqual([undefined, bytes]);
   expect(tier.get(blob(99))).toBe(bytes);

@@ -61,7 +61,7 @@ const message: fc.Arbitrary<ConsensusMessage> = fc.oneof(
   fc.record({ kind: fc.constant('join' as const), operation: fc.uint8Array({ minLength: 1 }) }),
 );
 
-describe('Agreement codec', () => {
+describe('Consensus codec', () => {
   it('round-trips every message', () => {
     fc.assert(
       fc.property(message, (m) => {

@@ -62,7 +62,7 @@ function settle(
   return seen;
 }
 
-describe('Agreement with one member', () => {
+describe('Consensus with one member', () => {
   it('decides once per epoch and reports only durable decisions', () => {
     const disk = emptyDisk();
     const alone = machine(0, 1, disk);
@@ -138,7 +138,7 @@ describe('Agreement with one member', () => {
   });
 });
 
-describe('Agreement with several members', () => {
+describe('Consensus with several members', () => {
   const send = (to: Consensus, from: PopId, bytes: Uint8Array, now: number) =>
     to.receive(from, bytes, now).verdict.verdict;
 

@@ -9,7 +9,7 @@ interface Event {
   readonly input: ConsensusInput;
 }
 
-/** Runs agreement machines with instant, reliable disks and links, for tests that need no simulator. */
+/** Runs consensus machines with instant, reliable disks and links, for tests that need no simulator. */
 export class Room {
   /** Whether all messages are dropped. */
   cut = false;

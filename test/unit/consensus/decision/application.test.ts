@@ -49,7 +49,7 @@ const viewOf = (now: () => number, byzantine: boolean): LocalForecast => ({
   observed: () => 500,
 });
 
-/** Runs agreement machines over an instant, lossless network. The simulator tests cover faults. */
+/** Runs consensus machines over an instant, lossless network. The simulator tests cover faults. */
 class Room {
   readonly pops = new Map<PopId, Pop>();
   readonly #founders: readonly PopId[];
@@ -142,7 +142,7 @@ const hashesAt = (pops: Iterable<Pop>, height: number) =>
     return `${digestOf(encodeState(state))} ${planOf(state).hash}`;
   });
 
-describe('Agreement on forecasts', () => {
+describe('Consensus on forecasts', () => {
   it.each([1, 2, 4, 5])('yields identical states and plans on %i PoPs', (size) => {
     const room = new Room(foundersOf(size));
     room.until(6);

@@ -51,7 +51,7 @@ describe('KeepAlive', () => {
     keepAlive.down(PEER);
     expect(keepAlive.roundTripMs(PEER)).toBeUndefined();
   });
-  it('doubts a connection as soon as one ping is overdue', async () => {
+  it('suspects a connection as soon as one ping is overdue', async () => {
     let alive = true;
     const { run, keepAlive, dead } = world(() => (alive ? 300 : undefined));
     for (let second = 1; second <= 60; second += 1) {

@@ -7,7 +7,7 @@ const [SITE, OTHER_SITE] = ['repository', 'shop'] as [SiteId, SiteId];
 const range = (from: number, length: number): number[] => Array.from({ length }, (_, index) => from + index);
 const JOB = range(0, 600);
 
-/** A PoP whose questions and copies take no time. */
+/** A PoP whose queries and pulls take no time. */
 class Pop {
   readonly stored = new Set<number>();
   readonly unused = new Set<number>();
@@ -46,7 +46,7 @@ function popAfter(...jobs: (readonly number[])[]): Pop {
   return pop;
 }
 
-describe('Trails', () => {
+describe('Request sequences', () => {
   it.each([
     ['in the same order', JOB],
     ['with parallel requests', JOB.map((file) => file ^ 3)],
@@ -62,18 +62,18 @@ describe('Trails', () => {
     expect(pop.visit(JOB.flatMap((file) => [file, 1_000 + file]))).toBeLessThan(60);
   });
 
-  it('lead through a visit that is longer than a trail', () => {
+  it('lead through a visit that is longer than a sequence', () => {
     const job = range(0, 5_000);
     expect(new Pop(popAfter(job)).visit(job)).toBeLessThan(50);
   });
 
-  it('ask one holder after the other, because some have only copies', () => {
+  it('ask one holder after the other, because some have the file but no sequence', () => {
     const nearer = range(0, 8).map(() => new Pop());
     for (const { stored } of nearer) for (const file of JOB) stored.add(file);
     expect(new Pop(...nearer, popAfter(JOB)).visit(JOB)).toBeLessThan(30);
   });
 
-  it('follow their own trail after a pause and an eviction', () => {
+  it('follow their own sequence after a pause and an eviction', () => {
     const pop = popAfter(JOB);
     pop.stored.clear();
     pop.now = 61;
@@ -89,7 +89,7 @@ describe('Trails', () => {
     },
   );
 
-  it('copy nothing and stop asking where visits only begin alike', () => {
+  it('replicate nothing and stop querying where visits only begin alike', () => {
     const jobs = range(0, 100).map((job) => range(100 * job, 50));
     const pop = new Pop(popAfter(...jobs));
     for (const [client, job] of jobs.entries()) pop.visit(job.slice(0, 4), client);

@@ -88,8 +88,8 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
   expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
 });
 
-describe('Recipes of replicas', () => {
-  /** Activates a rule, and returns the recipe of the page. */
+describe('Config hashes of replicas', () => {
+  /** Activates a rule, and returns the config hash of the page. */
   function activate(fixture: Fixture, rule: object): string {
     fixture.site = { rules: [{ name: 'rule', ...rule }] } as unknown as Site;
     fixture.trust.update([]);

@@ -95,7 +95,7 @@ describe('Revisions', () => {
     );
   });
 
-  it('remember a cancellation for as long as a PoP could bring the release back, even with a slow clock', () => {
+  it('remember a cancellation for as long as a PoP could bring the preload back, even with a slow clock', () => {
     const cancelled = revise(PRELOAD, { ...PRELOAD, isCancelled: true, until: NOW }, NOW - HOUR_MS);
     expect(supersedes(cancelled, PRELOAD, NOW)).toBe(true);
     expect(supersedes(PRELOAD, cancelled, NOW)).toBe(false);
@@ -107,7 +107,7 @@ describe('Revisions', () => {
   });
 });
 
-describe('The state of a release', () => {
+describe('The state of a preload', () => {
   it.each<[PreloadPopState[], string]>([
     [['confirmed', 'confirmed'], 'confirmed'],
     [['confirmed', 'drained'], 'confirmed'],
