@@ -16,6 +16,18 @@ import { CertificateExchange, type ExchangeDeps } from './exchange.ts';
 import { Orderer } from './orderer.ts';
 import { RenewalWindows } from './renewal-windows.ts';
 
+// Automatic TLS certificates (ACME). Every PoP of a site needs its certificate, but one order per PoP would exceed the
+// rate limits of the certificate authority, and one fixed orderer would be a single point of failure. So a rendezvous
+// hash ranks the PoPs for each site, and they take turns (`protocol/certificates/schedule.ts`).
+//
+// A certificate is due, and the ranking is B, A, C. B orders it, and A and C fetch it from B with its key
+// (`exchange.ts`). If B's order fails, A tries when its turn comes. If B is unreachable, A moves up.
+//
+// - No quorum is needed. Both sides of a partition may order, which costs only a second certificate.
+// - A private key is sent only to PoPs that the site allows.
+// - An open order is stored, so that a restart resumes it (`orderer.ts`).
+// - Failed orders back off exponentially, and respect `Retry-After`.
+
 /** Intervals at which a PoP compares all certificates with its peers, and those that are due, real ms. */
 const COMPARE_ALL_MS = 3_600_000;
 const COMPARE_DUE_MS = 60_000;

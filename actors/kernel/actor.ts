@@ -3,6 +3,19 @@ import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 
+// The actor kernel. Timers, peers and finished I/O all change the state of background work. As plain callbacks, they
+// would interleave at every `await`, and an exception would leave that state half changed. An actor owns its state and
+// handles one message at a time. There is one actor per concern, not per resource or request.
+//
+// The replicator starts a fetch and passes the promise to `pipe`, so that the result comes back through its mailbox. If
+// the actor throws in the meantime, its supervisor creates a fresh behavior. Senders keep their `ActorRef`, and the
+// result of the old fetch is discarded, so it cannot corrupt the new state.
+//
+// - Mailboxes are bounded, and declare what happens when they are full. `notify`, `send` and `pipe` are exempt.
+// - Every `ask` has a deadline, and `tell` never runs the receiver synchronously.
+// - Too many restarts fail the supervisor itself (`supervisor.ts`).
+// - Time comes from `context.clock`, so the same actors run in simulations.
+
 /** The reply that an `ask` waits for. Only the first call of `ok` or `fail` has an effect. */
 export interface ActorReply<R> {
   ok(value: R): void;

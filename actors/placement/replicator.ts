@@ -25,6 +25,18 @@ import {
   type ReplicationResult,
 } from './replication-queue.ts';
 
+// Proactive replication. In a pull-through cache, the first client at every PoP waits for a miss. This actor fetches
+// resources before that client comes. Its messages are the evidence: demand at other PoPs, forecasts, bursts,
+// announcements, co-requested files, request sequences and the files that content names.
+//
+// A file bursts in Frankfurt, which reports that. In Tokyo, `ReplicaUtility` estimates the chance that a client
+// requests it there, and weighs the latency saved against the bytes at risk. If that pays, `ReplicationQueue` fetches
+// it. If Tokyo's clients do not use such replicas, Frankfurt's later reports count for less.
+//
+// - Each PoP decides for itself and pulls. A peer's report is evidence, never a command.
+// - The queue uses the bandwidth that clients leave, within the budget of the region.
+// - Every order ends as stored or cancelled, also if the actor restarts, so that the accounts of trust stay correct.
+
 export type ReplicatorMessage =
   /** Requests of clients at this PoP. */
   | { readonly type: 'requested'; readonly requests: readonly Observation[] }

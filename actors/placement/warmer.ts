@@ -8,6 +8,17 @@ import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';
 import type { SiteProgress } from './site-warming.ts';
 import type { WarmingDeps } from './warming.ts';
 
+// Cache warming. After a large purge, and on a new PoP, the cache is cold although the demand is known. Clients would
+// wait for each miss, and the origin would get these misses all at once.
+//
+// A deployment purges a site. `PurgeWarming` waits for related purges to arrive, then ranks the lost resources by
+// utility. `SiteWarming` fetches them from peers that have them again, or else from the origin. On a new PoP,
+// `JoinWarming` learns the demand from peers and pulls their replicas, while DNS holds back its clients.
+//
+// - Only resources that are likely to be requested within `WARM_AHEAD_S` are warmed, up to `WARM_SHARE` of the storage.
+// - Requests to the origin are paced, and back off while it is overloaded. A new PoP warms only from peers.
+// - A resource that is repeatedly warmed and purged without a use is left until a client requests it.
+
 export type WarmerMessage =
   /** These purges have taken effect. */
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }

@@ -30,6 +30,20 @@ import { FileList } from './list.ts';
 import type { PreloadsDeps } from './parts.ts';
 import { pageKey } from './tables.ts';
 
+// Preloads. Before a launch, an operator knows which files clients will request, and needs proof that the PoPs store
+// them. Proactive replication cannot promise that, because it weighs each file against others.
+//
+// The operator gives one PoP the list of a game's files with `presage preload`. PoPs exchange the preload and its list
+// (`exchange.ts`). Each target PoP goes through the list in pages, fetches what it lacks, and protects the files from
+// eviction until the preload ends (`checker.ts`). The command collects their reports.
+//
+// - The id follows from the files and the region, so repeating a command revises its preload. The newest revision wins.
+// - A preload does not depend on its issuer once peers have the list. A PoP that was down learns it on connecting.
+// - A cancellation is remembered beyond the end of all revisions, so such a PoP cannot bring a preload back.
+// - Purges still apply. The pages that they may match are checked again.
+//
+// Wire and stored formats call a preload a `release`.
+
 /** Longest pause between two sweeps for preloads that have ended, real ms. The clock may jump. */
 const SWEEP_MS = 3_600_000;
 /** Pause after a sweep that the disk has refused, real ms. */

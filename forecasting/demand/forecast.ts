@@ -14,6 +14,18 @@ import {
 import { seasonalForecast } from './seasonal.ts';
 import { shortTermForecast, UNPROVEN } from './short-term.ts';
 
+// Chooses how to forecast one series: the requests for a resource from a region. No single model fits both a home page
+// with weeks of history and a file that appeared five minutes ago.
+//
+// The home page gets seasonal models, which know the hour of the day and of the week. If it is somewhat busier than
+// usual today, the curve is scaled up, and that correction fades over the next hours. If a news story multiplies its
+// requests, short-term models take over. They also forecast the new file, whose result is shrunk toward the mean of
+// similar series until it has a history of its own.
+//
+// - Seasonal models need enough hours and enough requests; see `seasonal.ts`.
+// - A burst must exceed the forecast both by a ratio and by standard deviations. The ratio alone would react to noise
+//   in quiet series, and the deviations alone to small changes in busy ones.
+
 const MILLI = 1000;
 const MILLI_MAX = 0x7fff_ffff;
 /**

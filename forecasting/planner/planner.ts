@@ -42,6 +42,18 @@ import type {
 import { LEVEL, Outlook, pairOf } from './outlook.ts';
 import { proposedResources, type RegionForecast } from './region-forecast.ts';
 
+// From demand to a plan. One PoP sees only its own clients, so it cannot know what is about to become popular there.
+// The planner keeps the demand that all PoPs report, as one time series per resource and client region.
+//
+// In one epoch, `addSummary` records that requests for /video.mp4 are rising in Europe. `forecast` extrapolates the
+// series, and `prepare` makes the result this PoP's next proposal. `step` and `receive` run consensus on all proposals.
+// `planAgreed` then turns the decision into target PoPs, and into the requests that this PoP should expect.
+//
+// - This code is pure and CPU-bound, so the daemon runs it in a worker thread.
+// - A plan orders no transfers. It is an input to DNS and to utility, by which each PoP decides what it stores.
+// - Without new decisions, the last one stays in use for `DECISION_KEPT_MS`. After that, a partitioned PoP plans from
+//   its own forecasts, for the clients of its own region.
+
 export interface PlannerOptions {
   readonly self: PopId;
   readonly region: RegionId;
@@ -73,10 +85,7 @@ const DECISION_KEPT_MS = 600_000;
 /** Number of recent proposals whose epochs are kept. */
 const PROPOSALS_KEPT = 8;
 
-/**
- * Collects the demand that all PoPs report, forecasts it, takes part in consensus on the forecasts, and derives the
- * plan from it. This code is pure and CPU-bound, so the daemon runs it in a worker thread.
- */
+/** Turns the demand summaries of all PoPs into forecasts, proposals and plans. */
 export class Planner {
   readonly #options: PlannerOptions;
   readonly #seams: PlannerSeams;

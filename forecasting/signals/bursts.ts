@@ -1,6 +1,18 @@
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { AggregateRate } from './aggregate-rate.ts';
 
+// Burst detection. Content can go viral within seconds, long before the next forecast. A fixed threshold cannot detect
+// that, because ten requests per second are a burst for one URL and a lull for another.
+//
+// A file that usually gets one request per minute starts to get twenty per second. Each count that fits a burst better
+// than the usual rate adds evidence, and each other count removes some. When the evidence reaches the threshold, the
+// detector reports a `rise`. The sentinel actor sends that to the peers, which may replicate the file.
+//
+// - One count contributes only a part of the threshold, so a single page load is not a burst.
+// - A false alarm raises the threshold of its key. A real burst does not.
+// - Demand that returns to its long-term rate after a slump or an outage is not a burst.
+// - Memory is bounded by `keysMax`.
+
 export interface BurstOptions {
   /** Maximum number of keys. Evicts the one with the oldest request. */
   readonly keysMax: number;

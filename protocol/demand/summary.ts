@@ -7,6 +7,19 @@ import { encode, messageCodec } from '../core/wire/codec.ts';
 import { within } from '../core/wire/limits.ts';
 import { key16, popId, regionId, rows, text, uint } from '../core/wire/schemas.ts';
 
+// Demand summaries. To forecast and replicate, each PoP needs to know what clients request elsewhere, but access logs
+// are too large and too revealing to exchange. So each PoP counts its requests for one epoch (`window.ts`), and gossips
+// a summary of that window.
+//
+// A PoP serves 50,000 different URLs in an epoch. Its summary lists the most requested ones, with requests and bytes
+// per client region. All others form one total, the tail. It also lists co-requested files and the PoP's capacities.
+//
+// - A summary has no URLs or client addresses. A resource appears as its key16, a hash keyed with the site's secret.
+// - Responses that cannot be shared are never listed. A URL with a query is listed only after requests from several
+//   client networks, because it could be personal.
+// - Its size is bounded whatever the traffic; see `summaryBytesMax`.
+// - Receivers can verify its author and order, but not its counts. `ReportedVolumes` limits their weight.
+
 /**
  * `drain` (set by the operator) and `sick` (failed health checks) accept no new replicas. Messages contain the index.
  */

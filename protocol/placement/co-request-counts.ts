@@ -1,3 +1,14 @@
+// Co-requested files. A client that requests one file often requests certain others right after it, even if no markup
+// that Presage parses links them. PoPs count such pairs within visits, which are the requests of one client network
+// within a minute, and exchange the counts in their summaries.
+//
+// In 80 of 100 visits, /level1.pak follows /game.js. When a client requests /game.js at a PoP that has served neither,
+// that PoP estimates a chance of about 0.8 for /level1.pak, and can fetch it before the client does.
+//
+// - Pairs are directed: that B follows A implies nothing about A following B.
+// - A pair counts only if this PoP has seen it, or more PoPs than may be Byzantine.
+// - Memory is fixed: each resource keeps at most `CO_REQUESTED_MAX` files. `sequences/` covers longer visits.
+
 /** Maximum number of co-requested files per resource. */
 const CO_REQUESTED_MAX = 16;
 /** Maximum number of resources with co-requested files, at 196 bytes each. */

@@ -2,6 +2,17 @@ import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, SiteId } from '../core/ids.ts';
 import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 
+// Locations shard a cache. Several PoPs in one data center would otherwise store the same files, and together hold
+// little more than one of them. A rendezvous hash, weighted by storage, gives each file one owner among them.
+//
+// A, B and C share a location, and B owns /a.zip. The first request arrives at A, which fetches the file from the
+// origin, serves it and reports it to B (`actors/placement/divider.ts`). B pulls it from A. From then on, A and C get
+// the file from B, and keep a second replica only while it is hot or they have room (`second-copies.ts`).
+//
+// - Each PoP computes owners from the siblings that it knows. No consensus is needed.
+// - When a PoP joins or leaves, only the files that it gains or loses change their owner.
+// - Until the owner has a file, the PoP that fetched it retains the file like one of its own.
+
 /** Maximum number of files that a PoP keeps in place of their owners. */
 const RETAINED_MAX = 32_768;
 const NONE: readonly PopId[] = [];
@@ -13,11 +24,7 @@ export interface LocationMember {
   readonly storageMiB: number;
 }
 
-/**
- * The PoPs in one place that divide the files among themselves. A rendezvous hash selects the *owner* of each file, so
- * only the files of a PoP that comes or goes change theirs. The others take a file from its owner, and store it only
- * while it is hot.
- */
+/** The PoPs of one location, and which of them owns each file. */
 export class Location {
   /** Undefined if this PoP is in no location. */
   readonly name: string | undefined;

@@ -17,6 +17,21 @@ import { Trends } from './trends.ts';
 import { UseForecast } from './use-forecast.ts';
 import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 
+// Utility decides what a PoP evicts, and its factors decide what the PoP replicates ahead of demand. LRU knows neither
+// what a miss costs nor what clients request at other PoPs. So resources are ranked by
+//
+//   utility = expected requests per second × latency saved per request ÷ bytes
+//
+// Two files have the same size and demand. A peer 5 ms away stores the first, while only an origin 200 ms away has the
+// second. The first is evicted first, because its miss is cheap. The expected requests combine the counts of this PoP,
+// those of the others and the agreed forecast, with weights that are learned from actual requests.
+//
+// - Utility is computed on demand, so it reflects changes of demand and holders immediately. Eviction therefore
+//   compares a random sample instead of keeping a sorted list.
+// - The last replica in the cluster gets a bonus, because it also saves other PoPs a request to the origin.
+// - Every replication order passes `#refusal`, whatever its kind.
+// - A proactive replica that is expected to be used soon has infinite utility, until its first use or a deadline.
+
 /** Metadata of a stored response, bytes. */
 const METADATA_BYTES = 512;
 /**
@@ -135,11 +150,7 @@ export interface UtilityOptions {
   readonly surroundings: Surroundings;
 }
 
-/**
- * Ranks the resources of one PoP by utility: expected requests × latency saved ÷ bytes. The ranking decides evictions,
- * and which resources are replicated before clients request them. Utility is computed on demand, so it reflects changes
- * of demand and holders immediately. Times are in seconds.
- */
+/** Ranks the resources of one PoP by utility. Resources are numbered, and times are in seconds. */
 export class Utility {
   readonly weights = new RateWeights();
   readonly copies = new ReplicationAccounts();

@@ -3,6 +3,18 @@ import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { hash32, mix32 } from '../core/math/rendezvous.ts';
 import { nextControl, type OverflowState, smoothSchedule, spreadOverflow } from './overflow.ts';
 
+// GeoDNS that knows the caches. The nearest PoP is not the best one if it is down, draining or overloaded, or if it
+// lacks a file that its neighbor stores. The table ranks the PoPs for each site and client region in advance.
+//
+// Clients in France are 10 ms from Paris and 25 ms from Frankfurt, so they get Paris. They get Frankfurt if the plan
+// prefers it for the site, or if the queried name identifies a resource that only Frankfurt stores. The clients of
+// overloaded and unavailable PoPs are spread over others (`overflow.ts`).
+//
+// - Only PoPs that the site allows are returned.
+// - Detours are bounded: `PREFER_SHARE_MS` for a preferred PoP, and a further `PREFER_HOLDER_MS` for a holder.
+// - Routing fails open. Without an available PoP it uses draining ones, and then sick or unreachable ones.
+// - A table is immutable and replaced as a whole.
+
 /** Maximum additional distance of a PoP that stores the resource, ms: about one fetch from a peer. */
 const PREFER_HOLDER_MS = 100;
 /** Maximum additional distance of the preferred PoP of a site, ms. */
@@ -73,12 +85,7 @@ interface Row {
 
 const distanceTo = (row: Row, pop: number): number => row.distances[pop]!;
 
-/**
- * Decides to which PoP DNS sends each client. A table is immutable and replaced as a whole. It prefers the nearest PoP
- * that is healthy, not draining and not overloaded. A preferred PoP of the site or one that stores the resource comes
- * first if it is not much farther. The clients of overloaded and unavailable PoPs are spread over others (see
- * `overflow.ts`).
- */
+/** Decides to which PoP DNS sends each client. */
 export class RoutingTable {
   readonly pops: readonly RoutingPop[];
   readonly overflow: OverflowState;

@@ -22,6 +22,19 @@ import {
 import { RuleIndex, type UrlConditions } from './rule-index.ts';
 import { candidateOf, isShadowKey } from './shadow-rules.ts';
 
+// How the rules of a site combine for one URL. Unlike with an nginx `location`, every matching rule contributes. For
+// each setting, the first rule that has it wins: the site's rules, then the site's own settings, then its preset.
+// Tables, such as `responseHeaders`, are merged entry by entry in the same order.
+//
+// One rule sets `lifetime` for /img/*, and a later one sets `lifetime` and `requestHeaders` for /*. Then /img/a.png
+// gets the lifetime of the first and the headers of the second. The headers shape the origin's response, so they enter
+// the config hash that is stored with it. If the operator changes them, the hash no longer matches, and the stored
+// response is not served again. No purge is needed.
+//
+// - The result depends only on site, host and path, so it is the same for clients, peers and background requests.
+// - `respond`, `bypass` and `rate` may depend on the request. For these, the result lists only the candidate rules.
+// - Moving a whole site to another origin keeps its config hashes, and so its cache.
+
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
 const COMBINATIONS_MAX = 256;
 /** Length of a config hash that is not empty, hex digits. */

@@ -17,6 +17,18 @@ import type { Log } from '../../../protocol/core/ports/log.ts';
 import { declareLimit, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import { MemberHosts, PendingConnections } from './pending-connections.ts';
 
+// Admission. Anyone can connect to the peer port, and TLS proves only that a peer has the key of its id. To belong to
+// the cluster, it must also present a certificate that the operator has signed for that id.
+//
+// A dials B and sends its certificate. B checks signature, dates, identity and revocations, and replies with its own.
+// Each then confirms the other, and the connection is ready (`protocol/cluster/membership/admission.ts`). A peer that
+// presents nothing is disconnected after `ADMIT_DEADLINE_MS`.
+//
+// - Admission belongs to one connection. A peer that reconnects is checked again.
+// - Pending connections are bounded, with a separate quota for the hosts of members, so a flood from elsewhere cannot
+//   lock them out.
+// - Admission gives no vote. Consensus decides the roster.
+
 /** Time that a rejected peer has to read the reason before it is disconnected, real ms. */
 const LINGER_MS = 500;
 /** Maximum number of inbound connections in the TLS handshake, from the hosts of members and from all others each. */

@@ -39,6 +39,18 @@ import { ReplicaRequests } from './replica-requests.ts';
 import { TransferTokens } from './tokens.ts';
 import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
 
+// Pulls fill the cache from peers. A peer is often nearer than the origin and saves its egress, but it may be slow, out
+// of date or Byzantine. Misses and proactive replication both use this path.
+//
+// Tokyo lacks a file that Osaka and Seoul store. It requests an offer from the nearest holder: the signed metadata,
+// with the body if that is small, or else the hash of each chunk. It then fetches chunks from both concurrently, and a
+// waiting client is served while they arrive. If Osaka sends a corrupt chunk, the transfer continues with Seoul.
+//
+// - No byte or header from a peer is used before `OfferValidator` has accepted its offer.
+// - A replica is stored only if its body matches the signed hash, and its purge fence covers all matching purges.
+// - Background pulls wait for bandwidth (`pace`). Those that a client has caused do not.
+// - If no holder delivers, the caller decides whether to request the origin.
+
 export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {
   readonly index: ReplicaIndex;
   readonly blobs: Blobs;
@@ -95,10 +107,7 @@ const CHAINS_MAX = 256;
 /** Maximum size of the bodies that clients have received, and that are not stored yet, bytes. */
 const UNWRITTEN_BYTES_MAX = 16 << 20;
 
-/**
- * Fetches replicas from other PoPs. It requests an offer from the nearest holder, then fetches chunks from several
- * holders concurrently. The replica is stored unless it was fetched from the origin before a matching purge.
- */
+/** Fetches replicas from other PoPs. */
 export class Puller {
   readonly watchdog: PeerWatchdog;
   readonly #deps: PullerDeps;

@@ -37,6 +37,18 @@ import { positionOf, SEGMENT_BYTES_MAX, SegmentLog, type SegmentLogOptions } fro
 import type { Segment, SegmentEntry } from './segment.ts';
 import { type EntryPlace, EntryTable } from './table.ts';
 
+// The segment log stores small responses, and the records of large ones, whose bodies are in `../blobs/`. One file per
+// response, as in nginx, would cost an inode, a disk block and several system calls for each.
+//
+// A 2 KiB response is appended to the newest segment, and a hash table in memory notes its position. A new version is
+// appended too, which leaves the old bytes dead. When space runs short, the cleaner moves the entries with high utility
+// from the oldest segment to the end of the log, and deletes that segment. It thus both evicts and compacts.
+//
+// - The oldest segment is always removed first, so a deletion record outlives every entry that it deletes.
+// - Log and table change in the same order. A restart rebuilds the table, and the newest row of each key wins.
+// - Each entry has a checksum. A damaged one is dropped when it is read.
+// - Writes are synced in batches, so a power failure can lose about the last second.
+
 /** Minimum size of a segment, bytes. */
 const SEGMENT_BYTES_MIN = 128 * 1024;
 /** The cleaner keeps two segments free, so fewer and larger ones would waste more of the budget. */
@@ -69,10 +81,7 @@ interface FoundEntry extends Entry {
   readonly position: number;
 }
 
-/**
- * Stores entries in a log of segment files, indexed by a hash table in memory. The cleaner both evicts and compacts. It
- * always removes the oldest segment, so a deletion record outlives every entry that it deletes.
- */
+/** Stores entries in a log of segment files, indexed by a hash table in memory. */
 export class SegmentStore implements Entries {
   readonly loaded: Promise<void>;
   readonly #options: SegmentStoreOptions;

@@ -2,10 +2,20 @@ import type { RegionId, SiteId } from '../../core/ids.ts';
 import type { RegionHours } from './hours.ts';
 import type { Preset, Rule } from './rule.ts';
 
-/**
- * The configuration that all PoPs of a cluster share, signed by the operator. Settings of a single PoP, such as
- * addresses and directories, are in its own configuration file.
- */
+// The charter is the cluster's configuration: sites, rules, regions and distances. PoPs exchange cached responses, so
+// they must compute the same cache keys and apply the same rules. Settings of a single PoP, such as addresses and
+// directories, are in its own configuration file instead.
+//
+// The operator adds a site, signs version 8 and gives it to one PoP. Peers compare their versions and send each other
+// the newer document (`standing.ts`). Consensus carries only a small signed header with the version and the hash,
+// called the terms (`terms.ts`).
+//
+// - A PoP verifies each charter against the operator's key, so the peer that relays it need not be trusted.
+// - A charter names the newer features that it uses. A release that lacks one rejects the charter with
+//   `CHARTER_TOO_NEW` instead of misreading it (`features.ts`).
+// - The document contains the secrets of the sites, so it is not public.
+
+/** The configuration that all PoPs of a cluster share. */
 export interface Charter {
   /** Rises with every change. */
   readonly version: number;

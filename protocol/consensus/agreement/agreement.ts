@@ -13,16 +13,27 @@ import {
 import { HeightSequence } from './sequence.ts';
 import type { ConsensusEffect, ConsensusInput, ConsensusOptions } from './steps.ts';
 
+// Leaderless Byzantine consensus. All PoPs need the same forecasts and the same list of members (the roster), and any
+// of them may be slow, down or compromised. Decisions are numbered by height, usually one per epoch. At each height,
+// every member proposes, and the members vote on which proposals count: an asynchronous common subset.
+//
+// Take four PoPs, of which D is down. A, B and C broadcast their proposals and vote to include them. After a grace
+// period, they vote to exclude D's. Each computes the next state from the three proposals and signs its header. Three
+// signatures decide the height, and prove the decision to D when it returns.
+//
+// - Of n members, at most ⌊(n−1)/3⌋ may be Byzantine, so fewer than four tolerate none. See `quorum.ts`.
+// - Within that bound, two correct PoPs never decide differently, whatever the delays. Timers affect only progress.
+// - Progress needs a quorum. The coin is predictable, so an attacker who controls all delays could stall a height.
+// - `Journal` sends no vote before it is on disk, so a PoP does not contradict itself after a crash.
+// - Votes are cumulative, so a PoP that has lost messages needs only the newest one of each peer.
+//
+// `HeightSequence` and `ActiveHeight` have the rules, R1 to R12. `../decision/` defines what is decided.
+
 const NEVER = Number.POSITIVE_INFINITY;
 /** Members to which a PoP outside the roster sends its join request at a time. */
 const JOIN_REQUESTS = 4;
 
-/**
- * Leaderless consensus on what all PoPs propose: a batched asynchronous common subset at each height. `HeightSequence`
- * and `ActiveHeight` have its rules R1 to R12; this class connects them to peers, disk and timers. Votes are
- * cumulative, so a PoP that lost messages or restarted only needs the newest copy. `Journal` sends nothing before the
- * state that it depends on is on disk.
- */
+/** The consensus state machine of one PoP. It connects the voting rules to peers, disk and timers. */
 export class Consensus {
   readonly #options: ConsensusOptions;
   readonly #decode: (bytes: Uint8Array) => ConsensusMessage;

@@ -13,6 +13,19 @@ import { proposeStatement } from '../agreement/header.ts';
 import { OPERATION_BYTES } from './proposal.ts';
 import { type DecidedState, memberOf, type StateMember } from './state.ts';
 
+// Membership. The roster lists the PoPs that vote, and the quorum follows from its size. If each PoP edited its own
+// roster, two sides of a partition could both find a quorum. So the roster is part of the decided state, and changes
+// travel as signed operations inside proposals.
+//
+// A new PoP sends its certificate to some members, which add a `join` to their proposals. Once a decision has added it,
+// it votes from the next height on. If none of its proposals is included for an hour's worth of epochs, it is evicted,
+// so that dead PoPs do not count toward the quorum forever.
+//
+// - Each operation carries its proof: a signature of the operator, or of the PoP that it concerns.
+// - The roster never becomes empty, and evictions for long absence leave at least `EVICTION_FLOOR` members.
+// - Without a quorum, the roster cannot change. The operator can then start a new generation of consensus from a signed
+//   list (`cluster/membership/members.ts`).
+
 /** Time without inclusion after which a PoP is evicted, ms. */
 const EVICTION_MS = 3_600_000;
 /** Minimum number of members that evictions leave. */

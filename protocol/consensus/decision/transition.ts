@@ -20,6 +20,19 @@ import {
 } from './scoring.ts';
 import { committeesOf, type DecidedState, knowsRules, refreshRangeAfter, type StateMember } from './state.ts';
 
+// How proposals become a decision. Consensus only selects the proposals that count. These differ, because each PoP
+// forecasts by itself, and a Byzantine PoP may propose anything. Every PoP must derive the same state from them: demand
+// per resource and region, the members with their capacities, and the version of the charter.
+//
+// Four PoPs forecast 90, 100, 110 and 1,000,000 requests for a file. One may be Byzantine, so the lowest and the
+// highest value are dropped. The weighted median of the rest is 100 at equal weights. Later, a sample of the forecasts
+// is compared with actual demand, and inaccurate PoPs lose weight (`scoring.ts`).
+//
+// - A resource counts only if more PoPs list it than may be Byzantine, so these cannot invent demand.
+// - Time is the median of the proposals' clocks. The local clock is never read.
+// - Any change to this computation needs a new version of the `rules`, or PoPs of different releases would diverge. It
+//   takes effect once all included proposals have supported it for `RULES_HEIGHTS` heights.
+
 /** Number of consecutive heights at which all PoPs must know the next rules before these take effect. */
 const RULES_HEIGHTS = 10;
 

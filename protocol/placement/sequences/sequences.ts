@@ -6,6 +6,18 @@ import { VISIT_S } from '../../demand/visits.ts';
 import { Predictions, PredictionTally } from './predictions.ts';
 import { AHEAD, BEFORE, type Match, RECENT, type RequestSequence, SequenceStore } from './store.ts';
 
+// Request sequences. Installers and builds fetch hundreds of files in nearly the same order each time. At a cold PoP,
+// each is a miss, and pairs of co-requested files do not look far enough ahead. So PoPs remember long visits in order.
+//
+// A build has fetched 500 packages in Frankfurt, and now runs in Tokyo. After four misses, Tokyo sends the client's
+// last files to a PoP that stores the newest of them. Frankfurt finds them in its sequence, and returns the files that
+// came next. Tokyo predicts these, and once enough predictions have come true, replicates ahead of the client.
+//
+// - Predictions are scored whether or not their files are replicated, so learning transfers no content.
+// - A file is reported as likely only if similar predictions for its site have an accuracy of `CHANCE_MIN`.
+// - Queries are rate-limited per site, and a visit has at most one in flight.
+// - These files are replicated only from peers, so a wrong prediction costs the origin nothing.
+
 /** Maximum number of files of a sequence in one reply. The next part is requested when half of them are left. */
 export const STRETCH_MAX = BEFORE + 1 + 2 * AHEAD;
 /** Minimum number of files for a visit to be stored as a sequence. Co-requested files cover shorter visits. */

@@ -18,6 +18,20 @@ import {
 import { type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
 import { type Write, Writes } from './writes.ts';
 
+// The purge fence. Deleting content on a purge is not enough: the old version may be in flight from the origin, or come
+// back from a peer that the purge has not reached. Timestamps cannot detect that, because clocks differ. So each PoP
+// numbers the purges that it issues, and each response carries a fence: for each issuer, the last matching purge that
+// the fetching PoP had applied before it sent the origin request.
+//
+// B fetches /a with the fence {A: 6}. Meanwhile A issues purge 7 for /a, and C applies it. When B offers its replica, C
+// rejects it, because 6 does not cover 7. A fetch that starts after the purge gets {A: 7}, and is accepted.
+//
+// - Content is valid only if its fence covers every matching purge that this PoP knows. Otherwise it is `gone` after a
+//   hard purge, and `stale` after a soft one.
+// - A purge takes effect when it is applied here, however long the deletion of its content takes.
+// - Purges never expire. A later one of the same issuer replaces those that it includes, which bounds their number.
+// - Signed purges must prove the numbers in a peer's fence, or it could exempt content from future purges.
+
 /**
  * Maximum number of purges that one issuer keeps, about 10 MB in memory. An issuer that would exceed it purges a whole
  * site instead, which replaces all its purges of that site. The limit falls where many PoPs issue purges.

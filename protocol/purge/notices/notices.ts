@@ -13,6 +13,18 @@ import type { NoticeRequest, NoticesEffect, NoticesInput, NoticesOptions } from 
 import { type Accepted, NoticeValidator } from './validator.ts';
 import { PendingWrites } from './writes.ts';
 
+// Notices are signed messages that every PoP must get: purges, drains and TXT records. They cannot wait for an epoch or
+// a quorum, and gossip alone loses messages. Pushes and gossip make them fast, and reconciliation makes them certain.
+//
+// A issues a purge while C is down. A pushes it to B, which acknowledges it, and the caller learns that C is missing.
+// When C returns, it compares its ledger with that of A or B, and fetches the purge.
+//
+// - A notice of this PoP is written to disk, then applied, then pushed to every connected peer. It is also gossiped,
+//   unless these peers are the whole cluster and acknowledge it soon.
+// - A notice of another PoP is applied immediately, written with fsync, and only then acknowledged.
+// - Ledgers are compared when two PoPs connect, after any failure, and with some peers every ten seconds.
+// - PoPs with the same notices are in the same state, whatever the order of arrival.
+
 /** Interval of `tick`, real ms. */
 export const NOTICES_TICK_MS = 1_000;
 /** Default of `NoticeRequest.waitMs`. */
@@ -22,14 +34,7 @@ const MAX_WAITING = 4_096;
 /** Token of a request for which no caller waits. */
 const NO_CALLER = -1;
 
-/**
- * Sends notices to all PoPs, as a pure state machine. A notice of this PoP is written to disk, then applied, then
- * pushed to every connected peer. It is also gossiped, unless these peers are the whole cluster and acknowledge it
- * soon. A notice of another PoP is applied immediately, written with fsync, and only then acknowledged.
- *
- * Pushes and gossip make notices fast. Reconciliation makes them certain: this PoP compares its ledger with a peer when
- * they connect, after any failure, and with some peers every ten seconds.
- */
+/** Sends notices to all PoPs, as a pure state machine. */
 export class Notices {
   readonly #ledger: Ledger;
   readonly #peers = new NoticePeers();

@@ -43,6 +43,18 @@ import {
   variantId,
 } from './versions.ts';
 
+// The catalogue is the cache index of a PoP, and its view of the peers' caches. A miss needs to know which peer has the
+// file without querying them all, and a hit needs to know whether its replica is purged or outdated.
+//
+// A fetches /app.js, stores it and gossips its version (`exchange.ts`). On a miss, B finds A among the `holders`, pulls
+// the replica and adopts it. Later, C gets different content from the origin and announces a newer version. A and B
+// learn from this that their replicas are outdated.
+//
+// - A response is checked against the purges before it is stored, whether it comes from the origin or from a peer.
+// - Holdings of peers are hints. They may be out of date, and not every small response is announced.
+// - Only some replicas are in memory. The others are checked against the purges when they are loaded.
+// - Methods change memory synchronously, and return a `CatalogueChange` that the caller commits to disk.
+
 export interface CatalogueOptions {
   readonly self: PopId;
   readonly purges: PurgeSet;

@@ -5,6 +5,18 @@ import { BoundedMap } from '../../core/bounded-map.ts';
 import type { Replica, ReplicaSignature } from '../../core/replica.ts';
 import { bytes, popId, rows, uint } from '../../core/wire/schemas.ts';
 
+// Provenance. A content hash proves that a body is intact, but not that the origin sent it for this URL. Without more,
+// one compromised PoP could poison all caches and stay unknown. So the PoP that fetches a response signs it.
+//
+// A fetches /app.js and signs its key, status, headers, content hash, purge fence and config hash. B pulls the replica
+// and later offers it to C, which verifies A's signature. B cannot have changed any of these. If the operator revokes
+// A, both stop trusting the replica (`trust.ts`).
+//
+// - A signature identifies a forger, but does not stop it from signing. `audits.ts` selects replicas to compare with
+//   the origin, and a site's `verify` can demand the origin or a second PoP for each.
+// - A PoP that revalidates a peer's replica names its sources in `reliesOn`, because a 304 does not prove the body.
+// - Signatures are stored and exchanged between releases, so the encoding in `leafOf` must not change.
+
 const DOMAIN = 'presage/provenance/1';
 /** Maximum height of a hash tree. Each level adds 32 bytes to every signature of the batch. */
 const HEIGHT_MAX = 6;
