@@ -144,18 +144,16 @@ export class PreloadExchange implements PreloadPeers {
   }
 
   *#compare(pop: PopId, id: string | undefined): Steps<[PopId, PreloadPopReport] | undefined> {
-    const request = { id, releases: this.#own.all().filter(this.sharedWith(pop, id)) };
+    const request = { id, preloads: this.#own.all().filter(this.sharedWith(pop, id)) };
     try {
       const reply = yield* wait(
         this.#deps.streams.call(pop, PRELOADS_PROTOCOL, request, { deadlineMs: CALL_MS }),
       );
       const pages = (id !== undefined && this.#pages.get(pop)) || new Map<string, number>();
-      for (const { release: preload, report } of reply.releases)
+      for (const { preload, report } of reply.preloads)
         if (preload.id === (id ?? preload.id)) pages.set(nameOf(preload), report.pages);
       this.#pages.set(pop, pages);
-      yield* wait(
-        this.#own.learn(reply.releases.map(({ release: preload }) => preload).filter(this.sharedWith(pop))),
-      );
+      yield* wait(this.#own.learn(reply.preloads.map(({ preload }) => preload).filter(this.sharedWith(pop))));
       return [pop, reply];
     } catch {
       this.#due.add(pop);

@@ -81,7 +81,7 @@ export type PreloadsMessage =
       readonly type: 'compare';
       readonly from: PopId;
       readonly id: string | undefined;
-      readonly releases: readonly Preload[];
+      readonly preloads: readonly Preload[];
       readonly reply: ActorReply<PreloadPopReport>;
     }
   | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
@@ -93,11 +93,11 @@ type Message =
   | PreloadsMessage
   | ExchangeMessage
   | CheckMessage
-  | { readonly type: 'learn'; readonly releases: readonly Preload[]; readonly reply: ActorReply<void> }
+  | { readonly type: 'learn'; readonly preloads: readonly Preload[]; readonly reply: ActorReply<void> }
   | { readonly type: 'sweep' };
 
 interface Entry {
-  readonly release: Preload;
+  readonly preload: Preload;
   readonly list: FileList;
   /** Undefined once the preload has ended. */
   readonly checker: PreloadChecker | undefined;
@@ -114,7 +114,7 @@ export const createPreloads =
     const { streams } = deps;
     streams.handle(PRELOADS_PROTOCOL, (from, request) =>
       actor.ask(
-        (reply) => ({ type: 'compare', from, id: request.id, releases: request.releases, reply }),
+        (reply) => ({ type: 'compare', from, id: request.id, preloads: request.preloads, reply }),
         CALL_MS,
       ),
     );
@@ -138,12 +138,12 @@ class Preloads implements Behavior<Message> {
     this.#exchange = new PreloadExchange(deps, context, {
       all: () => this.#all(),
       learn: (preloads) =>
-        new Promise((ok, fail) => context.send({ type: 'learn', releases: preloads, reply: { ok, fail } })),
+        new Promise((ok, fail) => context.send({ type: 'learn', preloads, reply: { ok, fail } })),
     });
   }
 
   async restore(): Promise<void> {
-    for await (const [, preload] of this.#deps.tables.releases.entries()) await this.#apply(preload);
+    for await (const [, preload] of this.#deps.tables.preloads.entries()) await this.#apply(preload);
   }
 
   receive(message: Message): void | Promise<void> {
@@ -157,9 +157,9 @@ class Preloads implements Behavior<Message> {
       case 'collect':
         return void begin(this.#context, this.#collect(message.id, message.reply));
       case 'compare':
-        return answer(message.reply, this.#compare(message.from, message.id, message.releases));
+        return answer(message.reply, this.#compare(message.from, message.id, message.preloads));
       case 'learn':
-        return answer(message.reply, this.#learn(message.releases));
+        return answer(message.reply, this.#learn(message.preloads));
       case 'purged':
         for (const checker of this.#checkers()) checker.purged(message.purges.map(({ body }) => body.target));
         return;
@@ -190,13 +190,13 @@ class Preloads implements Behavior<Message> {
   async file(from: PopId, place: Place): Promise<FileReply> {
     const entry = this.#entryFor(from, place);
     // The revision is on its way here. An earlier one would reply with failures that the operator has just mended.
-    if ((entry?.release.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
+    if ((entry?.preload.revision ?? 0) < place.revision && this.#deps.audience.allows(place.site, from))
       return { kind: 'pending' };
     return (await entry?.checker?.serve(place.index)) ?? { kind: 'declined' };
   }
 
   #all(): Preload[] {
-    return [...this.#entries.values()].map(({ release: preload }) => preload);
+    return [...this.#entries.values()].map(({ preload }) => preload);
   }
 
   #checkers(): PreloadChecker[] {
@@ -248,25 +248,25 @@ class Preloads implements Behavior<Message> {
   #report(includes: (preload: Preload) => boolean, hasExamples: boolean): PreloadPopReport {
     const { kept, bytesPerSecond } = this.#deps;
     const preloads = [...this.#entries.values()]
-      .filter(({ release: preload }) => includes(preload))
-      .map(({ release: preload, checker }) => {
+      .filter(({ preload }) => includes(preload))
+      .map(({ preload, checker }) => {
         const report = checker?.report() ?? NO_REPORT;
-        return { release: preload, report: hasExamples ? report : { ...report, examples: [] } };
+        return { preload, report: hasExamples ? report : { ...report, examples: [] } };
       });
     const pendingBytes = [...this.#entries.values()]
-      .filter(({ release: preload }) => !includes(preload))
+      .filter(({ preload }) => !includes(preload))
       .reduce((sum, { checker }) => sum + (checker?.pendingBytes ?? 0), 0);
     return {
       room: kept.room,
       pendingBytes,
       bytesPerSecond: Math.floor(bytesPerSecond),
-      releases: preloads,
+      preloads,
     };
   }
 
   #revise(changed: readonly PreloadTerms[]): Promise<void> {
     const now = this.#context.clock.now();
-    return this.#write(changed.map((terms) => revise(this.#entries.get(nameOf(terms))?.release, terms, now)));
+    return this.#write(changed.map((terms) => revise(this.#entries.get(nameOf(terms))?.preload, terms, now)));
   }
 
   async #learn(heard: readonly Preload[]): Promise<void> {
@@ -274,7 +274,7 @@ class Preloads implements Behavior<Message> {
     const { clock } = this.#context;
     for (const preload of heard) {
       const site = sites.ofId(preload.site);
-      const known = this.#entries.get(nameOf(preload))?.release;
+      const known = this.#entries.get(nameOf(preload))?.preload;
       if (!site || !audience.allowsSelf(site) || (!known && this.#entries.size >= PRELOADS_MAX)) continue;
       if (supersedes(preload, known, clock.now())) await this.#write([preload]);
     }
@@ -282,7 +282,7 @@ class Preloads implements Behavior<Message> {
 
   async #write(preloads: readonly Preload[]): Promise<void> {
     const puts = preloads.map((value) => ({ type: 'put' as const, key: nameOf(value), value }));
-    await this.#deps.tables.releases.batch(puts, { sync: true });
+    await this.#deps.tables.preloads.batch(puts, { sync: true });
     for (const preload of preloads) await this.#apply(preload);
   }
 
@@ -296,7 +296,7 @@ class Preloads implements Behavior<Message> {
     const checker = isActive(preload, context.clock.now())
       ? new PreloadChecker({ ...this.#deps, context, others: this.#exchange }, preload, list)
       : undefined;
-    this.#entries.set(name, { release: preload, list, checker });
+    this.#entries.set(name, { preload, list, checker });
     this.#sweepIn(0);
     this.#exchange.wake();
     if (checker) return checker.start();
@@ -315,11 +315,11 @@ class Preloads implements Behavior<Message> {
     const now = this.#context.clock.now();
     let dueAt = now + SWEEP_MS;
     try {
-      for (const [name, { release: preload, checker }] of this.#entries) {
+      for (const [name, { preload, checker }] of this.#entries) {
         if (checker && !isActive(preload, now)) await this.#apply(preload);
         if (now >= preload.forgetAt && !checker) {
           await tables.clear(preload);
-          await tables.releases.del(name);
+          await tables.preloads.del(name);
           this.#entries.delete(name);
         } else dueAt = Math.min(dueAt, checker ? preload.until : preload.forgetAt);
       }

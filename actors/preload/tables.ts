@@ -15,12 +15,12 @@ export interface PreloadFinding {
 
 /** Preloads on disk. Their lists and findings are stored by page, so that no list has to fit into memory. */
 export class PreloadTables {
-  readonly releases: Table<Preload>;
+  readonly preloads: Table<Preload>;
   readonly pages: Table<readonly ListedFile[]>;
   readonly findings: Table<PreloadFinding[]>;
 
   constructor(database: Database, findings: TableSpec<PreloadFinding[]>) {
-    this.releases = database.table({ ...PRELOAD, name: 'releases' });
+    this.preloads = database.table({ ...PRELOAD, name: 'releases' });
     this.pages = database.table({ ...PAGE, name: 'releasePages' });
     this.findings = database.table(findings);
   }

@@ -12,7 +12,7 @@ const TRANSFER_ROUND_TRIPS = 3;
 /** Round trip that no client notices, ms. Below it, measurements differ by noise, so the origin is always spared. */
 export const NEAR_MS = 10;
 /** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
-const PATIENCE = 0.1;
+const EXTRA_WAIT_SHARE = 0.1;
 /** Share of the origin's time to the first byte that the way through a shield may add. A small file gains nothing. */
 const DETOUR = 0.2;
 
@@ -70,7 +70,7 @@ export const costMs = (source: FetchSource, size: number): number =>
 
 /** Returns how much longer than for the origin a client may wait to spare it, ms. */
 export const allowanceMs = (origin: FetchSource, size: number): number =>
-  PATIENCE * fetchMs(origin, size) + priceOf(origin, size);
+  EXTRA_WAIT_SHARE * fetchMs(origin, size) + priceOf(origin, size);
 
 /** Returns the source of a miss, given the nearest PoP that stores the response. */
 export function sourceOfMiss(

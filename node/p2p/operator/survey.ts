@@ -68,7 +68,7 @@ export class Search {
   #revocations: RevocationList | undefined;
   #list: MemberList | undefined;
   #pending = 0;
-  #patience: NodeJS.Timeout | undefined;
+  #timeout: NodeJS.Timeout | undefined;
   #isOver = false;
 
   constructor(trust: Trust & OwnLists, survey: Surveyor) {
@@ -83,7 +83,7 @@ export class Search {
     for (const address of addresses) this.#ask(address);
     if (this.#pending > 0) await this.#done.promise;
     this.#isOver = true;
-    clearTimeout(this.#patience);
+    clearTimeout(this.#timeout);
     const pops = this.#members().map((pop) => this.#found(pop));
     if (pops.some(({ failure }) => !failure))
       return {
@@ -141,8 +141,8 @@ export class Search {
     const pop = target ?? from;
     this.#learn(pop, reply);
     this.#routes.set(pop, [...(this.#routes.get(pop) ?? []), { address, entry: from }]);
-    clearTimeout(this.#patience);
-    this.#patience = setTimeout(() => this.#done.resolve(), MAX_WAIT_MS);
+    clearTimeout(this.#timeout);
+    this.#timeout = setTimeout(() => this.#done.resolve(), MAX_WAIT_MS);
     const entries = [...this.#routes].flatMap(
       ([one, routes]) => routes.find(({ entry }) => entry === one) ?? [],
     );

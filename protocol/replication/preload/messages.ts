@@ -89,7 +89,7 @@ const packReport = ({ pages, held, expiring, failed, bytes, proof, examples }: R
 export interface PreloadSync {
   /** Limits the call and its reply to one id. */
   readonly id: string | undefined;
-  readonly releases: readonly Preload[];
+  readonly preloads: readonly Preload[];
 }
 
 /** The preloads of a PoP, and what it can take on. */
@@ -100,7 +100,7 @@ export interface PreloadPopReport {
   readonly pendingBytes: number;
   /** Its limit for replication. */
   readonly bytesPerSecond: number;
-  readonly releases: readonly { readonly release: Preload; readonly report: Report }[];
+  readonly preloads: readonly { readonly preload: Preload; readonly report: Report }[];
 }
 
 /** Exchanges the preloads of the sites that allow both PoPs. */
@@ -111,8 +111,8 @@ export const PRELOADS_PROTOCOL = streamProtocol({
   request: messageCodec(
     'releases',
     v.strictTuple([v.nullable(id), rows(preloadRow, PRELOADS_MAX)]),
-    (call: PreloadSync) => [call.id ?? null, call.releases.map(packPreload)],
-    ([only, preloads]): PreloadSync => ({ id: only ?? undefined, releases: preloads }),
+    (call: PreloadSync) => [call.id ?? null, call.preloads.map(packPreload)],
+    ([only, preloads]): PreloadSync => ({ id: only ?? undefined, preloads }),
   ),
   reply: messageCodec(
     'reports on preloads',
@@ -126,18 +126,18 @@ export const PRELOADS_PROTOCOL = streamProtocol({
         rows(v.strictTuple([preloadRow, reportRow]), PRELOADS_MAX),
       ]),
     ),
-    ({ room, pendingBytes, bytesPerSecond, releases: preloads }: PreloadPopReport) => [
+    ({ room, pendingBytes, bytesPerSecond, preloads }: PreloadPopReport) => [
       room.bytes,
       room.replicas,
       pendingBytes,
       bytesPerSecond,
-      preloads.map(({ release: preload, report }) => [packPreload(preload), packReport(report)]),
+      preloads.map(({ preload, report }) => [packPreload(preload), packReport(report)]),
     ],
     ([bytes, replicas, pendingBytes, bytesPerSecond, preloads]): PreloadPopReport => ({
       room: { bytes, replicas },
       pendingBytes,
       bytesPerSecond,
-      releases: preloads.map(([preload, report]) => ({ release: preload, report })),
+      preloads: preloads.map(([preload, report]) => ({ preload, report })),
     }),
   ),
 });

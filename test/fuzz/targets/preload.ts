@@ -17,13 +17,13 @@ const examples = [{ ...failure('not-found', 'status 404'), index: 1 }];
 const report = { pages: 1, held: 1, expiring: 0, failed: 1, bytes: 4, proof: hash, examples };
 
 export const preloadTargets: readonly Target[] = [
-  codecTarget('releases', PRELOADS_PROTOCOL.request, [{ id: place.id, releases: [preload] }]),
+  codecTarget('releases', PRELOADS_PROTOCOL.request, [{ id: place.id, preloads: [preload] }]),
   codecTarget('release-reports', PRELOADS_PROTOCOL.reply, [
     {
       room: { bytes: 9, replicas: 9 },
       pendingBytes: 1,
       bytesPerSecond: 1,
-      releases: [{ release: preload, report }],
+      preloads: [{ preload, report }],
     },
   ]),
   codecTarget('release-page', PAGE, [

@@ -183,8 +183,8 @@ const QUESTIONS = [
   question(ORIGIN_TIME_PROTOCOL, () => site().id, Boolean),
   question(
     PRELOADS_PROTOCOL,
-    () => ({ id: undefined, releases: [] }),
-    ({ releases }) => releases.length > 0,
+    () => ({ id: undefined, preloads: [] }),
+    ({ preloads }) => preloads.length > 0,
   ),
   question(PRELOAD_FILE_PROTOCOL, placeInRelease, ({ kind }) => kind !== 'declined'),
   question(PRELOAD_PAGE_PROTOCOL, placeInRelease),

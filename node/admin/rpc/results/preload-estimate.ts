@@ -74,7 +74,7 @@ function outlookOf(
 ) {
   const { room, bytesPerSecond } = report;
   // A preload that is repeated has some of its files already.
-  const begun = report.releases.map((one) => one.report);
+  const begun = report.preloads.map((one) => one.report);
   const needed = Math.max(0, sum(terms, 'bytes') - sum(begun, 'bytes'));
   const fits =
     needed <= room.bytes - report.pendingBytes && sum(terms, 'files') - sum(begun, 'held') <= room.replicas;

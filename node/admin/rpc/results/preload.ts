@@ -132,9 +132,9 @@ export async function progressOf(
   for (const preload of parts.filter((part) => isActive(part, clock.now()))) {
     const site = sites.ofId(preload.site);
     for (const { pop, name } of site ? targetsOf(daemon, preload, site) : []) {
-      const isSame = ({ release: other }: PreloadPopReport['releases'][number]) =>
+      const isSame = ({ preload: other }: PreloadPopReport['preloads'][number]) =>
         other.site === preload.site && other.revision === preload.revision;
-      const report = reports.get(pop)?.releases.find(isSame)?.report;
+      const report = reports.get(pop)?.preloads.find(isSame)?.report;
       const withoutReport: PreloadPopState = reports.has(pop) ? 'copying' : absenceOf(daemon, pop);
       const {
         held = 0,
