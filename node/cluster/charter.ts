@@ -260,7 +260,7 @@ export class ActiveCharter implements Gated {
     }
   }
 
-  /** Takes a verified charter from the operator. A newer one takes effect at once, unless it adds a feature. */
+  /** Takes a verified charter from the operator. A newer one takes effect immediately, unless it adds a feature. */
   consider(signed: SignedCharter): void {
     if (this.#isDisowned(signed)) return;
     const { version, hash } = signed.terms;

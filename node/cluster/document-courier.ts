@@ -37,7 +37,7 @@ interface Timer {
   act(): void;
 }
 
-/** What the actor has been asked to do. It outlives a restart, because nobody asks twice. */
+/** Pending work of the actor. It outlives a restart, because callers do not repeat requests. */
 export class Duties {
   readonly sources: DocumentSource[] = [];
   readonly searches = new Set<Search>();

@@ -37,7 +37,7 @@ export interface MembersOptions {
 
 /**
  * Tracks the newest list of members, which names the retired PoPs and the generation of consensus. A list from a peer
- * takes effect at once. One from the operator first waits for `UpgradeGate`.
+ * takes effect immediately. One from the operator first waits for `UpgradeGate`.
  */
 export class Members implements Gated {
   readonly #options: MembersOptions;

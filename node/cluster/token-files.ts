@@ -41,7 +41,7 @@ export async function readTokens(file: string): Promise<PurgeToken[]> {
   }
 }
 
-/** Replaces a file at once. Throws `STORE_IO`. */
+/** Replaces a file atomically. Throws `STORE_IO`. */
 export async function writeTokens(file: string, tokens: readonly PurgeToken[]): Promise<void> {
   const draft = `${file}.new`;
   const stored = tokens.map(({ revokedAt, via, ...fields }) => ({

@@ -47,7 +47,7 @@ export class UpgradeGate {
   readonly #readers: Readers;
   readonly #documents: DocumentExchange;
   readonly #log: Log;
-  /** Undefined until the first decision. Before it, this PoP may not have heard of any other. */
+  /** Undefined until the first decision. Before it, this PoP may not know any other. */
   #roster: readonly PopId[] | undefined;
   /** Counts the candidates, so that the timers of an earlier one do nothing. */
   #turn = 0;

@@ -16,7 +16,7 @@ import { FINDINGS } from '../http/preload/findings-table.ts';
 import type { PreloadParts } from '../http/preload/parts.ts';
 import type { Store } from '../storage/storage.ts';
 
-/** Least bandwidth that is taken at once, bytes. It saves the replicator a message for each packet. */
+/** Minimum reservation of bandwidth, bytes. It saves the replicator a message for each packet. */
 const TAKEN_MIN_BYTES = 256 * 1024;
 /** Pause after the replicator has not replied, real ms. */
 const RETRY_MS = 1_000;

@@ -43,7 +43,7 @@ it('names a site that stores nothing, and prints rules that store only what stay
   pop.process.kill('SIGHUP');
   await expect.poll(async () => (await pop.rpc<Result<'checks'>>('checks')).trials).not.toEqual([]);
   for (let round = 0; round < 105; round += 1) expect(await isHit('/about')).toBe(false);
-  expect(await run('status')).toMatch(/trial of rule-\d: (safe|early)\n.* it would have saved \d\d/);
+  expect(await run('status')).toMatch(/rule-\d in shadow mode: (safe|early)\n.* it would have saved \d\d/);
   expect(await run('advise')).not.toContain('Add to the site');
 
   writeFileSync(file, readFileSync(file, 'utf8').replaceAll('trial = true', ''));

@@ -40,7 +40,7 @@ export class Measurements {
     this.latest = {
       // Some network file systems report exabytes.
       freeBytes: free ? Math.min(AMOUNT_MAX, free.value) : null,
-      // Automatic certificates need nobody until an order fails, which is a problem of its own.
+      // Automatic certificates need no attention until an order fails, which is a problem of its own.
       certificates: certificates
         .filter(({ labels }) => labels.kind !== 'auto')
         .map(({ labels, value }) => ({

@@ -48,7 +48,7 @@ export class SiteFailures {
   /** Returns the failures, by site. One that lasts keeps its start and its change, also after a further change. */
   list(): SiteFailure[] {
     const { sites } = this.#parts.operator.charters.current();
-    // Beside other sites, one for all remaining hosts often only turns strangers away.
+    // Beside other sites, a catch-all site often only rejects unknown hosts.
     const judged = sites.filter(({ hosts }) => sites.length === 1 || !hosts.includes('*'));
     const found = [
       ...this.#removedHosts(),

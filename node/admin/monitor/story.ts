@@ -29,7 +29,7 @@ export function storyOf(
     text: `First requests reported to all PoPs, from ${region}.`,
   }));
   const story = [...signEvents(parts, key16, signs), ...copyEvents(placements)];
-  // Requests are reported at the end of an epoch. After a burst or a replication, they are no news.
+  // Requests are reported at the end of an epoch. After a burst or a replication, they add no information.
   story.push(...earliest(firstRequests, 1).filter((first) => story.every(({ at }) => first.at <= at)));
   const expected = decided?.agreed?.regions.reduce((sum, region) => sum + region.expected / 1000, 0);
   if (expected) {

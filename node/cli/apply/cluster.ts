@@ -24,7 +24,7 @@ import type { ApplyTarget, Committed } from './target.ts';
 
 /** Number of PoPs that a run holds. Two runs exclude each other if both can reach one of them. */
 const HOLDERS = 3;
-/** Timeout of a call that a PoP answers at once, ms. */
+/** Timeout of a call that a PoP answers immediately, ms. */
 const BRIEF_MS = 8_000;
 /** Requests in the last minute with which a PoP has enough traffic for a canary. */
 const ENOUGH_TRAFFIC = 600;

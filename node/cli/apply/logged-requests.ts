@@ -25,7 +25,7 @@ export async function loggedRequests(
     method,
     host: logged || host,
     target: url.slice(0, TEXT_MAX),
-    // A log does not say. Without TLS, `httpsRedirect` would hide what the rules do.
+    // A log does not record the scheme. Without TLS, `httpsRedirect` would hide what the rules do.
     secure: true,
     address: client,
     raw: referer === undefined ? [] : ['referer', referer.slice(0, TEXT_MAX)],

@@ -58,7 +58,7 @@ export class Forecasts {
     this.#credit += FORECASTS_PER_REQUEST;
   }
 
-  /** Ends the window and forecasts anew. `counted` may add series to the summary. */
+  /** Ends the window and updates the forecasts. `counted` may add series to the summary. */
   update(now: number, counted: (summary: Summary) => Summary): void {
     const summary = counted(this.#close(now));
     this.#outlook.add(summary);

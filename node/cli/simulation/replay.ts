@@ -264,7 +264,7 @@ export class Replay {
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;
     const size = trace.sizes[resource] ?? 0;
-    // A replica that was evicted before this request has served nobody.
+    // A replica that was evicted before this request counts as unused.
     const isCopied = this.#unused[pop]?.delete(resource) && this.has(pop, resource);
     const waitMs = this.#obtain(pop, resource, size);
     const isHit = waitMs === undefined;

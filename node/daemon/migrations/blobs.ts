@@ -18,7 +18,7 @@ import {
 import { blobPlace } from '../../storage/storage.ts';
 import { allFinished, inBatches, type Migration, progress, rawTable } from './migration.ts';
 
-/** Large files that are converted together: at most so many, and no further one after so many bytes. */
+/** Limits of a batch of large files: their number, and the bytes after which no file is added. */
 const BATCH_FILES = 32;
 const BATCH_BYTES = 32 << 20;
 

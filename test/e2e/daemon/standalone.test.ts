@@ -107,7 +107,7 @@ describe('A standalone daemon', () => {
     await hit(url);
     await daemon.rpc('purge', { url, wait: true });
     expect(JSON.stringify(await daemon.rpc('explain', { resource: url }))).not.toMatch(
-      /copied because|other PoP/,
+      /(?<!not )replicated because|other PoP/,
     );
   });
 

@@ -154,7 +154,7 @@ describe('Warming', () => {
     await warmed(pop, FILES);
     expect(origin.madeUp).toHaveLength(FILES.length);
     expect(origin.madeUp).toEqual(expect.arrayContaining(FILES.map((path) => ({ path, status: 304 }))));
-    expect(await verdictsOf(pop, FILES[0]!)).toMatch(/copied because of a purge/);
+    expect(await verdictsOf(pop, FILES[0]!)).toMatch(/(?<!not )replicated because of a purge/);
     await expectHits(pop, FILES, 1);
   });
 });

@@ -441,7 +441,7 @@ function consensusOf(
 
 /** Rows that only `--verbose` shows. */
 const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
-/** Rows that say nothing about a standalone PoP. */
+/** Rows that do not apply to a standalone PoP. */
 const CLUSTER_ROWS = new Set(['mode', 'consensus', 'peers', 'prefetch']);
 
 type Row = [name: string, value: TableCell];
