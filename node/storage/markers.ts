@@ -16,7 +16,7 @@ const MARKER = v.object({
   names: v.pipe(v.array(v.string()), v.readonly()),
   /** Responses that only the cookies or parameters of their requests kept from the store, one for each variant. */
   withheld: v.array(
-    v.object({ variant: v.string(), status: v.number(), length: v.number(), fingerprint: v.string() }),
+    v.object({ variant: v.string(), isShareable: v.boolean(), length: v.number(), fingerprint: v.string() }),
   ),
   /** Whether a request without cookies has got one of them, too. */
   isMatched: v.boolean(),

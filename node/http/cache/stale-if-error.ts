@@ -1,7 +1,7 @@
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import type { DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { ReplicaIndex } from '../../../protocol/core/replica.ts';
-import { hasPersonalCookies } from '../semantics/variants.ts';
+import { hasPersonalCookies, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StoredResponse } from './stored-response.ts';
 
@@ -37,9 +37,15 @@ export class StaleIfErrorPolicy {
       return false;
     // An old error is no better than the present one.
     if (isFailure(stored.status)) return false;
-    // Such a response is never a hit, so nothing shows that it is right for a client with cookies.
+    // Such a response is never a hit, so nothing shows that it is right for a client with cookies or an API key.
     const isOnlyRevalidated = stored.lifetimeMs === 0 && stored.limits.ifError === undefined;
-    if (isOnlyRevalidated && lines && hasPersonalCookies(lines, stored.names)) return false;
+    if (
+      isOnlyRevalidated &&
+      lines &&
+      !stored.isParticular &&
+      (hasPersonalCookies(lines, stored.names) || unkeyedNames(lines, stored).length > 0)
+    )
+      return false;
     const seconds = this.limitOf(stored);
     return seconds !== undefined && stored.stalenessMs(this.#deps.demand.now()) <= seconds * 1000;
   }

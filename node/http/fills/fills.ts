@@ -24,7 +24,7 @@ import { bodiless } from '../messages/messages.ts';
 import { bornAtOf, whyNotStored } from '../semantics/cache-policy.ts';
 import { namedHashOf } from '../semantics/named-content.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { unknownPartOf, variantFor } from '../semantics/variants.ts';
+import { keyedNames, unknownPartOf, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
 import { Auditor } from './auditor.ts';
 import { Cacheability } from './cacheability.ts';
@@ -106,6 +106,10 @@ export class Fills {
   /** Whether a request would probably join a fill instead of starting one. */
   isRunning(request: FillRequest): boolean {
     return !request.uncollapsed && this.#running.get(this.#nameOf(request)) !== undefined;
+  }
+
+  #noteVary(key16: Key16, names: readonly string[]): void {
+    if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
   }
 
   #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
@@ -381,6 +385,7 @@ export class Fills {
     if (withheld) {
       // The waiting requests now take another way, and must not find this fill again.
       this.withdraw(fill);
+      this.#noteVary(key16, keyedNames(response));
       return { ...uncacheable(request.isRestored ? 'unchanged' : 'cookie'), ...withheld };
     }
     if (isUpToDate(response)) return { ...fetched, kind: 'uncacheable', why: 'partial' };
@@ -423,7 +428,7 @@ export class Fills {
       return uncacheable('size');
     }
     const { names, lifetimeMs } = policy;
-    if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
+    this.#noteVary(key16, names);
     const variant = variantFor(lines, { status, headers });
     if (exceeds(limits.variant, variant.length)) return uncacheable('vary');
     if (!this.#writer.accepts(file || isSlice ? 0 : response.length)) return uncacheable('overload');

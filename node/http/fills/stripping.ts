@@ -29,7 +29,7 @@ import type { Discarded, FillRequest, Stripped } from './fill.ts';
 //
 // - Only the operator, or a response for the same URL, lets a request be stripped. Similar URLs can only prevent it.
 // - A stripped request keeps the address and the other headers of its client, so it has no more rights than that client.
-// - A client gets the response to its stripped request only if anyone could have got that as a hit.
+// - A client gets the response to its stripped request only if anyone could have got that as a hit, or by a rule.
 
 /** Time for which requests keep their cookies, real ms: for a URL that needs them, and for a folder that has several. */
 const PAUSE_MS = { url: 60_000, folder: 600_000 };
@@ -74,7 +74,7 @@ export class Stripping {
     varyNames: readonly string[],
   ): Promise<Way> {
     const { request, resolved } = requested;
-    if (!request.mustRestore && !hasUnkeyedCookies(request, keyedNames(resolved, []))) return 'keyed';
+    if (!request.mustRestore && !hasUnkeyedCookies(request, withRuledCookies(resolved, []))) return 'keyed';
     const why = this.#cacheability.whyUncacheable(resolved.key16);
     if (why && !isWithheld(why)) return 'unchanged';
     await this.#pending.get(resolved.key16);
@@ -92,23 +92,25 @@ export class Stripping {
     const { clock } = this.#context.deps;
     const { lines, mustRestore } = request;
     const { withheld, isMatched, pausedUntil } = marker ?? EMPTY;
-    const isPersonal = hasPersonalCookies(lines, keyedNames(resolved, names));
-    // A signed link may work only once.
-    const isAllowed = resolved.effectiveRules.settings.stripCookies === true && !resolved.signed;
+    const isPersonal = hasPersonalCookies(lines, withRuledCookies(resolved, names));
+    const isAllowed = stripsCookies(resolved);
     const hasCookies = isPersonal || request.removedCookies.length > 0;
     if (!hasCookies && (!mustRestore || stale || isMatched || withheld.length > 0)) return 'keyed';
 
     const hasCredentials =
       request.hasAuthorization || (isPersonal && !isAllowed && lines(FACTS.unknown).length > 0);
-    const cookiesMatter = clock.now() < pausedUntil || (isPersonal && names.includes('cookie'));
+    const cookiesMatter =
+      clock.now() < pausedUntil ||
+      (isPersonal && (names.includes('cookie') || (stale && needsCookies(resolved, stale))));
     if (hasCredentials || cookiesMatter || request.directives.has('no-store')) return 'alone';
     const wasHit = stale !== undefined && stale.lifetimeMs > 0 && stale.status < 300 && !stale.isUnconfirmed;
     if (isMatched || wasHit) return { isPersonal };
     if (clock.monotonic() < (this.#folders.get(folderOf(resolved))?.pausedUntil ?? 0)) return 'alone';
     if (isAllowed && hasCookies && !marker) return { isPersonal };
     const variant = variantHashOf(marker?.names ?? [], lines);
-    const expected = withheld.find((one) => one.variant === variant && one.status < 300);
-    return expected ? { isPersonal, expected } : 'unchanged';
+    const expected = withheld.find((one) => one.variant === variant);
+    if (!expected) return 'unchanged';
+    return expected.isShareable ? { isPersonal, expected } : 'alone';
   }
 
   /** Returns the response to a stripped request, if its client may get it. Throws `ORIGIN_*` if its body fails. */
@@ -123,9 +125,9 @@ export class Stripping {
     const startsSession =
       firstOf(received.headers, 'set-cookie') !== undefined &&
       !resolved.effectiveRules.settings.ignore?.includes('set-cookie');
-    const variesByCookie = isPersonal && policy.names.includes('cookie');
+    const cookiesMatter = isPersonal && (policy.names.includes('cookie') || needsCookies(resolved, policy));
     const isUsable =
-      received.status < 300 && !whyNotStored(request, policy) && !startsSession && !variesByCookie;
+      received.status < 300 && !whyNotStored(request, policy) && !startsSession && !cookiesMatter;
     const response = isUsable && expected ? await measured(received, expected.length) : received;
     if (isUsable && response && (!expected || matchesHead(expected.fingerprint, response))) {
       const folder = this.#folders.get(folderOf(resolved));
@@ -155,14 +157,16 @@ export class Stripping {
     const policy = this.#cachePolicyOf(request, response);
     if (!isWithheld(whyNotStored(request, policy))) return undefined;
     const { names } = policy;
-    const isOwnVariant = names.includes('cookie') && hasPersonalCookies(lines, names);
-    if (isOwnVariant || String(names).length > NAMES_LENGTH_MAX) return {};
+    const isPersonal = hasPersonalCookies(lines, names);
+    if ((isPersonal && names.includes('cookie')) || String(names).length > NAMES_LENGTH_MAX) return {};
+    const isShareable = response.status < 300 && !(isPersonal && needsCookies(resolved, policy));
     const mark = (length: number) => {
       const fingerprint = headFingerprint({ ...response, length });
       const variant = variantHashOf(names, lines);
       this.#update(resolved, (marker) => {
         const isKnown = marker.withheld.some(
-          (one) => one.variant === variant && one.fingerprint === fingerprint,
+          (one) =>
+            one.variant === variant && one.fingerprint === fingerprint && one.isShareable === isShareable,
         );
         if (isKnown || marker.isMatched) return marker;
         const others = marker.withheld.filter((one) => one.variant !== variant).slice(1 - VARIANTS_MAX);
@@ -170,7 +174,7 @@ export class Stripping {
         return {
           ...marker,
           names: structuredClone(names),
-          withheld: [...others, { variant, status: response.status, length, fingerprint }],
+          withheld: [...others, { variant, isShareable, length, fingerprint }],
         };
       });
     };
@@ -231,6 +235,16 @@ export class Stripping {
   }
 }
 
+/** A signed link may work only once, so the setting leaves it out. */
+const stripsCookies = ({ effectiveRules, signed }: Resolved): boolean =>
+  effectiveRules.settings.stripCookies === true && !signed;
+
+/** Whether each use of a response goes to the origin, which then expects to see who asks. Only the operator can waive that. */
+const needsCookies = (
+  resolved: Resolved,
+  { lifetimeMs, limits }: Pick<CachePolicy, 'lifetimeMs' | 'limits'>,
+): boolean => lifetimeMs === 0 && limits.whileRevalidate === 0 && !stripsCookies(resolved);
+
 /** A marker holds only for the rules under which it was made. */
 const nameOf = ({ key16, effectiveRules }: Resolved): string =>
   `${key16} ${effectiveRules.configHash} ${effectiveRules.settings.stripCookies === true}`;
@@ -238,7 +252,7 @@ const nameOf = ({ key16, effectiveRules }: Resolved): string =>
 const folderOf = ({ key }: Resolved): number => patternOf(withoutQuery(key));
 
 /** The cookies that `key.cookies` leaves in a request select its variant, even without `Vary: Cookie`. */
-const keyedNames = ({ effectiveRules }: Resolved, names: readonly string[]): readonly string[] =>
+const withRuledCookies = ({ effectiveRules }: Resolved, names: readonly string[]): readonly string[] =>
   effectiveRules.settings.key?.cookies ? ['cookie'] : names;
 
 const variantHashOf = (names: readonly string[], lines: RequestLines): string =>

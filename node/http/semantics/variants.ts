@@ -131,7 +131,8 @@ function unkeyedCorsOrigin(headers: Fields): string | undefined {
   return allowed === undefined || keyedNames({ headers }).includes('origin') ? undefined : allowed;
 }
 
-function keyedNames({ headers }: Pick<ResponseHead, 'headers'>): readonly string[] {
+/** Returns the names in Vary. */
+export function keyedNames({ headers }: Pick<ResponseHead, 'headers'>): readonly string[] {
   const names = varyNames(headers);
   return names === '*' ? [] : names;
 }

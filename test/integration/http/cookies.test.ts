@@ -133,6 +133,18 @@ describe('A page behind a login check', () => {
     expect(await get(SIGNED_IN)).toBe('error');
   });
 
+  it.each([
+    ['max-age=0, stale-if-error=600', ''],
+    ['no-cache', 'lifetime = "0s"'],
+  ])('is not replaced by a page with %s that other visitors get', async (control, toml) => {
+    const { get } = await begin(
+      guard(200, { 'cache-control': control }, { 'cache-control': 'private' }),
+      toml,
+    );
+    for (const others of [VISITOR, VISITOR, {}])
+      expect([await get(others), await get(MEMBER)]).toEqual(['sign in', 'secret']);
+  });
+
   it('is tried without cookies again after a minute', async () => {
     const { get, stripped, skip } = await begin(guard());
     for (const tries of [1, 2]) {
@@ -188,6 +200,36 @@ describe('A public response for clients with cookies', () => {
     expect(origin.seen).toHaveLength(10 * fetches);
   });
 
+  it('costs a crowd at most two requests for each variant', async () => {
+    const { get, origin } = await begin(
+      ({ headers }, response) => {
+        setTimeout(
+          () =>
+            response.writeHead(200, { ...STATIC, vary: 'Accept-Language' }).end(headers['accept-language']),
+          50,
+        );
+      },
+      '',
+      { options: { collapseTimeoutMs: 60_000 } },
+    );
+    const languages = Array.from({ length: 30 }, (_, at) => ['de', 'en', 'fr'][at % 3]!);
+    expect(await Promise.all(languages.map((one) => get({ ...VISITOR, 'accept-language': one })))).toEqual(
+      languages,
+    );
+    expect(origin.seen.length).toBeLessThanOrEqual(6);
+  });
+
+  it('does not make them wait for each other if it is a redirect', async () => {
+    const { get, origin } = await begin(guard(301, STATIC), '', { options: { collapseTimeoutMs: 600_000 } });
+    await get(VISITOR);
+    const both = Promise.withResolvers<void>();
+    origin.handler = (_, response) => both.promise.then(() => void response.writeHead(301, STATIC).end());
+    const sent = Promise.all([get(VISITOR), get(VISITOR)]);
+    await expect.poll(() => origin.seen).toHaveLength(3);
+    both.resolve();
+    await sent;
+  });
+
   it("is fetched with the client's address and other headers", async () => {
     const { get, origin } = await begin(open);
     for (const _ of [1, 2]) await get({ ...VISITOR, referer: 'http://site.test/a', 'accept-language': 'de' });
@@ -208,7 +250,7 @@ describe('A public response for clients with cookies', () => {
     const { get, origin } = await begin(
       ({ headers }, response) =>
         void response.writeHead(headers['if-none-match'] ? 304 : 200, { etag: '"a"' }).end('open'),
-      'lifetime = "0s"',
+      `lifetime = "0s"\n${STRIP}`,
     );
     for (let round = 0; round < 3; round += 1) expect(await get(SIGNED_IN, '/a.js')).toBe('open');
     expect(origin.seen.at(-1)?.headers['if-none-match']).toBe('"a"');
