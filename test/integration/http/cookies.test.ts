@@ -130,7 +130,7 @@ describe('A page behind a login check', () => {
     for (const cookie of ['', 'alice=1', 'bobby=1', 'alice=1', ''])
       expect(await get(cookie ? { cookie } : {})).toBe(cookie || 'public');
     origin.handler = (_, response) => void response.writeHead(500).end('error');
-    expect(await get(SIGNED_IN)).toBe('error');
+    expect([await get(SIGNED_IN), await get({ 'x-key': 'a' })]).toEqual(['error', 'error']);
   });
 
   it.each([
@@ -142,7 +142,7 @@ describe('A page behind a login check', () => {
       toml,
     );
     for (const others of [VISITOR, VISITOR, {}])
-      expect([await get(others), await get(MEMBER)]).toEqual(['sign in', 'secret']);
+      expect([await get(others), await get(SIGNED_IN)]).toEqual(['sign in', 'secret']);
   });
 
   it('is tried without cookies again after a minute', async () => {
