@@ -251,6 +251,6 @@ class Replicator implements Behavior<Message> {
       utility.copied(request.key16, replica.size, demand.now(), size);
       if (request.part) this.#partBudgets.charge(request.part, size, this.#clock.monotonic());
       copied(request, { ...replica, size });
-    } else utility.notCopied(request.key16);
+    } else utility.notReplicated(request.key16);
   }
 }

@@ -145,7 +145,7 @@ export interface ReplicationOptions {
 export interface ReplicationPort extends WarmingSources {
   readonly bytesPerSecond: number;
   /** If not, only announced files are replicated. */
-  readonly makesOwnRequests: boolean;
+  readonly makesBackgroundRequests: boolean;
   /** Replicates a resource into the store. Returns `undefined` unless its response can be reused. */
   copy(
     site: Site,

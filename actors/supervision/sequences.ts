@@ -20,7 +20,7 @@ export function trackerOf({ replicator }: ActorReferences, parts: PopParts): Cre
       const site = resources.sites.ofId(id);
       // A replica that must be verified at the origin would cost it a request.
       if (!site || site.prefetch === false || site.verify === 'origin') return false;
-      return replication.makesOwnRequests && audience.allowsSelf(site);
+      return replication.makesBackgroundRequests && audience.allowsSelf(site);
     },
     has: (key16) => utility.isOrdered(key16) || replicas.catalogue.has(key16),
     holders: (key16, site) =>

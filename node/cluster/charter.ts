@@ -171,7 +171,7 @@ export class ActiveCharter implements Gated {
     return this.#candidate !== undefined;
   }
 
-  suits({ features }: Profile): boolean {
+  isReadableBy({ features }: Profile): boolean {
     return this.candidate()?.features.every((name) => features.includes(name)) ?? true;
   }
 

@@ -151,7 +151,7 @@ export class Members implements Gated {
     return !retires(this.#candidate, pop);
   }
 
-  suits({ protocols }: Profile): boolean {
+  isReadableBy({ protocols }: Profile): boolean {
     return protocols.includes(GENERATION_PROTOCOL.id);
   }
 

@@ -34,7 +34,7 @@ export interface Gated {
   /** Whether a PoP must follow the candidate. By default, all must. */
   concerns?(pop: PopId): boolean;
   /** Whether a release can follow the candidate. */
-  suits(profile: Profile): boolean;
+  isReadableBy(profile: Profile): boolean;
   /** Sets the function that is called with each new candidate. */
   onCandidate(review: () => void): void;
   /** Lets the candidate take effect, here and on the other PoPs. */
@@ -69,7 +69,7 @@ export class UpgradeGate {
     if (!this.#gated.isWaiting) return [];
     return this.#concerned().filter((pop) => {
       const profile = readers.isLinked(pop) && readers.profileOf(pop);
-      return profile && !this.#gated.suits(profile);
+      return profile && !this.#gated.isReadableBy(profile);
     });
   }
 

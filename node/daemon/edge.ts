@@ -96,7 +96,7 @@ export function createEdge(
         reconciled: () => store.notices.reconciled,
         location: pop.location,
         passesThrough: (replica) => {
-          if (sliceOf(replica.key) || store.utility.admitsSecondCopy(replica.key16, demand.now()))
+          if (sliceOf(replica.key) || store.utility.admitsSecondReplica(replica.key16, demand.now()))
             return false;
           const stored = edge.parse(replica);
           return !stored.file && stored.fresh(demand.now() + FRESH_MS);
@@ -126,7 +126,7 @@ export function createEdge(
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),
     isExpectedWithin: (key16, periodMs) => store.utility.isExpectedWithin(key16, periodMs, demand.now()),
-    isUnusedCopy: (key16) => store.utility.isUnusedCopy(key16),
+    isUnusedReplica: (key16) => store.utility.isUnusedReplica(key16),
     prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),
     regionOf: (address) => {

@@ -435,7 +435,7 @@ function planningOf(
 
 const copyingOf = (config: PopConfig, edge: Edge, puller: Puller): ReplicationPort => ({
   bytesPerSecond: config.mirror.bandwidth,
-  makesOwnRequests: config.http.ownRequests === 'on',
+  makesBackgroundRequests: config.http.ownRequests === 'on',
   copy: (site, name, options) => edge.replication.copy(site, name, options),
   pull: async (request, holders) => (await puller.pull(request, holders))?.stored,
   isShareable: (replica) => edge.parse(replica).isReusable,

@@ -106,8 +106,8 @@ export function servePeers(
     arriving: (key16) => puller.arriving(key16),
     forwardable: (key16) => puller.forwardable(key16),
     isFetcher: (file) => fetchers.isOwn(file),
-    fetchSlice: (site, slice, { from, signal }, isCopy, headers) =>
-      edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isCopy, headers),
+    fetchSlice: (site, slice, { from, signal }, isReplication, headers) =>
+      edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isReplication, headers),
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
     fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
     isLocalOnly(replica) {

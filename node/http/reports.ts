@@ -121,7 +121,7 @@ export class Reports {
     // A fixed response is no demand for a resource.
     if (kind === 'none') return;
     scheme.count(request.secure, count);
-    if (options.makesOwnRequests) prefetcher.served(requested, at, served);
+    if (options.makesBackgroundRequests) prefetcher.served(requested, at, served);
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
     const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
@@ -191,7 +191,7 @@ export class Reports {
     if (replica.source === 'client' || this.#used.has(replica)) return false;
     this.#used.add(replica);
     // A replica becomes a new object each time that it is read from disk.
-    return this.#context.deps.isUnusedCopy?.(replica.key16) ?? true;
+    return this.#context.deps.isUnusedReplica?.(replica.key16) ?? true;
   }
 }
 

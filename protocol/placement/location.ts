@@ -7,7 +7,7 @@ import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
 //
 // A, B and C share a location, and B owns /a.zip. The first request arrives at A, which fetches the file from the
 // origin, serves it and reports it to B (`actors/placement/divider.ts`). B pulls it from A. From then on, A and C get
-// the file from B, and keep a second replica only while it is hot or they have room (`second-copies.ts`).
+// the file from B, and keep a second replica only while it is hot or they have room (`second-replicas.ts`).
 //
 // - Each PoP computes owners from the siblings that it knows. No consensus is needed.
 // - When a PoP joins or leaves, only the files that it gains or loses change their owner.

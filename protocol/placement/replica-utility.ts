@@ -9,13 +9,6 @@ import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import { isShadowKey } from '../sites/shadow-rules.ts';
 import { ClusterDemand } from './cluster-demand.ts';
-import {
-  COPY_KINDS,
-  type PartKind,
-  type ReplicationCounts,
-  type ReplicationKind,
-  type ReplicationOutcome,
-} from './copies.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
 import { LastRequests } from './last-requests.ts';
@@ -24,10 +17,17 @@ import type { FileUse } from './location-messages.ts';
 import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
+import {
+  type PartKind,
+  REPLICATION_KINDS,
+  type ReplicationCounts,
+  type ReplicationKind,
+  type ReplicationOutcome,
+} from './replication-accounts.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
-import { SecondCopies } from './second-copies.ts';
+import { SecondReplicas } from './second-replicas.ts';
 import { SizeGuesses } from './size-guesses.ts';
-import { COPY_SHARE_MAX, type ReplicationExplanation, type ReplicationOrder, Utility } from './utility.ts';
+import { REPLICA_SHARE_MAX, type ReplicationExplanation, type ReplicationOrder, Utility } from './utility.ts';
 import {
   restoreSnapshot,
   takeSnapshot,
@@ -201,7 +201,7 @@ export class ReplicaUtility {
   readonly #ordered = new Set<Key16>();
   /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
   readonly #uncounted = new Set<Key16>();
-  readonly #secondCopies = new SecondCopies();
+  readonly #secondReplicas = new SecondReplicas();
   /** Slices that a client of a location has not read yet, with the time when they were stored. */
   readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
 
@@ -266,7 +266,7 @@ export class ReplicaUtility {
   /** Outcome of the proactive replicas, by kind. */
   get copies(): readonly (ReplicationOutcome & ReplicationCounts & { readonly kind: ReplicationKind })[] {
     const { copies } = this.#utility;
-    return COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+    return REPLICATION_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
   }
 
   /** See `RateWeights.ofForecast`. */
@@ -316,11 +316,11 @@ export class ReplicaUtility {
   }
 
   /** Whether to store a file that its owner in this location has sent: if it is hot, or until space gets short. */
-  admitsSecondCopy(key16: Key16, now: number): boolean {
+  admitsSecondReplica(key16: Key16, now: number): boolean {
     if (this.#lastEvicted === undefined) return true;
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return false;
-    return this.#asSecondCopy(resource, this.#utility.utility(resource, now / 1000), now) !== SPARE;
+    return this.#asSecondReplica(resource, this.#utility.utility(resource, now / 1000), now) !== SPARE;
   }
 
   /** Adds the summary of a PoP. Returns resources to replicate because clients of that PoP request them. */
@@ -364,7 +364,7 @@ export class ReplicaUtility {
     });
     for (const [leader, follower, visits] of coRequested)
       this.#cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
-    return this.#copyForDemand(this.#utility.reported(this.#targeted(numbers), now), now);
+    return this.#replicateForDemand(this.#utility.reported(this.#targeted(numbers), now), now);
   }
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
@@ -375,7 +375,7 @@ export class ReplicaUtility {
     this.#utility.setForecasts(rates);
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
-    return [...this.published('all', now), ...this.#copyForDemand(resources, now / 1000)];
+    return [...this.published('all', now), ...this.#replicateForDemand(resources, now / 1000)];
   }
 
   /** Estimates the demand for the new files in `families`. Returns those to replicate now. */
@@ -467,7 +467,7 @@ export class ReplicaUtility {
   }
 
   /** Whether the resource was replicated, and no request for it has been counted yet. */
-  isUnusedCopy(key16: Key16): boolean {
+  isUnusedReplica(key16: Key16): boolean {
     const resource = this.#numbers.find(key16);
     return resource !== undefined && this.#utility.copies.get(resource) !== undefined;
   }
@@ -482,7 +482,7 @@ export class ReplicaUtility {
 
   /** Whether the resource is a sliced file that replication could complete. */
   isPartial(key16: Key16): boolean {
-    return this.#stored.lacksSlices?.(key16, COPY_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+    return this.#stored.lacksSlices?.(key16, REPLICA_SHARE_MAX * this.#stored.budgetBytes) ?? false;
   }
 
   /**
@@ -491,7 +491,7 @@ export class ReplicaUtility {
    */
   extentOf({ kind, part, file, size }: ReplicationRequest): number {
     return kind === 'announcement' || part || file
-      ? Math.floor(COPY_SHARE_MAX * this.#stored.budgetBytes)
+      ? Math.floor(REPLICA_SHARE_MAX * this.#stored.budgetBytes)
       : size;
   }
 
@@ -505,7 +505,7 @@ export class ReplicaUtility {
   }
 
   /** Records that a replication failed. */
-  notCopied(key16: Key16): void {
+  notReplicated(key16: Key16): void {
     this.#ordered.delete(key16);
     const resource = this.#numbers.find(key16);
     if (resource !== undefined) this.#utility.copies.cancelled(resource);
@@ -526,14 +526,14 @@ export class ReplicaUtility {
 
   /** Cancels all open replication orders. */
   cancelOrders(): void {
-    for (const key16 of this.#ordered) this.notCopied(key16);
+    for (const key16 of this.#ordered) this.notReplicated(key16);
   }
 
   /** Returns the factors of a resource's utility, or undefined if it is not tracked. */
   explain(key16: Key16, now: number): UtilityExplanation | undefined {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
-    const copy = this.#utility.explainCopy(resource, now / 1000);
+    const copy = this.#utility.explainReplication(resource, now / 1000);
     const bytes = this.#sizes[resource] ?? 0;
     const origin = this.#originOf(this.#sites[resource]);
     const peer = this.#nearestPeer(resource);
@@ -582,11 +582,11 @@ export class ReplicaUtility {
     const key16 = this.#hasOtherOwner(resource) && this.#numbers.keyOf(resource);
     if (!key16 || this.#policy.location?.retained.has(key16)) return utility;
     const isAwaited = now < (this.#unread.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
-    return isAwaited ? utility : this.#asSecondCopy(resource, utility, now);
+    return isAwaited ? utility : this.#asSecondReplica(resource, utility, now);
   }
 
-  #asSecondCopy(resource: number, utility: number, now: number): number {
-    return this.#secondCopies.utilityOf(utility, this.#utility.lastHour(resource, now / 1000));
+  #asSecondReplica(resource: number, utility: number, now: number): number {
+    return this.#secondReplicas.utilityOf(utility, this.#utility.lastHour(resource, now / 1000));
   }
 
   #hasOtherOwner(resource: number): boolean {
@@ -634,7 +634,7 @@ export class ReplicaUtility {
       this.#utility.copies.evicted(resource);
       return;
     }
-    this.#secondCopies.evicted(utility);
+    this.#secondReplicas.evicted(utility);
     this.#utility.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
   }
 
@@ -658,7 +658,7 @@ export class ReplicaUtility {
   }
 
   /** Places the orders one by one, because each lowers the trust in the next. */
-  #copyForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
+  #replicateForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
     return this.#targeted(resources).flatMap((resource) => {
       if (this.#isLeftToWarming(resource, now)) return [];
       const order = this.#utility.demandElsewhere(resource, now);

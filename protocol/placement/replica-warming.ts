@@ -1,8 +1,8 @@
 import type { Key16, SiteId } from '../core/ids.ts';
-import type { WarmKind } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { type LearnedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
+import type { WarmKind } from './replication-accounts.ts';
 import type { ReplicationOrder } from './utility.ts';
 import type { UtilityState } from './utility-snapshot.ts';
 

@@ -55,7 +55,7 @@ export class Retention {
    * would justify one. That time is too short for a site that fits, so a mostly empty storage does assume days for what
    * `isRepeated`.
    */
-  stayOfCopy(isRepeated: boolean, now: number): number {
+  stayOfReplica(isRepeated: boolean, now: number): number {
     if (this.stay > 0) return Math.min(STAY_MAX_S, this.stay);
     const share = this.#requestedBytes / this.#storage;
     if (share === 0 || (share < FILLING_SHARE && isRepeated)) return STAY_MAX_S;
@@ -70,6 +70,6 @@ export class Retention {
     if (size > LARGE_SHARE * this.#storage) return 1;
     const now = this.#lastRequestAt;
     const observed = Math.max(1, now - (this.#firstRequestAt ?? now));
-    return Math.max(1, Math.min(MAX_WAIT_S, this.stayOfCopy(false, now)) / observed);
+    return Math.max(1, Math.min(MAX_WAIT_S, this.stayOfReplica(false, now)) / observed);
   }
 }

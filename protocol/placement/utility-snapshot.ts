@@ -2,9 +2,9 @@ import * as v from 'valibot';
 import { PresageError } from '../core/errors.ts';
 import { idBytes, type Key16, key16FromBytes } from '../core/ids.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { COPY_KINDS } from './copies.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
+import { REPLICATION_KINDS } from './replication-accounts.ts';
 import type { ResourceNumbers } from './resource-numbers.ts';
 import type { Utility } from './utility.ts';
 
@@ -38,7 +38,7 @@ const SNAPSHOT = v.pipe(
     stay: count,
     accounts: v.array(
       v.strictObject({
-        kind: v.picklist(COPY_KINDS),
+        kind: v.picklist(REPLICATION_KINDS),
         reporter: count,
         trust: v.pipe(count, v.maxValue(1)),
         copies: finite,

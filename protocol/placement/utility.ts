@@ -1,17 +1,17 @@
 import { BoundedMap } from '../core/bounded-map.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
+import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
+import { type Borrowed, FRESH_S } from './families.ts';
+import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
+import { RATES, RateWeights } from './rate-weights.ts';
 import {
   isWarming,
   type PartKind,
   ReplicationAccounts,
   type ReplicationKind,
   type WarmKind,
-} from './copies.ts';
-import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
-import { type Borrowed, FRESH_S } from './families.ts';
-import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
-import { RATES, RateWeights } from './rate-weights.ts';
+} from './replication-accounts.ts';
 import { Retention } from './retention.ts';
 import { Trends } from './trends.ts';
 import { UseForecast } from './use-forecast.ts';
@@ -55,7 +55,7 @@ const OFF_PEAK_UNUSED_BYTE_MS = UNUSED_BYTE_MS / 10;
  * Maximum share of the storage for one proactive replica. It also limits the sum of unused ones of each kind that has a
  * reporter.
  */
-export const COPY_SHARE_MAX = 1 / 5;
+export const REPLICA_SHARE_MAX = 1 / 5;
 /** Maximum requests that one burst report adds to the counts. It only bridges the time until the next summary. */
 const BURST_REQUESTS_MAX = 100;
 /** How long before and after its start an announcement causes replication, s. */
@@ -410,12 +410,12 @@ export class Utility {
       kind === 'announcement' ? copy.protectedUntil : copy.protectedUntil && protectionOf(kind, now);
     // The size of announced content is unknown until it arrives, and may exceed what `#refusal` allows.
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
-    const isTooLarge = unused > surroundings.storage * COPY_SHARE_MAX;
+    const isTooLarge = unused > surroundings.storage * REPLICA_SHARE_MAX;
     this.copies.arrived(resource, size, isTooLarge ? 0 : protectedUntil);
   }
 
   /** Explains why the resource was replicated, or else the strongest reason to replicate it. */
-  explainCopy(resource: number, now: number): ReplicationExplanation {
+  explainReplication(resource: number, now: number): ReplicationExplanation {
     const copy = this.copies.get(resource);
     if (copy) {
       const { kind, trust } = copy.account;
@@ -506,7 +506,7 @@ export class Utility {
 
   #demandOrder(resource: number, now: number): ReplicationOrder {
     this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
-    const stay = this.retention.stayOfCopy((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
+    const stay = this.retention.stayOfReplica((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
     const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
     const byClass = this.#chanceByClass(resource, byRate, now);
     const chance = Math.min(byClass, byClass ** HOPEFUL_CLASS_WEIGHT * byRate ** (1 - HOPEFUL_CLASS_WEIGHT));
@@ -532,7 +532,7 @@ export class Utility {
     counts.read(resource, now, this.#clusterCounts);
     const isFirst =
       (this.#clusterCounts[0] ?? 0) >= FIRST_REPLICAS.requests &&
-      this.copies.unusedCopies('demand') < FIRST_REPLICAS.unused;
+      this.copies.unusedReplicas('demand') < FIRST_REPLICAS.unused;
     return isFirst ? Math.max(guess, chance) : chance;
   }
 
@@ -567,7 +567,7 @@ export class Utility {
     const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
     if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
-    if (unused + size > surroundings.storage * COPY_SHARE_MAX) return 'too-large';
+    if (unused + size > surroundings.storage * REPLICA_SHARE_MAX) return 'too-large';
     const origin = surroundings.originOf(resource);
     const savedMs = fetchMs(sourceOfMiss(peer, origin, size), size);
     const unusedMs = size * (this.isOffPeak ? OFF_PEAK_UNUSED_BYTE_MS : UNUSED_BYTE_MS);

@@ -1,6 +1,6 @@
 import type { SiteId } from '../core/ids.ts';
 import { type Rate, TokenBucket } from '../core/token-bucket.ts';
-import type { PartKind } from '../placement/copies.ts';
+import type { PartKind } from '../placement/replication-accounts.ts';
 
 /** Prefetches per site and kind. */
 const RATES: Readonly<Record<PartKind, Rate>> = {

@@ -36,7 +36,7 @@ export function candidateOf<S extends ShadowedSite>(site: S): S {
 }
 
 /** Returns a site's rules in shadow mode, grouped by the name of the rule or of the preset. */
-export function trialsOf({ trial }: Pick<Site, 'trial'>): Map<string, readonly Rule[]> {
+export function shadowGroupsOf({ trial }: Pick<Site, 'trial'>): Map<string, readonly Rule[]> {
   const groups = new Map<string, readonly Rule[]>(trial?.rules.map((rule) => [rule.name, [rule]]));
   const preset = trial?.preset;
   return preset ? groups.set(preset.name, [...(groups.get(preset.name) ?? []), ...preset.rules]) : groups;
@@ -48,7 +48,9 @@ const owners = new WeakMap<Site, ReadonlyMap<Rule, string>>();
 export function shadowOfRule(site: Site, rule: Rule): string | undefined {
   let known = owners.get(site);
   if (!known) {
-    known = new Map([...trialsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const)));
+    known = new Map(
+      [...shadowGroupsOf(site)].flatMap(([name, rules]) => rules.map((one) => [one, name] as const)),
+    );
     owners.set(site, known);
   }
   return known.get(rule);

@@ -25,7 +25,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { type Problem, problem } from '../../../protocol/core/problems.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
-import { trialsOf } from '../../../protocol/sites/shadow-rules.ts';
+import { shadowGroupsOf } from '../../../protocol/sites/shadow-rules.ts';
 import type { CheckResults, FindingRow, ShadowRuleRow, SpotCheckRow } from '../rpc/results/checks.ts';
 import type { MonitorParts } from './parts.ts';
 
@@ -98,7 +98,7 @@ export function summarize(
   return {
     trials: sites.flatMap((site) => {
       const tried = byRule(site, true);
-      return [...trialsOf(site)].map(([name, rules]) =>
+      return [...shadowGroupsOf(site)].map(([name, rules]) =>
         shadowRow(site.id, name, rules, tried.get(name) ?? [], silentAt(site)),
       );
     }),

@@ -60,7 +60,7 @@ export class ReplicationLog {
     const { replicas } = this.#parts.store;
     const stored = (await replicas.load(key16)).filter((replica) => replicas.validity(replica) !== 'gone');
     const { copied = null, used = null } = this.#copies.get(key16) ?? {};
-    const isUnused = this.#parts.store.utility.isUnusedCopy(key16);
+    const isUnused = this.#parts.store.utility.isUnusedReplica(key16);
     const isAhead = isUnused || (used !== null && stored.some(({ source }) => source !== 'client'));
     const utility = replicas.explainUtility(key16);
     return {

@@ -1,7 +1,7 @@
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { familyOf, isFamily } from '../../../protocol/demand/publication.ts';
-import { COPY_KINDS } from '../../../protocol/placement/copies.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from '../../../protocol/placement/families.ts';
+import { REPLICATION_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
 import { Forecasts, keyOf, resourceOf, SITE } from './forecasts.ts';
 import type { Contribution, Replay } from './replay.ts';
@@ -52,7 +52,14 @@ export class Foresight {
 
   /** The kinds of replication that took place. */
   contributions(): Contribution[] {
-    const sums = COPY_KINDS.map((kind) => ({ kind, copies: 0, bytes: 0, uses: 0, usedBytes: 0, savedMs: 0 }));
+    const sums = REPLICATION_KINDS.map((kind) => ({
+      kind,
+      copies: 0,
+      bytes: 0,
+      uses: 0,
+      usedBytes: 0,
+      savedMs: 0,
+    }));
     for (const utility of new Set([...this.#before.keys(), ...this.#pops])) {
       const [after, before] = [totalsOf(utility), this.#before.get(utility)];
       sums.forEach((sum, kind) => {
@@ -83,7 +90,7 @@ export class Foresight {
       .map(({ key16, rate }) => [resourceOf(key16), rate] as const);
     utility.setForecasts(rates);
     this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
-    this.#copyNewFiles(pop, utility, 'all');
+    this.#replicateNewFiles(pop, utility, 'all');
     for (const [resource] of rates)
       this.#copy(pop, utility, utility.demandElsewhere(resource, this.#replay.now));
   }
@@ -100,13 +107,13 @@ export class Foresight {
         for (const families of this.#families) families.add(file);
         next += 1;
       }
-      for (const [pop, utility] of this.#pops.entries()) this.#copyNewFiles(pop, utility, 'added');
+      for (const [pop, utility] of this.#pops.entries()) this.#replicateNewFiles(pop, utility, 'added');
       this.#publish(names, next);
     });
   }
 
   /** As `ReplicaUtility.published`. */
-  #copyNewFiles(pop: number, utility: Utility, scope: FamilyScope): void {
+  #replicateNewFiles(pop: number, utility: Utility, scope: FamilyScope): void {
     const { now } = this.#replay;
     const families = this.#families[pop]!;
     if (scope === 'all') for (const key16 of families.expire(now)) utility.outdated(resourceOf(key16));
@@ -128,7 +135,7 @@ export class Foresight {
 }
 
 const totalsOf = ({ copies }: Utility): Contribution[] =>
-  COPY_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+  REPLICATION_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
 
 const newFileOf = ({ at, resource, index, predecessor }: PublishedName): NewFile => ({
   key16: keyOf(resource),

@@ -1,5 +1,5 @@
-import type { ReplicationKind } from '../../../protocol/placement/copies.ts';
 import { fetchMs } from '../../../protocol/placement/miss-cost.ts';
+import type { ReplicationKind } from '../../../protocol/placement/replication-accounts.ts';
 import { SimulatedCache } from './cache.ts';
 import {
   AFTERMATH_S,

@@ -7,7 +7,7 @@ import type { Replay } from './replay.ts';
 /** Fetches again what a purge has removed from a PoP. The replayed origin never fails, so the pace is the full one. */
 export function warmAfterPurge(replay: Replay, pop: number, utility: Utility, lost: readonly number[]): void {
   replay.schedule(replay.now + SETTLE_MS / 1000, () =>
-    copyInTurn(
+    replicateInTurn(
       replay,
       pop,
       utility,
@@ -22,13 +22,13 @@ export function warmNewPop(replay: Replay, pop: number, utility: Utility, peers:
   if (peers.length === 0) return;
   utility.weights.replace(weightsOf(peers.map(({ weights }) => weights.sums)));
   const offered = new Set(storedAnywhere(replay));
-  copyInTurn(replay, pop, utility, utility.warm('join', [...offered], replay.now), PULLS_MAX);
+  replicateInTurn(replay, pop, utility, utility.warm('join', [...offered], replay.now), PULLS_MAX);
 }
 
 const storedAnywhere = (replay: Replay): number[] =>
   Array.from({ length: replay.trace.pops }, (_, pop) => replay.stored(pop)).flat();
 
-function copyInTurn(
+function replicateInTurn(
   replay: Replay,
   pop: number,
   utility: Utility,

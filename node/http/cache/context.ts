@@ -212,7 +212,7 @@ export interface EdgeOptions {
   /** See `harmlessHeaders`. */
   readonly harmlessHeaders: readonly string[];
   /** Whether the edge fetches what neither a client nor an operator has requested. */
-  readonly makesOwnRequests: boolean;
+  readonly makesBackgroundRequests: boolean;
 }
 
 export const EDGE_DEFAULTS = {
@@ -225,7 +225,7 @@ export const EDGE_DEFAULTS = {
   backlogBytes: 64 * 1024 * 1024,
   trusted: [],
   harmlessHeaders: [],
-  makesOwnRequests: true,
+  makesBackgroundRequests: true,
 } satisfies Partial<EdgeOptions>;
 
 /** Options for `Edge`. Those with a default are optional. */
@@ -256,7 +256,7 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   /** Whether a request is expected within `periodMs` of demand time. If absent, nothing is refreshed before expiry. */
   readonly isExpectedWithin?: (key16: Key16, periodMs: number) => boolean;
   /** Whether a resource was replicated or prefetched, and no request for it has been counted yet. */
-  readonly isUnusedCopy?: (key16: Key16) => boolean;
+  readonly isUnusedReplica?: (key16: Key16) => boolean;
   /** Receives resources that clients will probably request next. */
   readonly prefetch: (parts: readonly Part[]) => void;
   /** Receives the responses of sites that watch indexes. */
@@ -281,7 +281,7 @@ export function edgeOptions({ http, storage }: Pick<Config, 'http' | 'storage'>,
     quotas: http.client,
     trusted: http.trusted,
     harmlessHeaders: http.harmlessHeaders,
-    makesOwnRequests: http.ownRequests === 'on',
+    makesBackgroundRequests: http.ownRequests === 'on',
     staleIfErrorSeconds: seconds(staleIfError),
     ...(heuristic > 0 && { heuristic: { fraction: heuristic, maxSeconds: seconds(heuristicMax) } }),
   };

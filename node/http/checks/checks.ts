@@ -18,7 +18,7 @@ export class Checks {
   constructor(context: EdgeContext, fills: Fills) {
     this.spots = new SpotChecks(context, fills, this.ledger);
     this.shadowMode = new ShadowMode(context, this.ledger);
-    this.picker = new Picker(this.spots, context.options.makesOwnRequests);
+    this.picker = new Picker(this.spots, context.options.makesBackgroundRequests);
   }
 
   /** Returns a reply from the store, or now and then the origin's response in its place. Times are monotonic ms. */

@@ -37,9 +37,9 @@ export class Picker {
   readonly #isTried = new WeakMap<Resolved, boolean>();
   #restsUntil: number;
 
-  constructor(chooser: Chooser, makesOwnRequests: boolean) {
+  constructor(chooser: Chooser, makesBackgroundRequests: boolean) {
     this.#chooser = chooser;
-    this.#restsUntil = makesOwnRequests ? 0 : Number.POSITIVE_INFINITY;
+    this.#restsUntil = makesBackgroundRequests ? 0 : Number.POSITIVE_INFINITY;
   }
 
   /** `now` is monotonic ms. */

@@ -86,7 +86,7 @@ export class ShadowFills {
     const now = this.#context.deps.clock.monotonic();
     if (pause?.site !== resolved.site || pause.until <= now) {
       const hasCredentials = request.hasAuthorization || request.needsForwardAuth || resolved.signed;
-      if (hasCredentials || !this.#context.options.makesOwnRequests) return enterUncompared(shadowed);
+      if (hasCredentials || !this.#context.options.makesBackgroundRequests) return enterUncompared(shadowed);
       if (await this.#fillShared(shadowed, received, shared)) return;
       this.#paused.set(resolved.key16, { site: resolved.site, until: now + PAUSE_MS });
     }

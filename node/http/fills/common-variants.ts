@@ -51,7 +51,7 @@ export class CommonVariants {
   async consider(request: FillRequest, replica: Replica): Promise<void> {
     const { resolved, lines } = request;
     const { deps, options } = this.#context;
-    if (!options.makesOwnRequests) return;
+    if (!options.makesBackgroundRequests) return;
     const { site, key16 } = resolved;
     const stored = this.#context.stored(replica, site);
     const { status, lifetimeMs, bodyId } = stored;

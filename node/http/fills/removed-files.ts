@@ -86,7 +86,7 @@ export class RemovedFiles {
     const outgoing = repeatedRequest(this.#context, site, replica);
     if (!outgoing || !stored.isReusable || !this.#mayKeep(outgoing.resolved, stored)) return false;
     if (deps.index.validity(replica) === 'valid' && stored.fresh(deps.demand.now())) return true;
-    if (!options.makesOwnRequests) return false;
+    if (!options.makesBackgroundRequests) return false;
     return (await this.#complete(fillFor('removal', outgoing, { stored }))) !== undefined;
   }
 

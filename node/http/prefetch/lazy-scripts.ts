@@ -52,7 +52,7 @@ export class LazyScripts {
   /** Handles a reusable response that a client received. */
   served({ request, resolved }: CountedRequest): void {
     const { options, audience } = this.#context;
-    if (SCRIPT.test(resolved.key) && options.makesOwnRequests && audience.allowsSelf(resolved.site))
+    if (SCRIPT.test(resolved.key) && options.makesBackgroundRequests && audience.allowsSelf(resolved.site))
       this.#add({
         resolved,
         fields: request.negotiation,

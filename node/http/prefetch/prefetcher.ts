@@ -3,7 +3,7 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
-import type { PartKind } from '../../../protocol/placement/copies.ts';
+import type { PartKind } from '../../../protocol/placement/replication-accounts.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
 import type { Resolver } from '../admission/resolver.ts';

@@ -113,7 +113,7 @@ export class Refresher {
     const { demand, isExpectedWithin } = this.#context.deps;
     const leadMs = this.#leadMs(stored);
     if (this.#isClosed || leadMs === undefined) return;
-    if (!isExpectedWithin || !this.#context.options.makesOwnRequests) return;
+    if (!isExpectedWithin || !this.#context.options.makesBackgroundRequests) return;
     const { key, key16, variant } = stored.replica;
     const now = demand.now();
     const dueAt = now - stored.stalenessMs(now) - leadMs;

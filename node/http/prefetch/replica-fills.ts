@@ -56,7 +56,7 @@ export class ReplicaFills {
     const { purpose = 'copy', source, bytes = 0, isAnnounced = false } = options;
     const { lookup, fills, prefetcher, refresher } = this.#deps;
     const { deps, via, repeated } = this.#context;
-    if (!isAnnounced && !this.#context.options.makesOwnRequests) return undefined;
+    if (!isAnnounced && !this.#context.options.makesBackgroundRequests) return undefined;
     if (isNeverCached(site, name.key)) return undefined;
     const details = { source, replication: options };
     const learning = options.clientHeaders === undefined && repeated.learn(site, name.key);
@@ -95,7 +95,7 @@ export class ReplicaFills {
   /** See `WarmingSources.repeatableMs`. */
   repeatableMs(site: Site, replica: Replica): number {
     const { setsCookie, clearance, lifetimeMs } = this.#context.stored(replica, site);
-    const isRepeatable = this.#context.options.makesOwnRequests && fieldsSelecting(replica.variant);
+    const isRepeatable = this.#context.options.makesBackgroundRequests && fieldsSelecting(replica.variant);
     return isRepeatable && !setsCookie && !clearance ? lifetimeMs : 0;
   }
 

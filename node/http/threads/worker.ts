@@ -111,7 +111,7 @@ export class HttpWorker {
     const counts = { ...metrics, track: () => undefined };
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const deps = { clock, metrics: counts, demand: context.deps.demand, memory: this.#memory };
-    const picker = new Picker(new Offers(), options.makesOwnRequests);
+    const picker = new Picker(new Offers(), options.makesBackgroundRequests);
     const exchanges = new Exchanges({ options, limits, deps }, clients);
     exchanges.quotas.share(sharedQuotas(quotas, number, clock.monotonic()));
     const parts: ThreadParts = {

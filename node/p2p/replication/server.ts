@@ -59,7 +59,7 @@ export interface ReplicaServerDeps {
     site: Site,
     slice: Slice,
     caller: Caller,
-    isCopy: boolean,
+    isReplication: boolean,
     headers?: string,
   ): Promise<Replica | undefined>;
   /** Revalidates a response for a peer, or fetches it. */

@@ -6,7 +6,7 @@ import { streamProtocol } from '../../core/ports/streams.ts';
 import { problemCodeOf } from '../../core/problems.ts';
 import { type Codec, decode, encode } from '../../core/wire/codec.ts';
 import { popId, rows, text, uint } from '../../core/wire/schemas.ts';
-import { COPY_KINDS, type ReplicationKind } from '../../placement/copies.ts';
+import { REPLICATION_KINDS, type ReplicationKind } from '../../placement/replication-accounts.ts';
 
 /** Maximum number of rows in each list of a message, and of characters in a sentence. */
 export const ROWS_MAX = 10;
@@ -103,7 +103,7 @@ const kindIn = (known: readonly ReplicationKind[], name: string): ReplicationKin
   known.find((kind) => kind === name) ?? 'demand';
 const anyKind = v.pipe(
   text(32),
-  v.transform((name) => kindIn(COPY_KINDS, name)),
+  v.transform((name) => kindIn(REPLICATION_KINDS, name)),
 );
 
 const copiedWith = <S extends v.GenericSchema>(kind: S) =>

@@ -102,7 +102,7 @@ describe('Once', () => {
 
   it('sends no background request if the operator has switched that off', async () => {
     await begin(sends({ ...FRESH, 'content-type': 'text/html' }, '<img src="/a.png">'), {
-      options: { makesOwnRequests: false },
+      options: { makesBackgroundRequests: false },
     });
     for (const id of [1, 2, 3]) await get('/a', `X-Trace: ${id}`);
     await get('/a');

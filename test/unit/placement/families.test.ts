@@ -69,7 +69,7 @@ class Pop {
 
   #copy(requests: ReturnType<ReplicaUtility['published']>): number[] {
     for (const { key16, size } of requests) {
-      if (this.areCopiesFailing) this.utility.notCopied(key16);
+      if (this.areCopiesFailing) this.utility.notReplicated(key16);
       else {
         this.#stored.add(key16);
         this.utility.copied(key16, size, this.now);

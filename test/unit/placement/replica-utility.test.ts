@@ -133,7 +133,7 @@ describe('ReplicaWorth', () => {
     }));
     expect(utility.announce(announced, START)).toHaveLength(1);
     expect(utility.announce(announced, START + MINUTE_MS)).toEqual([]);
-    utility.notCopied(key(1));
+    utility.notReplicated(key(1));
     expect(utility.announce(announced, START + MINUTE_MS)).toHaveLength(1);
   });
 

@@ -2,11 +2,11 @@ import { describe, expect, it } from 'vitest';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { CoRequestCounts } from '../../../protocol/placement/co-request-counts.ts';
-import { ReplicationAccounts } from '../../../protocol/placement/copies.ts';
 import { DecayingCounts, SPEEDS } from '../../../protocol/placement/decaying-counts.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
 import { RATES, RateWeights, weightsOf } from '../../../protocol/placement/rate-weights.ts';
+import { ReplicationAccounts } from '../../../protocol/placement/replication-accounts.ts';
 import { ResourceNumbers } from '../../../protocol/placement/resource-numbers.ts';
 import { type Surroundings, Utility } from '../../../protocol/placement/utility.ts';
 
@@ -232,7 +232,11 @@ describe('Utility', () => {
 
   it('explains a refused replication by its chance, the trust and the reason', () => {
     const { utility } = createUtility();
-    expect(utility.explainCopy(5, 600)).toMatchObject({ kind: 'demand', trust: 0.5, refusal: 'unlikely' });
+    expect(utility.explainReplication(5, 600)).toMatchObject({
+      kind: 'demand',
+      trust: 0.5,
+      refusal: 'unlikely',
+    });
   });
 });
 

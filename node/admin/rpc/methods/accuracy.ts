@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import type { ForecasterStatus } from '../../../../actors/demand/forecaster.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { NetworkTrainer } from '../../../../forecasting/training/trainer.ts';
-import { COPY_KINDS } from '../../../../protocol/placement/copies.ts';
+import { REPLICATION_KINDS } from '../../../../protocol/placement/replication-accounts.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { MetricsRegistry } from '../../../platform/metrics.ts';
@@ -62,7 +62,7 @@ const forecast = v.object({
 
 const copies = v.object({
   kind: choice(
-    COPY_KINDS,
+    REPLICATION_KINDS,
     'Reason for replication: co-requested files, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, or request sequences of earlier visits',
   ),
   copies: count('Responses replicated before a client requested them here'),

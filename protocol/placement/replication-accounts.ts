@@ -28,7 +28,7 @@ const PART_FACTORS: Partial<Record<ReplicationKind, number>> = {
  * burst, the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself,
  * the dependencies of a package, or the request sequence of an earlier visit (`trails`).
  */
-export const COPY_KINDS = [
+export const REPLICATION_KINDS = [
   'companions',
   'demand',
   'announcement',
@@ -41,7 +41,7 @@ export const COPY_KINDS = [
   'dependencies',
   'trails',
 ] as const;
-export type ReplicationKind = (typeof COPY_KINDS)[number];
+export type ReplicationKind = (typeof REPLICATION_KINDS)[number];
 /** Kinds of prefetch, in which content names the files. Each site has its own account for them. */
 export type PartKind = Extract<ReplicationKind, 'parts' | 'segments' | 'dependencies'>;
 /** Kinds of warming. Their replicas arrive in bulk, long before their use, so trust cannot regulate them. */
@@ -96,7 +96,7 @@ export interface ReplicationAccount extends ReplicationOutcome {
 type OpenAccount = { -readonly [K in keyof ReplicationAccount]: ReplicationAccount[K] };
 
 /** A proactive replica that no client has used yet. */
-export interface UnusedCopy {
+export interface UnusedReplica {
   readonly account: ReplicationAccount;
   /** Chance of use when it was ordered. */
   readonly chance: number;
@@ -105,15 +105,15 @@ export interface UnusedCopy {
   readonly protectedUntil: number;
 }
 
-interface OpenCopy extends UnusedCopy {
+interface PendingReplica extends UnusedReplica {
   readonly account: OpenAccount;
   size: number;
   protectedUntil: number;
 }
 
-export interface SavedCopies {
+export interface SavedAccounts {
   readonly accounts: readonly ReplicationAccount[];
-  readonly unused: readonly (Omit<UnusedCopy, 'account'> & {
+  readonly unused: readonly (Omit<UnusedReplica, 'account'> & {
     readonly resource: number;
     /** Index in `accounts`. */
     readonly account: number;
@@ -127,7 +127,7 @@ export interface SavedCopies {
 export class ReplicationAccounts {
   readonly waste = new WasteLimit();
   readonly #accounts = new Map<string, OpenAccount>();
-  readonly #unused = new Map<number, OpenCopy>();
+  readonly #unused = new Map<number, PendingReplica>();
   readonly #counts = new Map<ReplicationKind, ReplicationCounts>();
   #meanSize = 0;
 
@@ -156,7 +156,7 @@ export class ReplicationAccounts {
   }
 
   /** Number of unused replicas of a kind without a reporter. All those of earlier runs count as unused. */
-  unusedCopies(kind: ReplicationKind): number {
+  unusedReplicas(kind: ReplicationKind): number {
     return (this.#accounts.get(`${kind} 0`)?.copies ?? 0) - this.countsOf(kind).uses;
   }
 
@@ -170,14 +170,14 @@ export class ReplicationAccounts {
     return this.#accounts.get(`${kind} ${reporter}`)?.trust ?? FIRST_TRUST[kind];
   }
 
-  get(resource: number): UnusedCopy | undefined {
+  get(resource: number): UnusedReplica | undefined {
     return this.#unused.get(resource);
   }
 
   /** Records a replication order. `size` is 0 if it is not known yet. */
   add(
     resource: number,
-    { kind, reporter, chance }: Pick<ReplicationAccount, 'kind' | 'reporter'> & Pick<UnusedCopy, 'chance'>,
+    { kind, reporter, chance }: Pick<ReplicationAccount, 'kind' | 'reporter'> & Pick<UnusedReplica, 'chance'>,
     size: number,
     protectedUntil: number,
   ): void {
@@ -206,7 +206,7 @@ export class ReplicationAccounts {
   }
 
   /** Records a client's request. Returns the replica if this was its first use. */
-  used(resource: number, size: number): UnusedCopy | undefined {
+  used(resource: number, size: number): UnusedReplica | undefined {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
@@ -220,7 +220,7 @@ export class ReplicationAccounts {
   }
 
   /** Records that the first use of a proactive replica has saved a miss of `ms`. */
-  saved({ account }: UnusedCopy, ms: number): void {
+  saved({ account }: UnusedReplica, ms: number): void {
     this.#count(account.kind, 'savedMs', ms);
   }
 
@@ -235,7 +235,7 @@ export class ReplicationAccounts {
   /**
    * Records that a purge has removed a replica, which says nothing about trust. Returns the replica if it was unused.
    */
-  purged(resource: number): UnusedCopy | undefined {
+  purged(resource: number): UnusedReplica | undefined {
     return this.#lose(resource);
   }
 
@@ -249,7 +249,7 @@ export class ReplicationAccounts {
   }
 
   /** All accounts, and the unused replicas with the index of their account. */
-  save(): SavedCopies {
+  save(): SavedAccounts {
     const accounts = [...this.#accounts.values()];
     const unused = [...this.#unused].map(([resource, { account, chance, size, protectedUntil }]) => ({
       resource,
@@ -261,7 +261,7 @@ export class ReplicationAccounts {
     return { accounts, unused };
   }
 
-  restore({ accounts, unused }: SavedCopies): void {
+  restore({ accounts, unused }: SavedAccounts): void {
     const opened = accounts.map((account) =>
       Object.assign(this.#open(account.kind, account.reporter), account),
     );
@@ -271,7 +271,7 @@ export class ReplicationAccounts {
     }
   }
 
-  #lose(resource: number): OpenCopy | undefined {
+  #lose(resource: number): PendingReplica | undefined {
     const copy = this.#unused.get(resource);
     if (!copy) return undefined;
     this.#unused.delete(resource);
@@ -301,7 +301,7 @@ export class ReplicationAccounts {
     if (!isStock(account.kind)) this.waste.copied(copies, bytes);
   }
 
-  #resize(copy: OpenCopy, size: number): void {
+  #resize(copy: PendingReplica, size: number): void {
     this.#book(copy.account, 0, size - copy.size);
     copy.size = size;
   }

@@ -1,14 +1,14 @@
 import { SPARE } from '../core/ports/entries.ts';
 
 /** Share of a file's utility that a second replica in the same location has. It saves only one local hop. */
-const SECOND_COPY_SHARE = 1 / 16;
+const SECOND_REPLICA_SHARE = 1 / 16;
 /** Requests in about the last hour below which no file is hot. */
 const HOT_REQUESTS_MIN = 2.5;
 /** Weight of the newest eviction in the moving average. */
 const BAR_STEP = 0.02;
 
 /** Computes the utility of files whose owner is another PoP of the location. They stay only while they are hot. */
-export class SecondCopies {
+export class SecondReplicas {
   /** Moving average of the logarithm of the utility of evicted replicas, without spare ones. */
   #logBar = Number.NEGATIVE_INFINITY;
 
@@ -17,7 +17,7 @@ export class SecondCopies {
    */
   utilityOf(utility: number, requests: number): number {
     if (utility === Number.POSITIVE_INFINITY) return utility;
-    const second = SECOND_COPY_SHARE * utility;
+    const second = SECOND_REPLICA_SHARE * utility;
     return requests >= HOT_REQUESTS_MIN && Math.log(second) >= this.#logBar ? second : SPARE;
   }
 
