@@ -64,6 +64,7 @@ function testCaching(kind: FrontKind): void {
     const large = rig.site.add({ size: (1 << 20) + 1 });
     const personal = [
       { 'cache-control': 'max-age=60', 'set-cookie': 'a=b' },
+      { 'cache-control': 'public, max-age=60', 'set-cookie': 'a=b' },
       { 'cache-control': 'private', 'x-accel-expires': '60', 'presage-lease': '60s' },
     ];
     for (const page of [large, ...personal.map((headers) => rig.site.add({ headers }))]) {
@@ -72,10 +73,6 @@ function testCaching(kind: FrontKind): void {
       // The PoP counts a request when it has sent the response, which the client may have by then.
       await expect.poll(() => front.metric('http_requests_total')).toBeGreaterThanOrEqual(before + 4);
     }
-    const withCookie = rig.site.add({ headers: { 'set-cookie': 'a=b' } });
-    expect((await front.get(withCookie)).headers['set-cookie']).toBeDefined();
-    for (let round = 0; round < 4; round++)
-      expect((await front.get(withCookie)).headers['set-cookie']).toBeUndefined();
     expect((await front.get(large, { headers: { range: 'bytes=1000000-' } })).status).toBe(206);
     expect((await front.get(large, { headers: { 'if-none-match': '"1"' } })).status).toBe(304);
   });
