@@ -29,7 +29,7 @@ const REST_FACTOR = 20;
 const SEARCH_STEP = 4_096;
 
 export type PurgeWarmingMessage =
-  /** Purges have taken these replicas. The list grows until the message is handled, because a purge may take all. */
+  /** These replicas were purged. The list grows until the message is handled, because a purge may match them all. */
   | { readonly type: 'lost'; readonly losses: Loss[] }
   /** The purges of one change have had time to arrive. */
   | { readonly type: 'choose' }
@@ -174,7 +174,7 @@ export class PurgeWarming {
   }
 }
 
-/** Returns undefined if a purged replica is left to the clients. */
+/** Returns undefined if a purged replica is not to be warmed. */
 function lossOf(
   { demand, utility, replication, warmedSite }: WarmingDeps,
   replica: Replica,

@@ -21,12 +21,12 @@ import {
   withDone,
 } from './warming.ts';
 
-/** Maximum requests for a resource to an origin in distress. */
+/** Maximum attempts per resource while the origin fails, or responds with 5xx, 408 or 429. */
 const ATTEMPTS_MAX = 3;
-/** Time after which a resource is left to the clients, real ms. */
+/** Time after which a queued job is dropped, real ms. The next request for its resource is then a normal miss. */
 const MAX_WAIT_MS = 3_600_000;
 
-/** What a purge has taken from a resource. */
+/** A purged resource, with the variants that were stored. */
 export interface Loss extends Pick<Replica, 'key' | 'key16' | 'site' | 'clientHeaders'> {
   readonly variants: readonly string[];
   readonly file: SlicedFile | undefined;
@@ -37,7 +37,7 @@ interface Job extends Loss {
   /** Monotonic ms. */
   readonly until: number;
   attempts: number;
-  /** Whether a pull from the holders can replace the request, and has not failed. */
+  /** Whether the resource may come from a peer instead of the origin. False after the first such attempt. */
   mayPull: boolean;
 }
 
@@ -51,17 +51,20 @@ type Context = Pick<ActorContext<SiteWarmingMessage>, 'clock' | 'pipe' | 'schedu
 
 export interface SiteProgress extends WarmingProgress {
   readonly site: SiteId;
-  /** Time for which warming still spares the origin, ms. */
+  /** Time until warming may send requests to the origin again, ms. */
   readonly pausedMs: number;
 }
 
-/** Fetches again what purges have taken from one site: from peers that have it back, or else at the origin's pace. */
+/**
+ * Refetches the purged resources of one site: from peers that already have the new version, or else from the origin.
+ * `OriginPace` limits the concurrent requests to the origin, and backs off if it is slow or fails.
+ */
 export class SiteWarming {
   readonly #site: SiteId;
   readonly #deps: WarmingDeps;
   readonly #context: Context;
   readonly #pace: OriginPace;
-  /** The next job is the last. */
+  /** A stack: jobs are taken from the end. */
   #jobs: Job[] = [];
   #progress = NO_PROGRESS;
   #requests = 0;
@@ -84,7 +87,7 @@ export class SiteWarming {
     return { ...this.#progress, site: this.#site, pausedMs };
   }
 
-  /** Adds orders, the most valuable first. They go before those of earlier purges, of which only the tail is left. */
+  /** Queues `chosen`, which is sorted by falling utility, ahead of the less valuable rest of earlier purges. */
   add(chosen: readonly (readonly [WarmOrder, Loss])[]): void {
     const until = this.#context.clock.monotonic() + MAX_WAIT_MS;
     const { queued } = this.#deps.utility.warming;
@@ -121,7 +124,7 @@ export class SiteWarming {
     const now = this.#context.clock.monotonic();
     for (let job = this.#jobs.at(-1); job; job = this.#jobs.at(-1)) {
       const isDropped = !site || now > job.until;
-      // A site that verifies replicas needs the origin or a second PoP.
+      // With `verify`, one peer's replica is not enough: the origin or a second PoP must confirm it.
       const isPulled =
         job.mayPull && (site?.verify ?? 'none') === 'none' && holdersOf(this.#deps, job.key16).length > 0;
       if (!isDropped && !this.#mayStart(isPulled, peers.connected().length + 1, now)) return;
@@ -132,7 +135,7 @@ export class SiteWarming {
     }
   }
 
-  /** During a pause, sets the timer for its end. Otherwise the next job that ends makes room. */
+  /** Whether a job may start now. If not, `#advance` runs again when the backoff or a running job ends. */
   #mayStart(isPulled: boolean, pops: number, now: number): boolean {
     if (isPulled) return this.#pulls < PULLS_MAX;
     const pausedMs = this.#pace.resumesAt - now;
@@ -147,7 +150,7 @@ export class SiteWarming {
     const result =
       variant === undefined ? undefined : yield* wait(replicateFromPeers(this.#deps, job.order, variant));
     this.#pulls -= 1;
-    // The holder may not have noticed the purge in what it keeps only on disk.
+    // A peer may still advertise a purged replica that it has only on disk, so the retry is a normal fetch.
     job.mayPull = false;
     this.#ended(job, result === 'failed' ? 'next' : undefined);
   }
@@ -194,7 +197,7 @@ export class SiteWarming {
     this.#ended(job, isInDistress && job.attempts < ATTEMPTS_MAX ? 'last' : undefined);
   }
 
-  /** Returns the variants that no client has brought back in the meantime. */
+  /** Returns the variants that are still purged. Client requests may have refetched the others. */
   *#missing({ key16, variants }: Job): Steps<string[]> {
     const { replicas } = this.#deps;
     const valid = (yield* wait(Promise.resolve(replicas.load(key16)))).filter(

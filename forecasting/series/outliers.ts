@@ -7,7 +7,7 @@ const CALM = 2;
 const EXTREME = 8;
 /** Minimum number of values for a median. */
 const MEDIAN_LEAST = 3;
-/** Number of unusual steps at the end of a series from which they are a new level. Fewer are outliers. */
+/** Minimum number of unusual steps at the end of a series that count as a new level. Fewer are outliers. */
 export const LEVEL_STEPS = 6;
 
 /** The least deviation to expect at a level, even if the values were constant so far. Counts vary by their square root. */

@@ -88,7 +88,10 @@ export function printError(
   if (code === 'INTERNAL' && thrown instanceof Error) io.stderr.write(`${thrown.stack ?? ''}\n`);
 }
 
-/** The usual remedy for a wrong value refers to the keys of the daemon, which most commands do not take. */
+/**
+ * Returns the remedy to print. That of `CONFIG_INVALID` refers to configuration keys, so a command that reads none
+ * points to its own `--help` instead.
+ */
 function remedyFor({ code, remedy }: PresageError, command: Command | undefined): string {
   if (!command || code !== 'CONFIG_INVALID' || remedy !== ERRORS[code][1]) return remedy;
   if (
@@ -168,6 +171,7 @@ function startCommand(program: Command, io: CommandIo): void {
       'Run this PoP until it receives SIGTERM. With --origin only, it serves all host names from that origin.',
     )
     .action(async (options: Record<string, unknown>) => {
+      // Without a handler, a SIGHUP during startup would end the process. The reload follows once the daemon runs.
       let isReloadDue = false;
       process.once('SIGHUP', () => {
         isReloadDue = true;

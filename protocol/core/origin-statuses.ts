@@ -7,7 +7,7 @@ export const isServerError = (status: number): boolean => status === 500 || UNAV
 /** Whether a stale response or a replica may be served in place of a status. */
 export const isFailure = (status: number): boolean => isServerError(status) || status === 429;
 
-/** Whether a status asks for restraint, and says nothing about the URL. */
+/** Whether a status shows that the origin is failing or overloaded, whatever the URL. Callers should back off. */
 export const isDistress = (status: number): boolean => status >= 500 || status === 429 || status === 408;
 
 /** Whether an origin may send a status to turn one requester away: an error, or a redirect such as that to a login. */

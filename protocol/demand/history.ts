@@ -3,6 +3,15 @@ import { DiurnalProfile, hourOf } from './diurnal-profile.ts';
 import { type Counts, RING_BYTES, type RingName, Rings } from './rings.ts';
 import { type ClientBits, clientsOf, type Summary } from './summary.ts';
 
+// The demand history is the input of the forecasts. In each epoch, every PoP sends a *summary* with its request counts
+// for a time span, the *window* (`summary.ts`). The history adds them up per resource and client region.
+//
+// A time series is kept in *rings*: ring buffers of counts per minute, ten minutes and hour, addressed by a *slot*
+// (`rings.ts`). Rings take much memory, so rarely requested resources have only totals. A file with 30 requests from
+// Europe and 3 from Asia has rings for all requests and for Europe. Asia's series is estimated from the overall one.
+//
+// Times are in *demand time*, which is Unix time unless a log is replayed (`DemandClock`).
+
 /** Default of `memory.history`. */
 export const HISTORY_BYTES = 128 << 20;
 /** Measured heap size of each kind of record, without rings. */
@@ -12,11 +21,9 @@ const POP_BYTES = 130;
 /** Shares of the memory budget for rings and for records. */
 const RING_SHARE = 0.53;
 const RECORD_SHARE = 0.44;
-/** Number of requests from which a resource has rings. */
+/** Minimum number of requests before a resource gets rings. */
 const RESOURCE_RING_MIN = 4;
-/**
- * Number of requests from which a region of a resource has rings. Below it, the region gets a share of the resource's.
- */
+/** Minimum number of requests for a resource from one region before that region gets rings of its own. */
 const REGION_RING_MIN = 24;
 /** Version of the row format on disk. */
 const FORMAT_VERSION = 2;
@@ -69,9 +76,10 @@ export interface ResourceDemand {
   readonly key16: Key16;
   site: SiteId;
   size: number;
+  /** `kind` is the class of content, and `group` a hash of the directory; see `SummaryResource`. */
   kind: number;
   group: number;
-  /** Halves of its `ClientBits`. */
+  /** Lower and upper half of the 64-bit bitmap that estimates the number of client networks; see `ClientBits`. */
   low: number;
   high: number;
   /** These four are as in `RegionDemand`, but for all regions together. */
@@ -159,7 +167,7 @@ export class History {
 
   /**
    * Time series of a (resource, region) up to `now`, without buckets before `from`. A region without rings gets its
-   * share of the resource's, adjusted for the time of day. Undefined if the resource has no rings either.
+   * share of the resource's series, adjusted for the time of day. Undefined if the resource has no rings either.
    */
   series(key16: Key16, region: RegionId, name: RingName, now: number, from = 0): Counts | undefined {
     const resource = this.#resources.get(key16);

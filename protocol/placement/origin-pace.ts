@@ -35,7 +35,7 @@ export class OriginPace {
     return Math.min(Math.floor(this.#window), concurrencyOf(pops));
   }
 
-  /** Records a response that is no distress. After a slow one, the origin gets as much time for its clients. */
+  /** Records a response other than 5xx, 408 or 429. After a slow one, warming pauses for as long as it took. */
   responded(firstByteMs: number, now: number): void {
     const isSlow = firstByteMs > Math.max(SLOW_FACTOR * this.#usualMs, this.#usualMs + SLOW_MIN_MS);
     this.#pauseMs = 0;
@@ -43,7 +43,7 @@ export class OriginPace {
     if (isSlow) this.#pause(firstByteMs, now);
   }
 
-  /** Records a distress, or a request without a response. `retryAfterMs`: what the origin asks for. */
+  /** Records a 5xx, 408 or 429, or a request without a response. `retryAfterMs`: what the origin asks for. */
   failed(now: number, retryAfterMs = 0): void {
     this.#window = 1;
     // Concurrent requests fail together, and count once.

@@ -2,22 +2,30 @@ import { countBits } from '../core/math/integers.ts';
 import { isSizeOfPiece } from '../core/slices.ts';
 import { type ClientBits, KINDS } from '../demand/summary.ts';
 
-/** Files in one summary that only one client wanted, above which that client sweeps: it crawls, mirrors or builds. */
+// A few requests at another PoP say little about whether a replica would be used here. So `Utility` learns that chance
+// for classes of similar resources. This file assigns the classes, from *sightings*: the rows of demand summaries.
+//
+// A class combines the *audience* (how many client networks requested the resource), the age since its first sighting,
+// the kind of content and the size. A new image that three networks requested is thus in another class than one of 500
+// files that a single crawler fetched. Such a run of one client through many files is a *sweep*.
+
+/** A client sweeps if it is the only one to request more than this many files of a summary. */
 const SWEEP_FILES = 32;
-/** Upper limits of the classes of client networks, and of ages, s: a minute, 8 minutes, an hour and 8 hours. */
+/** Upper bounds of the audience classes, in client networks. */
 const CLIENTS = [1, 2, 4];
+/** Upper bounds of the age classes, s: a minute, 8 minutes, about an hour and about 8 hours. */
 const AGES_S = [60, 480, 3_840, 30_720];
-/** Sizes tell a playlist from its segments, and a thumbnail from a poster. */
+/** Upper bounds of the size classes, bytes. They separate playlists from segments, and thumbnails from posters. */
 const SIZES = [8 << 10, 256 << 10, 8 << 20];
 const REQUESTS_MAX = 255;
 const STREAMED = [KINDS.indexOf('video'), KINDS.indexOf('audio')];
-/** The audience of a file that only a sweeping client wanted. */
+/** Audience class of a file that was requested only in a sweep. */
 const SWEPT = CLIENTS.length + 1;
 
 const classOf = (value: number, limits: readonly number[]): number =>
   limits.findLastIndex((limit) => value > limit) + 1;
 
-/** What a summary tells of one resource. */
+/** One resource's row in a demand summary. */
 export interface Sighting {
   readonly resource: number;
   readonly requests: number;
@@ -26,10 +34,10 @@ export interface Sighting {
   readonly clients: ClientBits;
 }
 
-/** Sorts numbered resources into classes, by their audience, age and kind in the last summary that listed them. */
+/** Classifies resources as of their last sighting. A resource is identified by an index below `capacity`. */
 export class Sightings {
   readonly #firstAt: Uint32Array;
-  /** Both halves of `ClientBits` in one, which is enough to count up to a few. */
+  /** `ClientBits` folded into 32 bits, which is enough to count a few client networks. */
   readonly #clients: Uint32Array;
   readonly #requests: Uint8Array;
   readonly #audiences: Uint8Array;
@@ -69,7 +77,7 @@ export class Sightings {
     return this.#requests[resource] ?? 0;
   }
 
-  /** Whether the requests so far may well be all: those of a sweep, or for what may be a segment of a live stream. */
+  /** Whether further requests are unlikely: the file was part of a sweep, or looks like a live stream segment. */
   isFleeting(resource: number, size: number): boolean {
     if (this.#audiences[resource] === SWEPT) return true;
     // A video that is stored in slices is a whole film.
@@ -77,7 +85,7 @@ export class Sightings {
     return this.#ages[resource] === 0 && STREAMED.includes(this.#kinds[resource] ?? 0);
   }
 
-  /** Returns the numbers of three ever narrower classes of a site: by audience, by age, and by kind and size. */
+  /** Returns the ids of three nested classes within a site: by audience, also by age, and also by kind and size. */
   classesOf(resource: number, site: number, size: number): number[] {
     const byAudience = 1 + (this.#audiences[resource] ?? 0);
     const byAge = 16 * byAudience + (this.#ages[resource] ?? 0);

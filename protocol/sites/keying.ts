@@ -8,7 +8,7 @@ export type KeyedSite = RuledSite & Pick<Site, 'normalise'>;
 
 const keyings = new WeakMap<KeyedSite, Keying>();
 
-/** Returns how the URLs of a site become keys: by `normalise`, and by `key.query` of its rules. */
+/** Returns how the URLs of a site become cache keys: by `normalise`, and by `key.query` of its rules. */
 export function keyingOf(site: KeyedSite): Keying {
   if (!site.rules && !site.preset) return site.normalise;
   let keying = keyings.get(site);
@@ -24,14 +24,14 @@ export function keyingOf(site: KeyedSite): Keying {
   return keying;
 }
 
-/** Returns the parts of a site's rules that decide `key.query`, as plain data. */
+/** Returns the parts of a site's rules that decide `key.query`. Their hash shows when cache keys change. */
 export const queryRulesOf = (site: RuledSite): unknown[] =>
   rulesOf(site).flatMap(({ host, path, key }) => {
     const { query } = (key ?? {}) as { query?: readonly string[] };
     return query ? [[host, path, query.toSorted()]] : [];
   });
 
-/** Returns the cookies of a header that `key.cookies` names, sorted by name, so that their order makes no variant. */
+/** Reduces a `Cookie` header to the cookies in `key.cookies`. Sorts them, so that any order gives the same variant. */
 export function keptCookies(line: string, names: readonly string[]): string {
   const list = listed(names, patternOf);
   return line

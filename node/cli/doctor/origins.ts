@@ -20,7 +20,7 @@ import {
 
 export interface OriginProbe {
   readonly finding: Finding;
-  /** Time by which the local clock is at least ahead of the origin's, ms; negative if it is behind. */
+  /** Smallest clock skew that explains the origin's `Date`, ms. Positive if the local clock is ahead. */
   readonly skewMs?: number;
 }
 
@@ -41,7 +41,7 @@ const targetsOf = (site: Site): Target[] =>
     }),
   );
 
-/** Checks the files of the secrets. A daemon that runs reports them itself, and may have another directory. */
+/** Checks the files with credentials for origins. A running daemon checks them itself, as its directory may differ. */
 export const checkSecrets = (sites: readonly Site[], config: Config): Finding[] =>
   new Secrets(secretsDirectory(config)).problemsOf(sites.flatMap(routesOf)).map(findingOf);
 
@@ -70,6 +70,7 @@ async function probe({ origin, host, originTls }: Target): Promise<OriginProbe> 
     // A response from a cache may have an old date.
     const date = headers.age === undefined ? Date.parse(headers.date ?? '') : Number.NaN;
     if (Number.isNaN(date)) return { finding };
+    // `Date` is rounded down to a second, and was set at some time between request and response.
     return { finding, skewMs: Math.max(0, sentAt - 1000 - date) + Math.min(0, Date.now() - date) };
   } catch (error) {
     const remedy = `Check the URL, firewall and TLS certificate of the origin with ${command}.`;

@@ -12,8 +12,8 @@ export interface Recorded extends Observed {
 }
 
 /**
- * Fetches a response for a comparison, past the cache. Of one above `limit.bytes`, only the head counts. Returns `undefined`
- * if the origin fails, is in distress, or takes longer than `limit.ms`, real time.
+ * Fetches a response for a comparison, past the cache. Of one above `limit.bytes`, only the head counts. Returns
+ * `undefined` if the origin fails, responds with 5xx, 408 or 429, or takes longer than `limit.ms`, real time.
  */
 export async function fetchSample(
   { deps: { origin, clock } }: EdgeContext,

@@ -30,7 +30,7 @@ export class Retirement {
     return this.#connections.all().filter((one) => this.includes(one.socket) && !isQuiet(one)).length;
   }
 
-  /** Closes connections as they become idle, and all after `graceMs`. No new ones may arrive. */
+  /** Closes connections as they become idle, and all after `graceMs`. The caller must have stopped accepting. */
   async closeWithin(graceMs: number, onCut: (connections: number) => void): Promise<void> {
     let cancelSweep: (() => void) | undefined;
     const sweep = (quietBefore: readonly Connection[]) => {

@@ -19,8 +19,11 @@ import type { RequestLog } from './request-log.ts';
 import type { DiskLocation, SharedIndex } from './shared-index.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
-// The part of `request-path.ts` that an HTTP thread runs. It decides nothing about the cache: it does what the
-// shared index or a rule allows, and relays every other request.
+// The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. It publishes
+// *notes* in the shared index: where a response is on disk, or that it is uncacheable. An HTTP thread can thus:
+// - serve a hit from its own memory, or from the place on disk that a note names
+// - *pass* a request directly to the origin, if a rule bypasses the cache or a note marks the URL as uncacheable
+// - *relay* any other request to the main thread
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
@@ -40,7 +43,7 @@ type Serve = (exchange: OpenExchange) => Promise<void>;
 export function handleInThread(parts: ThreadParts, channel: ClientChannel): void {
   const { exchanges, relay, log, context } = parts;
   const { message, response } = channel;
-  // A request without `pipe` comes from the fast path, which has already looked for a hit.
+  // A request without `pipe` comes from the HTTP/1.1 fast path, which has already looked for a hit.
   const hit = message.pipe && !log.isFull && receive(parts, message, message.socket);
   if (hit instanceof PreparedResponse) {
     sendPrepared(hit, response);
@@ -48,11 +51,12 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   }
   const forward = () => relay.forward(message, response);
   const verdict = message.received as AdmissionVerdict | undefined;
-  // The main thread may admit a request that this thread has not. Its client must then get no more hits here.
+  // NTLM and Negotiate authenticate the whole connection, so it must get no more cache hits. Mark it even if this
+  // thread has not admitted the request, because the main thread may do so.
   if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
   const serve = admitted && choose(parts, admitted);
-  // Near a quota, requests must wait or be refused in one order, which the main thread keeps.
+  // Near a quota, relay the request, so that the main thread queues or refuses those of all threads in order.
   const hasRoom = serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections);
   if (hasRoom && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
   else forward();

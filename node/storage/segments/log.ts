@@ -12,7 +12,7 @@ const POSITION_UNITS = 2 ** 20;
 const SEGMENT_NUMBERS = 4_095;
 /** Number of segments above which the cleaner removes the oldest, even within the budget. */
 const SEGMENTS_MAX = 4_000;
-/** Number of segments from which only the cleaner may add entries. */
+/** Number of segments at or above which only the cleaner may add entries. */
 const SEGMENTS_LIMIT = 4_090;
 /** Longest segment, bytes. */
 export const SEGMENT_BYTES_MAX = POSITION_UNITS * UNIT;

@@ -3,11 +3,18 @@ import { patternsFor, printPattern } from './path-pattern.ts';
 import { isAvoidable, type Reason } from './reasons.ts';
 import { type Software, type SoftwareKind, TRAIT_NAMES, type Trait } from './software.ts';
 
-/** Number of requests below which a site is not called a problem. */
+// Advice proposes cache rules for a site with a low hit ratio. A *wait* is a request that had to wait for the origin.
+// `ledger.ts` groups waits by their reason and path pattern. `software.ts` recognizes *signs* of the site's software,
+// such as WordPress, and *traits* that make caching risky, such as sessions.
+//
+// An origin sends /img/*.png without a lifetime, and repeated fetches return the same bodies for ten minutes. `propose`
+// then suggests `lifetime = "10m"` for these paths, or a preset if it recognizes the software.
+
+/** Minimum number of requests before a site is reported as poorly cached. */
 const REQUESTS_MIN = 20;
 /**
- * For each preset, the share of the avoidable waits that must reveal its software, and the traits of sites that it could
- * break. A preset that gives a lifetime to every path, or to every archive, needs a site that has little else.
+ * Conditions for proposing each preset. At least `share` of the avoidable waits must show signs of its software, and
+ * the site must have no trait in `unless`. Presets that cache every path or every archive need a higher share.
  */
 const PRESETS: Record<Software, { readonly share: number; readonly unless: readonly Trait[] }> = {
   wordpress: { share: 0.5, unless: [] },
@@ -25,7 +32,7 @@ const PRESETS: Record<Software, { readonly share: number; readonly unless: reado
 };
 /** Cookies of WordPress and WooCommerce themselves. The preset knows which of them matter. */
 const WORDPRESS_COOKIE = /^(wordpress_|wp-|wp_lang$|comment_author_)|woocommerce_/;
-/** Request headers of known clients that are no credentials, and change no body unless Vary says so. */
+/** Request headers of known clients that are not credentials, and do not affect the body unless Vary says so. */
 const HARMLESS_HEADER = /^(want-(content-|repr-)?digest|cargo-protocol|next-url)$/;
 /** Lifetime of a package. A longer one would save little, and keep a withdrawn package available. */
 const PACKAGE_LIFETIME = '1h';
@@ -36,7 +43,7 @@ const LIFETIMES = [
   ['10s', 0],
 ] as const;
 
-/** A change of a site, with the waits that it concerns. */
+/** A proposed change to a site's rules. `cost` sums up the waits that it addresses. */
 export type RuleProposal = { readonly cost: Cost } & (
   | {
       readonly kind: 'preset';
@@ -69,7 +76,7 @@ export function costOf(groups: Iterable<Cost>): Cost {
 const avoidableOf = ({ groups }: SiteRecord): Group[] =>
   [...groups.values()].filter(({ reason, requests }) => isAvoidable(reason) && requests > 0);
 
-/** Returns the most frequent reason if most requests of a site wait for the origin, and need not. */
+/** Returns the most frequent reason for avoidable waits, if these are more than half of a site's requests. */
 export function whyLittleIsStored(record: SiteRecord): Reason | undefined {
   const groups = avoidableOf(record);
   if (record.requests < REQUESTS_MIN || 2 * costOf(groups).requests <= record.requests) return undefined;
@@ -77,13 +84,14 @@ export function whyLittleIsStored(record: SiteRecord): Reason | undefined {
   return reasons.sort(([, a], [, b]) => costOf(b).requests - costOf(a).requests)[0]?.[0];
 }
 
-/** Returns the share of a site's bytes that were passed on for want of a lifetime, 0 … 1. It is 0 after only a few requests. */
+/** Returns the share of a site's bytes that were not stored because they had no lifetime; 0 below `REQUESTS_MIN`. */
 export const shareWithoutLifetime = ({ requests, bytes, bytesWithoutLifetime }: SiteRecord): number =>
   requests < REQUESTS_MIN ? 0 : Math.min(1, bytesWithoutLifetime / (bytes || 1));
 
 /**
- * Returns the changes that should be tried in shadow mode, in the order of their waiting time. None is proven: the
- * visitor who gets another response may use another PoP. No proposed rule overrules the origin.
+ * Returns changes to try in shadow mode, the one with the most waiting time first. They may be unsafe: a URL that looks
+ * the same for all clients of this PoP may be personalized for a client of another. No proposed rule overrides the
+ * origin's cache headers.
  */
 export function propose(
   record: SiteRecord,
@@ -107,7 +115,7 @@ export function propose(
     });
   }
   const harmless = new Map([...record.headers].filter(([name]) => HARMLESS_HEADER.test(name)));
-  // Lists are not merged, so a second one would hide the first, or have no effect.
+  // Only the first `harmlessHeaders` list applies, so none is proposed if the site or its preset has one.
   if (harmless.size > 0 && !site.listsHeaders && preset !== 'cargo' && preset !== 'nextjs')
     proposals.push({ kind: 'headers', names: [...harmless.keys()].sort(), cost: costOf(harmless.values()) });
   return proposals.sort((a, b) => b.cost.waitMs - a.cost.waitMs);
@@ -137,7 +145,7 @@ function presetFor(record: SiteRecord): { preset: Software | undefined; covered:
   const preset = recognise(groups, record.traits);
   if (preset && preset !== 'nextjs')
     return { preset, covered: groups.filter((group) => isHelpedByPreset(group) && group.signs.has(preset)) };
-  // Next.js needs its preset even if no wait is avoidable, because its pages stay old for a year.
+  // Next.js needs its preset even if no wait is avoidable, because it lets caches keep its pages for a year.
   const covered = [...record.groups.values()].filter(({ signs }) => signs.has('nextjs'));
   return { preset: covered.length > 0 ? 'nextjs' : undefined, covered };
 }
@@ -150,12 +158,12 @@ function recognise(groups: readonly Group[], traits: ReadonlySet<Trait>): Softwa
   if (!software) return undefined;
   const { share, unless } = PRESETS[software];
   if (count < share * costOf(groups).requests || unless.some((trait) => traits.has(trait))) return undefined;
-  // These remove the cookies of files, so the origin must be known to serve them without any.
+  // The presets `static` and `hls` strip cookies, so the origin must have served some requests without cookies.
   const hasAnonymous = groups.some(
     (group) => group.signs.has(software) && group.withCookies < group.requests,
   );
   if (software !== 'static') return software !== 'hls' || hasAnonymous ? software : undefined;
-  // Validators alone do not prove that content lasts, or that it is for browsers.
+  // Validators alone do not prove that content is stable, or that it is for browsers.
   const isWebsite = groups.some(
     (group) => pathsOf(group, 'asset').length + pathsOf(group, 'page').length > 0,
   );
@@ -163,7 +171,10 @@ function recognise(groups: readonly Group[], traits: ReadonlySet<Trait>): Softwa
   return hasAnonymous && isWebsite && lasts ? software : undefined;
 }
 
-/** Returns the paths with one kind of content that has proved to last. A package lasts by its name. */
+/**
+ * Returns the paths of one kind whose content was the same in repeated fetches. A package needs no second fetch,
+ * because its URL is assumed to name a fixed version.
+ */
 function pathsOf({ evidence: { findings } }: Group, kind: SoftwareKind): string[] {
   const changed = findings.flatMap(({ subject, hasChanged }) => (hasChanged ? (subject?.path ?? []) : []));
   const lasting = findings.flatMap(({ subject, isRepeated }) =>
@@ -181,7 +192,8 @@ function rulesFor(group: Group, traits: ReadonlySet<Trait>): RuleProposal[] {
   return kinds.flatMap((content): RuleProposal[] => {
     const paths = pathsOf(group, content);
     if (!pattern || paths.length === 0) return [];
-    // Files that lie together are alike, unless one has differed. One page says nothing about the next.
+    // Generalize to a pattern only if all files of the group are unchanged and of one kind. Pages are listed one by
+    // one, because a public page may be next to a personal one.
     const isUniform =
       evidence.changed === 0 && evidence.findings.every(({ subject }) => subject?.kind === content);
     const path = isUniform && content !== 'page' ? patternsFor(paths, pattern.ending) : paths;

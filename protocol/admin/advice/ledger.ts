@@ -69,7 +69,7 @@ export interface SiteRecord {
   readonly since: number;
   /** All requests, hits included. */
   requests: number;
-  /** Body bytes for clients, and those of them that were passed on for want of a lifetime. */
+  /** Body bytes for clients, and those of them that were not stored because they had no lifetime. */
   bytes: number;
   bytesWithoutLifetime: number;
   /** Second fetches of files that were the same without cookies. */

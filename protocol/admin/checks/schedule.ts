@@ -16,7 +16,7 @@ const RECHECK = { checks: 16, hits: 3_000 };
 interface Kind {
   /** Checks since the last difference. Negative while that difference is unverified. */
   streak: number;
-  /** The number of hits from which the next check is due. */
+  /** The number of hits at which the next check is due. */
   dueAt: number;
   /** The networks that have seen the difference, and so cannot add to the evidence. */
   readonly witnesses?: ReadonlySet<string>;

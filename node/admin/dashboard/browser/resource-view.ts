@@ -23,6 +23,7 @@ import { topOf } from './shapes.ts';
 /** Error codes for a text that is not a valid URL of any site. */
 const UNKNOWN = /^(RPC_PARAMS|HTTP_)/;
 
+/** Renders the page of one resource: its demand per region, its timeline, and its replicas at each PoP. */
 export function resourceView(overview: Overview, subject: string): MarkupContent {
   const found = query('spread', { resource: subject });
   if (found.error instanceof RpcError && UNKNOWN.test(found.error.code))
