@@ -34,12 +34,12 @@ import { pageKey } from './tables.ts';
 // them. Proactive replication cannot promise that, because it weighs each file against others.
 //
 // The operator gives one PoP the list of a game's files with `presage preload`. PoPs exchange the preload and its list
-// (`exchange.ts`). Each target PoP goes through the list in pages, fetches what it lacks, and protects the files from
-// eviction until the preload ends (`checker.ts`). The command collects their reports.
+// (`exchange.ts`). Each target PoP goes through the list in pages of `PAGE_FILES` files, fetches what it lacks, and
+// protects the files from eviction until the preload ends (`checker.ts`). The command collects their reports.
 //
 // - The id follows from the files and the region, so repeating a command revises its preload. The newest revision wins.
 // - A preload does not depend on its issuer once peers have the list. A PoP that was down learns it on connecting.
-// - A cancellation is remembered beyond the end of all revisions, so such a PoP cannot bring a preload back.
+// - A cancellation is remembered beyond the end of all revisions, so a PoP that was down cannot bring a preload back.
 // - Purges still apply. The pages that they may match are checked again.
 //
 // Wire and stored formats call a preload a `release`.

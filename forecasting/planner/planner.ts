@@ -43,7 +43,8 @@ import { LEVEL, Outlook, pairOf } from './outlook.ts';
 import { proposedResources, type RegionForecast } from './region-forecast.ts';
 
 // From demand to a plan. One PoP sees only its own clients, so it cannot know what is about to become popular there.
-// The planner keeps the demand that all PoPs report, as one time series per resource and client region.
+// The planner keeps the demand that all PoPs report, per resource and client region. Those with enough requests get a
+// time series. In a large cluster, each PoP forecasts only a share of the resources.
 //
 // In one epoch, `addSummary` records that requests for /video.mp4 are rising in Europe. `forecast` extrapolates the
 // series, and `prepare` makes the result this PoP's next proposal. `step` and `receive` run consensus on all proposals.

@@ -6,10 +6,11 @@ import { AggregateRate } from './aggregate-rate.ts';
 //
 // A file that usually gets one request per minute starts to get twenty per second. Each count that fits a burst better
 // than the usual rate adds evidence, and each other count removes some. When the evidence reaches the threshold, the
-// detector reports a `rise`. The sentinel actor sends that to the peers, which may replicate the file.
+// detector reports a `rise`. Once the file is stored here, the sentinel actor tells the peers, which may replicate it.
 //
-// - One count contributes only a part of the threshold, so a single page load is not a burst.
-// - A false alarm raises the threshold of its key. A real burst does not.
+// - One count contributes only a part of the threshold, so a spike within a single count is not a burst.
+// - A false alarm raises the threshold of its key for a while. Any burst that ends within `CLUMP_HALVES` half-lives
+//   counts as one, and so does evidence that comes near the threshold and fades. A longer burst does not.
 // - Demand that returns to its long-term rate after a slump or an outage is not a burst.
 // - Memory is bounded by `keysMax`.
 

@@ -7,6 +7,9 @@
 //
 // - Pairs are directed: that B follows A implies nothing about A following B.
 // - A pair counts only if this PoP has seen it, or more PoPs than may be Byzantine.
+// - That test is approximate, because each PoP is hashed to one of 32 bits. PoPs that share a bit count as one, and a
+//   peer that shares this PoP's bit is trusted on its own. With 97 or more PoPs, 32 may be Byzantine, so only pairs
+//   with this PoP's bit count.
 // - Memory is fixed: each resource keeps at most `CO_REQUESTED_MAX` files. `sequences/` covers longer visits.
 
 /** Maximum number of co-requested files per resource. */
@@ -111,7 +114,8 @@ export class CoRequestCounts {
 
   /**
    * Calls `visit` with each co-requested file of `resource`, the chance that it follows, and how often it did. Skips
-   * pairs that neither `pop` nor more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent pairs.
+   * pairs that neither `pop` nor more than `maxFaulty` PoPs reported, so that faulty PoPs cannot invent pairs. PoPs
+   * that share a bit are not told apart.
    */
   forEach(
     resource: number,

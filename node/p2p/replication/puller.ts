@@ -48,7 +48,8 @@ import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
 //
 // - No byte or header from a peer is used before `OfferValidator` has accepted its offer.
 // - A replica is stored only if its body matches the signed hash, and its purge fence covers all matching purges.
-// - Background pulls wait for bandwidth (`pace`). Those that a client has caused do not.
+// - Background pulls wait for bandwidth (`pace`), but only until a client waits for the response.
+// - A slice of a large file comes from one PoP at a time. PoPs that want the same slice form a chain (`#lastRelay`).
 // - If no holder delivers, the caller decides whether to request the origin.
 
 export interface PullerDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics' | 'tracer'> {

@@ -24,12 +24,14 @@ import { type Write, Writes } from './writes.ts';
 // the fetching PoP had applied before it sent the origin request.
 //
 // B fetches /a with the fence {A: 6}. Meanwhile A issues purge 7 for /a, and C applies it. When B offers its replica, C
-// rejects it, because 6 does not cover 7. A fetch that starts after the purge gets {A: 7}, and is accepted.
+// rejects it, because 6 does not cover 7. A fetch that B starts after applying the purge gets {A: 7}, and is accepted.
 //
 // - Content is valid only if its fence covers every matching purge that this PoP knows. Otherwise it is `gone` after a
-//   hard purge, and `stale` after a soft one.
+//   hard purge, and `stale` after a soft one. Soft purges skip the slices of a large file: only its head is
+//   revalidated.
 // - A purge takes effect when it is applied here, however long the deletion of its content takes.
-// - Purges never expire. A later one of the same issuer replaces those that it includes, which bounds their number.
+// - Purges never expire. A later one of the same issuer replaces them if it has the same scope or covers their whole
+//   site, but a soft one never replaces a hard one. An issuer that keeps too many therefore purges a whole site.
 // - Signed purges must prove the numbers in a peer's fence, or it could exempt content from future purges.
 
 /**

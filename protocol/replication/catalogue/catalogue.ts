@@ -53,7 +53,8 @@ import {
 // - A response is checked against the purges before it is stored, whether it comes from the origin or from a peer.
 // - Holdings of peers are hints. They may be out of date, and not every small response is announced.
 // - Only some replicas are in memory. The others are checked against the purges when they are loaded.
-// - Methods change memory synchronously, and return a `CatalogueChange` that the caller commits to disk.
+// - Methods change memory synchronously. Those that also affect the disk return a `CatalogueChange` that the caller
+//   commits.
 
 export interface CatalogueOptions {
   readonly self: PopId;
