@@ -194,7 +194,7 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     .option('--seed <N>', 'Seed of the generated load', integer(0, 0xffff_ffff))
     .option('--own-forecasts', 'Plan from the forecasts of each PoP, without consensus, for comparison')
     .option('--keep', "Keep the directory with the PoPs' data and logs")
-    .option('--verbose', 'Print more figures, and every promise')
+    .option('--verbose', 'Print more figures, and the result of each check')
     .option('--json', 'Print the report as JSON', false)
     .action(async (options: import('./demo/demo.ts').DemoOptions) => {
       const { demo } = await import('./demo/demo.ts');
@@ -385,7 +385,7 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .option('--new-pop-every <DURATION>', 'Replace one PoP after the other by a new one at this interval')
     .option(
       '--published <FILE|DURATION>',
-      'Let indexes list new files: those in a file, or each late one of the log this long before its first request',
+      'Simulate watched indexes. They list the files in FILE, or each file that is new in the log this long before its first request',
     )
     .option('--no-warm', 'Do not let Presage warm after a purge, or fill a new PoP')
     .addOption(

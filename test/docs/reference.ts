@@ -93,10 +93,11 @@ scrape_configs:
 const LIMITS_INTRO = `# Limits
 
 Limits keep one client or peer from stopping a PoP, or from slowing down the others. \`presage status --verbose\` shows
-each active limit with its use. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
+each active limit with its current usage. The [metrics](metrics.md) \`presage_limit_max\`, \`presage_limit_used\` and
 \`presage_limit_rejected_total\` have its name in the label \`limit\`. [Overload and hostile clients](../guides/overload.md) explains those for clients.
 
-The use is that of the busiest client, peer or thread. For sizes and times, it is the highest of the last one to two
+A *client network* is a /24 for IPv4, or a /48 for IPv6.
+The usage shown is that of the busiest client network, peer or thread. For sizes and times, it is the highest of the last one to two
 minutes, and hits from memory are not measured.
 `;
 

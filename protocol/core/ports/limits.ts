@@ -125,7 +125,7 @@ export const LIMITS = {
   'client.shield': limit(
     'count',
     '16',
-    'Misses of one client network that wait for the fetch of one other PoP, or for `client.bandwidth` afterwards. Further ones go directly to the origin.',
+    'Concurrent misses of one client network that another PoP fetches for it. Each counts until `client.bandwidth` has covered its bytes. Further ones go directly to the origin.',
   ),
   'origin.connections': limit(
     'count',
@@ -146,7 +146,7 @@ export const LIMITS = {
   'origin.paused': limit(
     'count',
     'a quarter of `http.originConnections`',
-    'Origin responses with a lifetime that stay open for a slow reader of a large file. One network gets at most half. Others continue with ranges.',
+    'Origin connections that stay open, but idle, while a slow client reads a large cacheable file. One client network gets at most half. Further downloads continue with range requests.',
   ),
   'store.backlog': limit(
     'bytes',

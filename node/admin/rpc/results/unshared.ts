@@ -12,7 +12,7 @@ const SHOWN = { share: 0.01, refetches: 10, sites: 3 };
 export const unshared = list(
   v.object({
     site: text('Id of the site'),
-    shareWithoutLifetime: number('Share of its bytes that was not stored for want of a lifetime, 0 … 1'),
+    shareWithoutLifetime: number('Share of its bytes that was not stored because it had no lifetime, 0 … 1'),
     cookieRefetches: count('Second fetches of files that `stripCookies` would have saved'),
   }),
   'What this PoP could not share within about the last hour, by site',
