@@ -16,7 +16,7 @@ import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { type Difference, differencesOf } from '../../admin/canary/difference.ts';
 import { NO_PREVIEW, planOf } from '../../admin/canary/plan.ts';
-import type { Answer, Link } from '../../p2p/operator/link.ts';
+import type { Answer, OperatorLink } from '../../p2p/operator/link.ts';
 import { renewDue } from '../../p2p/operator/renewal.ts';
 import type { FoundPop } from '../../p2p/operator/survey.ts';
 import { type CharterSigner, isOperator, saveCharter, savedVersion, signTable } from './signer.ts';
@@ -53,14 +53,14 @@ const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
 
 /** Changes the charter of a cluster. The signed charter leaves this machine only after its canary. */
 export class ClusterTarget implements ApplyTarget {
-  readonly #link: Link;
+  readonly #link: OperatorLink;
   readonly #signer: CharterSigner;
   readonly #change: ClusterChange;
   readonly #held = new Set<FoundPop>();
   #planned: Planned | undefined;
   #trier: FoundPop | undefined;
 
-  constructor(link: Link, signer: CharterSigner, change: ClusterChange) {
+  constructor(link: OperatorLink, signer: CharterSigner, change: ClusterChange) {
     this.#link = link;
     this.#signer = signer;
     this.#change = change;

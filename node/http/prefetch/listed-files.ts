@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import { pipeline } from 'node:stream/promises';
 import { createBrotliDecompress, createUnzip } from 'node:zlib';
-import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import type { FileOfSite } from '../../../actors/preload/parts.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of } from '../../../protocol/core/ids.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { HEAD_BYTES, type Slice, sliceKey } from '../../../protocol/core/slices.ts';
-import { algorithmOf, type ListedFile } from '../../../protocol/replication/preload/preload.ts';
+import { algorithmOf } from '../../../protocol/replication/preload/preload.ts';
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
@@ -43,10 +43,6 @@ const OF_BROWSERS =
 const NEGOTIATED_TYPES = /^(?:text\/(?:html|css)|image\/)/i;
 
 /** A file of a list, with its site. */
-export interface FileOfSite extends ListedFile {
-  readonly site: Site;
-}
-
 /** The SHA-256 of a file, and its hash by the algorithm of the list. */
 export interface Hashes {
   readonly sha256: string;

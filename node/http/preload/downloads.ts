@@ -1,4 +1,4 @@
-import type { Downloads } from '../../../actors/preload/parts.ts';
+import type { Downloads, FileOfSite } from '../../../actors/preload/parts.ts';
 import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { key16Of, type PopId } from '../../../protocol/core/ids.ts';
@@ -11,7 +11,6 @@ import { type FailureReason, failure } from '../../../protocol/replication/prelo
 import { isCanonicalKey } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { FairQueue, type SlotClaim } from '../../platform/fair-queue.ts';
-import type { FileOfSite } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 import { failed, type VerificationOutcome, VerifiedPreloads } from './verified-files.ts';
 

@@ -1,3 +1,4 @@
+import type { FileOfSite } from '../../../actors/preload/parts.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { FILES_MAX } from '../../../protocol/replication/preload/messages.ts';
@@ -5,7 +6,6 @@ import { type ListedFile, urlOf } from '../../../protocol/replication/preload/pr
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
 import { canonicalTarget, STORED_KEY_MAX } from '../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../protocol/sites/keying.ts';
-import type { FileOfSite } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 
 /** Time after its last use at which a draft is dropped, real ms. */

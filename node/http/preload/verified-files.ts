@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { FileOfSite } from '../../../actors/preload/parts.ts';
 import type { PreloadFinding } from '../../../actors/preload/tables.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
@@ -11,13 +12,7 @@ import { nameOf, type Preload } from '../../../protocol/replication/preload/prel
 import { failure, type PreloadFailure } from '../../../protocol/replication/preload/progress.ts';
 import { type PreloadRenewal, renewalOf } from '../../../protocol/replication/preload/schedule.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
-import {
-  downloader,
-  type Fetching,
-  type FileOfSite,
-  failureOf,
-  type Hashes,
-} from '../prefetch/listed-files.ts';
+import { downloader, type Fetching, failureOf, type Hashes } from '../prefetch/listed-files.ts';
 import type { PreloadParts } from './parts.ts';
 
 /** Slices of one file that are fetched concurrently. */

@@ -37,7 +37,10 @@ export type Answer<Reply> =
   | { readonly pop: FoundPop; readonly error: PresageError };
 
 /** What commands need of a connection to the PoPs, whatever carries its calls. */
-export type Link = Pick<ClusterLink, 'pops' | 'revocations' | 'members' | 'call' | 'callAll' | 'close'>;
+export type OperatorLink = Pick<
+  ClusterLink,
+  'pops' | 'revocations' | 'members' | 'call' | 'callAll' | 'close'
+>;
 
 /** The operator's connection to the PoPs of a running cluster. It needs no quorum, and opens no port. */
 export class ClusterLink {

@@ -4,7 +4,7 @@ import type { CharterKey } from '../../../node/cluster/charter-keys.ts';
 import { openChanges } from '../../../node/daemon/changes.ts';
 import type { Pop } from '../../../node/daemon/pop.ts';
 import { OPERATOR_CALL_MS } from '../../../node/p2p/network/operator-calls.ts';
-import { ClusterLink, type Link } from '../../../node/p2p/operator/link.ts';
+import { ClusterLink, type OperatorLink } from '../../../node/p2p/operator/link.ts';
 import { OperatorHandler } from '../../../protocol/admin/operator/handler.ts';
 import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -86,7 +86,7 @@ export class SimulatedApply {
     return { result, kill: () => life.end() };
   }
 
-  #link(clock: Clock): Link {
+  #link(clock: Clock): OperatorLink {
     const { machines } = this.#fleet;
     return {
       pops: machines.map(({ pop, files }) => ({

@@ -1,4 +1,4 @@
-import type { History, Overview } from '../api.ts';
+import type { HistoryResult, Overview } from '../api.ts';
 import { display } from './display.ts';
 import { bitRate, DAY, HOUR, MINUTE, number, percent, withUnit } from './format.ts';
 import { html, type Markup } from './markup.ts';
@@ -7,7 +7,7 @@ import { type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } fro
 import { query, whenLoaded } from './query.ts';
 import { topOf, type Values } from './shapes.ts';
 
-type Rates = NonNullable<History['steps'][number]>;
+type Rates = NonNullable<HistoryResult['steps'][number]>;
 type Measure = (rates: Rates) => number;
 
 /** A figure with and without replication. */
@@ -73,13 +73,13 @@ export function benefitSection(overview: Overview, pop?: string): Markup {
   );
 }
 
-function priceOf({ steps }: History, { unusedShare }: Overview): string {
+function priceOf({ steps }: HistoryResult, { unusedShare }: Overview): string {
   if (unusedShare === null) return 'Nothing has been replicated yet.';
   const rate = bitRate(8 * (steps.findLast((rates) => rates !== null)?.peerBytes ?? 0));
   return `Cost: PoPs send each other ${rate}, and ${percent(unusedShare)} of the replicated bytes are unused so far.`;
 }
 
-function charts({ start, stepMs, steps }: History, markers: readonly PlotMarker[]): Markup {
+function charts({ start, stepMs, steps }: HistoryResult, markers: readonly PlotMarker[]): Markup {
   const axis = {
     start,
     stepMs,
@@ -105,7 +105,7 @@ const markersOf = ({ pops, begun }: Overview): PlotMarker[] =>
 
 function chart(
   comparison: Comparison,
-  steps: History['steps'],
+  steps: HistoryResult['steps'],
   axis: TimeAxis,
   markers: readonly PlotMarker[],
 ) {
