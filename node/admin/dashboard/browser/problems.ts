@@ -8,7 +8,7 @@ export const headline = ({ headline: { problem, effect }, problems }: Overview):
 export const problemTable = (problems: readonly OverviewProblem[]): Markup =>
   table(
     'problems',
-    [['OverviewProblem'], ['Since', 'soft'], ['Effect'], ['What to do']],
+    [['Problem'], ['Since', 'soft'], ['Effect'], ['What to do']],
     problems.map(({ severity, site, what, since, effect, remedy }) => ({
       cells: [
         marked(severity, site ? siteLink(site, what) : prose(what)),
