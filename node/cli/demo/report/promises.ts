@@ -61,13 +61,13 @@ const agreed: Check = ({ decisionsIdentical, decisions }) => ({
 });
 
 const mirrored: Check = ({ mirroredBeforeFirstRequest, pairsRequested }) => ({
-  name: 'content was replicated before it was requested',
+  name: 'content was mirrored before it was requested',
   held: mirroredBeforeFirstRequest > 0,
   why: `${mirroredBeforeFirstRequest} of ${pairsRequested} first requests`,
 });
 
 const bursts: Check = ({ burstCopiesBeforeFirstRequest }) => ({
-  name: 'a viral clip was replicated ahead of its crowd',
+  name: 'a viral clip was mirrored ahead of its crowd',
   held: burstCopiesBeforeFirstRequest > 0,
   why: `${burstCopiesBeforeFirstRequest} replicas from burst reports arrived in time`,
 });
@@ -79,13 +79,13 @@ const hitRatio: Check = (facts) => ({
 });
 
 const unused: Check = ({ unusedMirroredBytes, mirroredBytes }) => ({
-  name: 'unused replicated bytes stayed within their limit',
+  name: 'unused mirrored bytes stayed within their limit',
   held: unusedMirroredBytes <= UNUSED_SHARE * mirroredBytes,
   why: `${percent(unusedMirroredBytes / mirroredBytes)}, promised at most ${percent(UNUSED_SHARE)}`,
 });
 
 const restraint: Check = ({ mirroredBytes, bytesServed }) => ({
-  name: 'little was replicated for unpredictable requests',
+  name: 'little was mirrored for unpredictable requests',
   held: mirroredBytes < NULL_MIRRORED_SHARE * bytesServed,
   why: `${percent(mirroredBytes / bytesServed)} of the bytes served, promised below ${percent(NULL_MIRRORED_SHARE)}`,
 });

@@ -172,10 +172,10 @@ describe('summary', () => {
     ['a bad exit', { exits: { a: 0, b: null } }, 'every daemon'],
     ['no shared height', { decisions: { ...decisions, sharedHeights: 0 } }, 'all PoPs made'],
     ['a difference', { decisions: { ...decisions, differing: [difference] } }, 'all PoPs made'],
-    ['unused copies', { copies: [{ kind: 'demand', bytes: 9, usedBytes: 2 }] }, 'unused replicated'],
-    ['no copy', { mirrors: [] }, 'content was replicated'],
+    ['unused copies', { copies: [{ kind: 'demand', bytes: 9, usedBytes: 2 }] }, 'unused mirrored'],
+    ['no copy', { mirrors: [] }, 'content was mirrored'],
     ['no copy for a burst', { mirrors: [{ ...mirror, source: 'plan' }] }, 'a viral clip'],
-    ['many copies on the null load', { load: { ...load, name: 'null' } }, 'little was replicated'],
+    ['many copies on the null load', { load: { ...load, name: 'null' } }, 'little was mirrored'],
   ])('names the promise that is broken by %s', (_what, changes, name) => {
     expect(shown(changes)).toContain(`BROKEN: ${name}`);
   });
