@@ -4,7 +4,7 @@ import { PAGE, PRELOAD } from '../../protocol/replication/preload/messages.ts';
 import { type ListedFile, nameOf, type Preload } from '../../protocol/replication/preload/preload.ts';
 import type { PreloadFailure } from '../../protocol/replication/preload/progress.ts';
 
-/** What the last check of a file has found. */
+/** The result of the last check of a file. */
 export interface PreloadFinding {
   /** The replicas that are kept for it, with their sizes. */
   readonly kept: readonly (readonly [VariantId, number])[];

@@ -14,7 +14,7 @@ const ENTRIES = { seasonal: 50_000, short: 20_000, burst: 20_000 };
 export type CurveKind = keyof typeof ENTRIES;
 
 /** The curves that begin at the same time. */
-interface DiskEntries {
+interface CurveBucket {
   readonly start: number;
   readonly entries: BoundedMap<string, { readonly signature: number; readonly fitted: Fitted }>;
 }
@@ -22,7 +22,7 @@ interface DiskEntries {
 /** Caches the curve of a series until the ring to which it was fitted changes: usually, when a step is complete. */
 export class CurveMemo {
   /** By kind, and by the length of a step. */
-  readonly #buckets: Record<CurveKind, Map<number, DiskEntries>> = {
+  readonly #buckets: Record<CurveKind, Map<number, CurveBucket>> = {
     seasonal: new Map(),
     short: new Map(),
     burst: new Map(),
@@ -46,10 +46,10 @@ export class CurveMemo {
   }
 
   /** Forgets the curves of another step. Their series have grown, or are no longer forecast. */
-  #bucketOf(kind: CurveKind, ring: Ring): DiskEntries {
+  #bucketOf(kind: CurveKind, ring: Ring): CurveBucket {
     const known = this.#buckets[kind].get(ring.stepMs);
     if (known?.start === endOf(ring)) return known;
-    const bucket: DiskEntries = { start: endOf(ring), entries: new BoundedMap(ENTRIES[kind]) };
+    const bucket: CurveBucket = { start: endOf(ring), entries: new BoundedMap(ENTRIES[kind]) };
     this.#buckets[kind].set(ring.stepMs, bucket);
     return bucket;
   }

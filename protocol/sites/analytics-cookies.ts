@@ -1,7 +1,7 @@
 import { covers, listed, patternOf } from './patterns.ts';
 
 /** The cookies of analytics, advertising and consent tools, which only scripts read. */
-export const ANALYTICS_COOKIES: readonly string[] = [
+const ANALYTICS_COOKIES: readonly string[] = [
   '_ga _ga_* _gid _gat* _gcl_* __utm* __gads __gpi _fbp _fbc _pk_* _hj* _clck _clsk _uet* __hs* hubspotutk ajs_*',
   'Optanon* CookieConsent cookieconsent_*',
 ].flatMap((line) => line.split(' '));

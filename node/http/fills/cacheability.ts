@@ -130,10 +130,6 @@ export class Cacheability {
     return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
   }
 
-  hasBeenReusable(key16: Key16): boolean {
-    return this.#reusable.has(key16);
-  }
-
   /** Whether the last response for a similar URL could be reused. */
   resemblesShareable(resource: Resource): boolean {
     return this.#streakOf(resource) === CREDIT;

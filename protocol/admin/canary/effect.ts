@@ -29,10 +29,10 @@ interface Treatment {
   readonly stored?: readonly unknown[];
 }
 
-type UpstreamRequest = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
+type ClientRequest = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
 
 /** Throws `HTTP_*` for a malformed request. */
-function treatmentOf(sites: Sites, request: UpstreamRequest): Treatment {
+function treatmentOf(sites: Sites, request: ClientRequest): Treatment {
   const host = canonicalHost(request.host, request.secure ? 443 : 80);
   const name = hostName(host);
   const site = sites.ofHost(name);
@@ -58,7 +58,7 @@ function treatmentOf(sites: Sites, request: UpstreamRequest): Treatment {
 }
 
 /** Whether the redirects of a charter, starting with `first`, never end. */
-function loops(sites: Sites, request: UpstreamRequest, first: Treatment): boolean {
+function loops(sites: Sites, request: ClientRequest, first: Treatment): boolean {
   let [asked, { location }] = [request, first];
   for (let hops = 0; hops < HOPS_MAX; hops += 1) {
     const base = `${asked.secure ? 'https' : 'http'}://${asked.host}${asked.target}`;

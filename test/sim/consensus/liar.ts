@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/consensus/agreement/messages.ts';
 import type { SeededDraws } from '../world/random.ts';
 
-/** Kinds of Byzantine behavior. Each Byzantine PoP draws a fixed set. `sidecars` runs two machines with one identity. */
+/** Kinds of Byzantine behavior. Each Byzantine PoP draws a fixed set. `twins` runs two machines with one identity. */
 export const LIES = [
   'mute',
   'silent',

@@ -162,16 +162,16 @@ export class Scenario {
   #found(index: number, founders: readonly PopId[], lies: boolean, bodyBytes: number): SimulatedPop[] {
     const world = this.#world;
     const kinds = lies ? this.#kinds() : new Set<Lie>();
-    const sidecars = kinds.has('twins');
+    const twins = kinds.has('twins');
     if (lies) {
-      const plain = sidecars && kinds.size === 1;
+      const plain = twins && kinds.size === 1;
       const liar = plain ? undefined : this.#liar(popOf(index), kinds);
       this.#liars.set(index, liar);
     }
     const machines: SimulatedPop[] = [];
     const state = genesisOf(founders, this.#missesAllowed);
     const origin = this.#forecasts ? encodeState(state) : firstState(state);
-    for (let twin = 0; twin < (sidecars ? 2 : 1); twin += 1) {
+    for (let twin = 0; twin < (twins ? 2 : 1); twin += 1) {
       const random = seededRandom(world.random.uint32());
       const witness = lies ? undefined : this.#witness;
       machines.push(
@@ -191,7 +191,7 @@ export class Scenario {
             witness,
             lies: kinds.has('invalid'),
           }),
-          carrier: this.#carrier(sidecars ? twin : undefined),
+          carrier: this.#carrier(twins ? twin : undefined),
           disk: { minMs: 1, maxMs: world.pick(this.#attack?.kind === 'relapse' ? [80] : [2, 20, 80]) },
           tearsWrite: () => world.chance(this.#attack?.kind === 'relapse' ? 0.8 : 0.4),
           ...(this.#options.machine && { machine: this.#options.machine }),

@@ -152,10 +152,10 @@ export class Judge {
       const isKnown =
         this.#operator.founders.includes(id) ||
         witnesses.some(({ met }) => (met.get(id) ?? Number.POSITIVE_INFINITY) < before.at);
-      const sidecars = fleet.machines.filter((one) => one !== machine && one.pop.id === id);
+      const twins = fleet.machines.filter((one) => one !== machine && one.pop.id === id);
       const isHidden =
-        sidecars.length > 0 &&
-        !witnesses.some((one) => wereLinked(one, machine) && sidecars.some((twin) => wereLinked(one, twin)));
+        twins.length > 0 &&
+        !witnesses.some((one) => wereLinked(one, machine) && twins.some((twin) => wereLinked(one, twin)));
       if (isKnown && !isHidden)
         throw new Broken(
           'purge',

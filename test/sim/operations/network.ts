@@ -43,7 +43,7 @@ export class MachineNetwork implements SimulatedNetwork {
   readonly #random: Random;
   readonly #nodes = new Map<number, Node>();
   /** For each machine, the runs that it has met together with another one of their key. */
-  readonly #sidecars = new Map<number, Set<Node>>();
+  readonly #twins = new Map<number, Set<Node>>();
 
   constructor(links: VirtualNetwork, clock: VirtualClock, random: Random) {
     this.links = links;
@@ -142,10 +142,10 @@ export class MachineNetwork implements SimulatedNetwork {
     const same = [...node.links].filter(({ pop }) => pop === peer.pop);
     node.links.add(peer);
     // As in the daemon, a new connection makes a PoP ask which of the earlier ones still reply.
-    const sidecars = same.filter((one) => this.#works(node, one));
-    for (const dead of same) if (!sidecars.includes(dead)) this.#unlink(node, dead);
-    if (sidecars.length > 0)
-      this.#sidecars.set(node.index, new Set([...(this.#sidecars.get(node.index) ?? []), ...sidecars, peer]));
+    const twins = same.filter((one) => this.#works(node, one));
+    for (const dead of same) if (!twins.includes(dead)) this.#unlink(node, dead);
+    if (twins.length > 0)
+      this.#twins.set(node.index, new Set([...(this.#twins.get(node.index) ?? []), ...twins, peer]));
     if (same.length === 0) for (const watcher of node.watchers) watcher(peer.pop, true);
   }
 
@@ -168,10 +168,10 @@ export class MachineNetwork implements SimulatedNetwork {
 
   /** A twin counts until its port refuses connections. */
   #clonesAt({ index, directory }: Node): PopId[] {
-    const sidecars = this.#sidecars.get(index) ?? new Set();
-    for (const twin of sidecars)
-      if (!twin.life.alive && !this.links.severed(index, twin.index)) sidecars.delete(twin);
-    const byKey = Map.groupBy(sidecars, ({ pop }) => pop);
+    const twins = this.#twins.get(index) ?? new Set();
+    for (const twin of twins)
+      if (!twin.life.alive && !this.links.severed(index, twin.index)) twins.delete(twin);
+    const byKey = Map.groupBy(twins, ({ pop }) => pop);
     return [...byKey].flatMap(([pop, runs]) => (runs.length > 1 && !directory.isRetired(pop) ? [pop] : []));
   }
 

@@ -3,16 +3,16 @@ import { TALLY } from '../../../node/dns/server/responder.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import {
   createWorld,
+  type DecodedResponse,
   heldInBoston,
   optionOf,
   query,
   rcodeOf,
   shop,
   subnet,
-  type UpstreamRequest,
 } from './world.ts';
 
-const data = (answer: UpstreamRequest) => (answer.answers ?? []).map((record) => record.data);
+const data = (answer: DecodedResponse) => (answer.answers ?? []).map((record) => record.data);
 const us = subnet(1, 24, [198, 51, 100]);
 
 describe('Responder: routed names', () => {
@@ -101,7 +101,7 @@ describe('Responder: routed names', () => {
 
 describe('Responder: client subnets (RFC 7871)', () => {
   const world = createWorld();
-  const scopeOf = (answer: UpstreamRequest) => optionOf(answer, 8)?.[3];
+  const scopeOf = (answer: DecodedResponse) => optionOf(answer, 8)?.[3];
   const withSubnet = (option: ReturnType<typeof subnet>, client?: string) =>
     world.ask('cdn.example', 'A', { edns: { options: [option] }, ...(client ? { client } : {}) });
 

@@ -132,14 +132,14 @@ describe('RoutingTable: choice of a PoP', () => {
   });
 
   it('spreads sites consistently over equally near PoPs', () => {
-    const sidecars = Array.from({ length: 8 }, (_, i) => pop(`twin${i}`, eu));
+    const twins = Array.from({ length: 8 }, (_, i) => pop(`twin${i}`, eu));
     const sites = Array.from({ length: 64 }, (_, i) => siteOf(`s${i}` as SiteId, ['*']));
     const build = (pops: readonly RoutingPop[]) => {
       const base = input(pops);
       return RoutingTable.build({ ...base, charter: { ...base.charter, sites } });
     };
-    const table = build(sidecars);
-    const reversed = build([...sidecars].reverse());
+    const table = build(twins);
+    const reversed = build([...twins].reverse());
     const used = new Set<string>();
     for (const { id } of sites) {
       const [first] = chosen(table, eu, { site: id });

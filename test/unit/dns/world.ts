@@ -83,7 +83,7 @@ export interface WorldOptions {
 }
 
 /** A decoded response, including fields that the types of `dns-packet` omit. */
-export type UpstreamRequest = Omit<packets.DecodedPacket, 'answers'> & {
+export type DecodedResponse = Omit<packets.DecodedPacket, 'answers'> & {
   readonly bytes: Uint8Array;
   readonly rcode: string;
   readonly answers?: {
@@ -144,10 +144,10 @@ export function createWorld(options: WorldOptions = {}) {
       name: string,
       type: string,
       how: { client?: string; transport?: Transport; edns?: EdnsQuery; flags?: number; class?: string } = {},
-    ): UpstreamRequest {
+    ): DecodedResponse {
       const bytes = raw(query(name, type, how), how.client, how.transport);
       if (!bytes) throw new Error(`no response to ${name} ${type}`);
-      return Object.assign(packets.decode(Buffer.from(bytes)), { bytes }) as unknown as UpstreamRequest;
+      return Object.assign(packets.decode(Buffer.from(bytes)), { bytes }) as unknown as DecodedResponse;
     },
   };
 }
@@ -207,7 +207,7 @@ export function rcodeOf(bytes: Uint8Array): number {
 }
 
 /** Returns the data of an EDNS option in a response, if present. */
-export function optionOf(answer: UpstreamRequest, code: number): Buffer | undefined {
+export function optionOf(answer: DecodedResponse, code: number): Buffer | undefined {
   const opt = answer.additionals?.find(({ type }) => type === 'OPT') as
     | { options: { code: number; data: Buffer }[] }
     | undefined;

@@ -12,7 +12,7 @@ const START = 100 * HOUR;
 const WINDOW = 600_000;
 const key = (n: number) => n.toString(16).padStart(32, '0') as Key16;
 
-interface UpstreamRequest {
+interface Requested {
   readonly n: number;
   readonly region: RegionId;
   readonly count: number;
@@ -21,7 +21,7 @@ interface UpstreamRequest {
 }
 
 let sequence = 0;
-function fold(history: History, from: number, asked: readonly UpstreamRequest[]): void {
+function fold(history: History, from: number, asked: readonly Requested[]): void {
   const summary: Summary = {
     pop: 'a' as PopId,
     sequence: ++sequence,

@@ -9,7 +9,7 @@ import type { EdgeSetting, EdgeUnderTest } from '../../../support/edge-under-tes
 
 export type Fields = Readonly<Record<string, string | string[]>>;
 
-export interface UpstreamRequest {
+export interface ClientRequest {
   readonly method: string;
   readonly path: string;
   readonly headers: Fields;
@@ -24,7 +24,7 @@ export interface Answer {
 
 /** A client that takes one road. `close` checks that its requests really took it. */
 export interface Traveller {
-  ask(asked: UpstreamRequest): Promise<Answer>;
+  ask(asked: ClientRequest): Promise<Answer>;
   /** Lets stored responses age. By default, the demand clock advances. */
   later?(ms: number): void;
   close(): Promise<unknown>;
