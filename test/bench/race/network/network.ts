@@ -63,12 +63,14 @@ function createSite(site: number): Namespace {
   namespace.within(() => {
     // The contenders share a site, and must not learn from each other's connections.
     sysctl('tcp_no_metrics_save', 1);
+    // With BBR below, these are the settings of a well-tuned CDN, which Presage gives its own connections anyway.
+    sysctl('tcp_slow_start_after_idle', 0);
     sysctl('ip_local_port_range', '32768 60999');
     ip(
       'link set dev lo up',
       'link set dev eth0 up',
       `address add ${addressOf(site)}/24 dev eth0`,
-      `route add 10.46.0.0/16 via ${gatewayOf(site)} congctl cubic`,
+      `route add 10.46.0.0/16 via ${gatewayOf(site)} congctl bbr`,
     );
   });
   return namespace;
