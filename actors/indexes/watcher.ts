@@ -9,7 +9,7 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { type Rate, TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { type Handover, mergeWatches, WATCH_PROTOCOL, type Watch } from '../../protocol/demand/watch.ts';
-import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey, STORED_KEY_MAX } from '../../protocol/sites/key.ts';
@@ -53,7 +53,7 @@ export type WatcherMessage =
   /** A client has used the package list in the folder `list` of an apt suite. */
   | { readonly type: 'list-used'; readonly suite: string; readonly list: string }
   /** These purges have taken effect. */
-  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  | { readonly type: 'purged'; readonly purges: readonly IssuedPurge[] }
   /** The charter has changed. */
   | { readonly type: 'review' }
   | { readonly type: 'list'; readonly reply: ActorReply<WatchState[]> };
@@ -275,7 +275,7 @@ class Watcher implements Behavior<Message> {
   }
 
   /** Checks all indexes of a purged site. Publishers purge the pages that have changed, and often forget the feed. */
-  #purged(purges: readonly PurgeNotice[]): void {
+  #purged(purges: readonly IssuedPurge[]): void {
     if (this.#entries.size === 0) return;
     const targets = purges.map(({ body }) => body.target);
     const [hashes, scopes] = [

@@ -11,7 +11,7 @@ import {
   sliceOf,
 } from '../../protocol/core/slices.ts';
 import { SETTLE_MS } from '../../protocol/placement/warming.ts';
-import { key16OfPurge, type PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import { type IssuedPurge, key16OfPurge } from '../../protocol/purge/invalidation/purge.ts';
 import { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import { isShadowKey } from '../../protocol/sites/shadow-rules.ts';
 import type { ActorContext } from '../kernel/actor.ts';
@@ -67,7 +67,7 @@ export class PurgeWarming {
   }
 
   /** Learns of purges that have taken effect. The catalogue reports the replicas in memory that they match. */
-  purged(purges: readonly PurgeNotice[]): void {
+  purged(purges: readonly IssuedPurge[]): void {
     const { demand, sites, warmedSite } = this.#deps;
     const bySite = Map.groupBy(purges, ({ body }) => body.target.site);
     for (const site of sites()) {

@@ -1,7 +1,7 @@
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import { DEMAND_PROTOCOL, type LearnedDemand } from '../../protocol/placement/demand-transfer.ts';
-import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
 import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';
@@ -21,7 +21,7 @@ import type { WarmingDeps } from './warming.ts';
 
 export type WarmerMessage =
   /** These purges have taken effect. */
-  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  | { readonly type: 'purged'; readonly purges: readonly IssuedPurge[] }
   /** This PoP has started for the first time. */
   | { readonly type: 'joined'; readonly hold: ClientHold }
   | { readonly type: 'status'; readonly reply: ActorReply<WarmerStatus> };

@@ -1,6 +1,6 @@
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
-import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import {
   type FileReply,
   type Place,
@@ -84,7 +84,7 @@ export type PreloadsMessage =
       readonly preloads: readonly Preload[];
       readonly reply: ActorReply<PreloadPopReport>;
     }
-  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  | { readonly type: 'purged'; readonly purges: readonly IssuedPurge[] }
   /** Rules, trust or the allowed PoPs may have changed. */
   | { readonly type: 'recheck' };
 

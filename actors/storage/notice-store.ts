@@ -92,6 +92,8 @@ export interface NoticeStoreDeps {
   readonly database: Database;
   /** Directory of the `Witness`. */
   readonly disk: Disk;
+  /** Whether purges have been lost that are no longer notices. */
+  readonly hasLostBatches?: boolean;
   readonly clock: Clock;
   /** Evicts content. */
   freeSpace(bytes: number): Promise<void>;
@@ -181,6 +183,7 @@ export class NoticeStore {
     if (witnessed >= generation) this.#expectedOwnSum = ownSum;
     this.damaged = damaged || generation < witnessed || count !== this.#stored.size || sum !== this.#sum;
     this.damaged ||= !checkpoint && database.wasRepaired === true;
+    this.damaged ||= this.#deps.hasLostBatches === true;
     this.wasDamaged = this.damaged;
     if (this.damaged) {
       metrics.count('errors_total', { code: 'STORE_CORRUPT' });

@@ -2,12 +2,9 @@ import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
-import type { Peers } from '../../protocol/core/ports/peers.ts';
-import type { Streams } from '../../protocol/core/ports/streams.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import { PURGE_RATES } from '../../protocol/purge/invalidation/budget.ts';
-import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
-import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
+import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { Acknowledged } from '../../protocol/purge/notices/acknowledgments.ts';
 import {
   expectReply,
@@ -16,12 +13,7 @@ import {
   type NoticesCall,
   type NoticesReply,
 } from '../../protocol/purge/notices/messages.ts';
-import {
-  isOfKind,
-  type Notice,
-  type UnverifiedNotice,
-  type Verify,
-} from '../../protocol/purge/notices/notice.ts';
+import { isOfKind, type Notice, type UnverifiedNotice } from '../../protocol/purge/notices/notice.ts';
 import { NOTICES_TICK_MS, Notices } from '../../protocol/purge/notices/notices.ts';
 import { LedgerRepair } from '../../protocol/purge/notices/repair.ts';
 import type { NoticeRequest, NoticesEffect, NoticesInput } from '../../protocol/purge/notices/steps.ts';
@@ -29,7 +21,8 @@ import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 import { MachineShell, type Performers } from '../kernel/machine.ts';
-import type { NoticeStore } from './notice-store.ts';
+import { BatchExchange, type BatchExchangeDeps } from './batch-exchange.ts';
+import { PurgeLurker, type PurgeLurkerDeps } from './purge-lurker.ts';
 
 /** Deadline of a call to a peer, ms: an fsync on a busy disk and a wide-area round trip. */
 const CALL_DEADLINE_MS = 5_000;
@@ -45,7 +38,7 @@ export type NoticesMessage =
   | { readonly type: 'status'; readonly reply: ActorReply<NoticesStatus> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
-type Message = NoticesMessage | Extract<NoticesInput, { type: 'tick' | 'peer' }>;
+type Message = NoticesMessage | Extract<NoticesInput, { type: 'tick' | 'peer' | 'batched' }>;
 
 export interface NoticesStatus {
   /** Number of this PoP's purges that wait for acknowledgments. */
@@ -54,24 +47,17 @@ export interface NoticesStatus {
   readonly inSync: readonly PopId[];
 }
 
-export interface NoticesDeps {
-  readonly store: NoticeStore;
-  readonly purges: PurgeSet;
+export interface NoticesDeps extends BatchExchangeDeps, PurgeLurkerDeps {
   readonly texts: TextRecords;
   readonly gossip: Gossip;
-  readonly streams: Streams;
-  readonly peers: Peers;
-  readonly verify: Verify;
   /** Whether no peer is configured. */
   readonly alone: boolean;
-  /** Whether a PoP has a valid certificate now. */
-  certified(pop: PopId): boolean;
   /** PoPs that the cluster knows, connected or not. */
   roster(): readonly PopId[];
   /** The sites of the charter. */
   sites(): readonly SiteId[];
   /** Called with purges that have just taken effect, including those of this PoP. */
-  purged(purges: readonly PurgeNotice[]): void;
+  purged(purges: readonly IssuedPurge[]): void;
 }
 
 /** Runs the state machine `Notices`: issues, spreads, stores and reconciles notices. */
@@ -90,6 +76,8 @@ class NoticesActor implements Behavior<Message> {
   readonly #shell: MachineShell<NoticesInput, NoticesEffect>;
   readonly #purgeBudget: Limit;
   readonly #repair: LedgerRepair;
+  readonly #batches: BatchExchange;
+  readonly #lurker: PurgeLurker;
   #isPurgingAll = false;
   #lonelyTicks = 0;
   /** Resolves in the last turn of the event loop that a delivery has reserved. */
@@ -105,6 +93,14 @@ class NoticesActor implements Behavior<Message> {
       used: () => deps.purges.budgetUse(context.clock.now()),
     });
     this.#repair = new LedgerRepair(alone);
+    this.#batches = new BatchExchange(deps, context);
+    this.#lurker = new PurgeLurker(deps, context);
+    deps.archive.onBatch = (unknown) => {
+      context.send({ type: 'batched', unknown });
+      if (unknown.length === 0) return;
+      context.metrics.count('purges_applied_total', {}, unknown.length);
+      deps.purged(unknown);
+    };
     this.#machine = new Notices({
       ledger: store.ledger,
       verify,
@@ -124,11 +120,15 @@ class NoticesActor implements Behavior<Message> {
       this.#shell.perform(effects);
       return verdict;
     });
-    streams.handle(NOTICES_PROTOCOL, (from, call) =>
-      call.type === 'push' && call.notices.length > NOTICES_PER_TURN
-        ? this.#deliverInTurns(from, call.notices)
-        : context.serve(() => this.#requested(from, call)),
-    );
+    streams.handle(NOTICES_PROTOCOL, (from, call) => {
+      if (call.type !== 'push') return context.serve(() => this.#requested(from, call));
+      const notices = deps.purges.isUpToDate(from)
+        ? call.notices
+        : this.#withoutForgotten(from, call.notices);
+      return notices.length > NOTICES_PER_TURN
+        ? this.#deliverInTurns(from, notices)
+        : context.serve(() => this.#requested(from, { type: 'push', notices }));
+    });
     this.#unwatch = peers.watch((peer, up) => context.send({ type: 'peer', peer, up }));
     for (const peer of peers.connected()) this.#shell.step({ type: 'peer', peer, up: true });
     context.every(NOTICES_TICK_MS, { type: 'tick' });
@@ -142,6 +142,8 @@ class NoticesActor implements Behavior<Message> {
       case 'tick':
         this.#shell.step({ type: 'tick' });
         this.#recover();
+        void this.#batches.issue();
+        void this.#lurker.tick();
         if (this.#deps.peers.connected().length === 0 && ++this.#lonelyTicks >= LONELY_TICKS)
           this.#deps.store.caughtUp = true;
         this.#context.metrics.gauge('purges', this.#deps.purges.size);
@@ -154,6 +156,7 @@ class NoticesActor implements Behavior<Message> {
         });
         return;
       case 'alone':
+      case 'batched':
       case 'peer':
         this.#shell.step(message);
     }
@@ -165,6 +168,8 @@ class NoticesActor implements Behavior<Message> {
 
   release(): void {
     this.#unwatch();
+    this.#batches.close();
+    this.#lurker.close();
     for (const { reject } of this.#requests.values()) reject(new PresageError('ACTOR_STOPPED'));
   }
 
@@ -184,14 +189,14 @@ class NoticesActor implements Behavior<Message> {
 
   /** Takes the next step after a failed write or a loss of notices. */
   #recover(): void {
-    const { store, roster } = this.#deps;
+    const { store, archive, roster } = this.#deps;
     store.relieveDisk();
     if (store.writeFailure) store.probe();
     else if (store.damaged && !this.#isPurgingAll && store.unwritten().length === 0) {
       const step = this.#repair.tick({
         roster: roster(),
         inSync: this.#machine.inSync(),
-        hasOwnPurges: store.hasOwnPurges,
+        hasOwnPurges: store.hasOwnPurges && !archive.isDamaged,
       });
       if (step === 'restored') store.repaired('peers');
       else if (step === 'purge-all') this.#purgeAll();
@@ -209,7 +214,9 @@ class NoticesActor implements Behavior<Message> {
     this.#isPurgingAll = true;
     this.#context.pipe(Promise.allSettled(issued), (results) => {
       this.#isPurgingAll = false;
-      if (results.every(({ status }) => status === 'fulfilled')) store.repaired('a soft purge of all sites');
+      if (results.some(({ status }) => status === 'rejected')) return;
+      store.repaired('a soft purge of all sites');
+      this.#deps.archive.repaired();
     });
   }
 
@@ -280,6 +287,7 @@ class NoticesActor implements Behavior<Message> {
     for (const { seq: issuedAt } of applied)
       metrics.observe('purge_latency_seconds', Math.max(0, now - issuedAt) / 1000);
     purged(applied);
+    void this.#batches.issue();
   }
 
   #fault({ code, from, notice }: Extract<NoticesEffect, { type: 'fault' }>): void {
@@ -296,18 +304,45 @@ class NoticesActor implements Behavior<Message> {
   }
 
   async #call(token: number, peer: PopId, call: NoticesCall): Promise<NoticesInput> {
+    const wasUpToDate = call.type === 'fetch' ? this.#deps.purges.beginPull() : undefined;
     try {
       const reply = await this.#deps.streams.call(peer, NOTICES_PROTOCOL, call, {
         deadlineMs: CALL_DEADLINE_MS,
       });
-      if (reply.type !== 'fetch' || reply.notices.length <= NOTICES_PER_TURN)
-        return { type: 'answered', token, reply };
-      await this.#deliverInTurns(peer, reply.notices);
-      return { type: 'answered', token, reply: { type: 'fetch', notices: [] } };
+      if (reply.type === 'push') return { type: 'answered', token, reply };
+      // After the reply, because the peer may just have moved notices into a batch.
+      const batches = await this.#batches.exchange(peer);
+      if (reply.type === 'compare') return { type: 'answered', token, reply, batches };
+      const notices = wasUpToDate?.(peer) ? reply.notices : this.#withoutForgotten(peer, reply.notices);
+      if (notices.length <= NOTICES_PER_TURN)
+        return { type: 'answered', token, reply: { type: 'fetch', notices }, batches };
+      await this.#deliverInTurns(peer, notices);
+      return { type: 'answered', token, reply: { type: 'fetch', notices: [] }, batches };
     } catch (error) {
       this.#context.metrics.count('purge_call_failures_total', { code: codeOf(error) });
       return { type: 'failed', token };
     }
+  }
+
+  /**
+   * A peer that lacks batches still has their purges as notices. Once they are forgotten here, they would pass for new ones,
+   * and purge their content again. Those that are in no batch arrive when the peer has caught up.
+   */
+  #withoutForgotten(peer: PopId, notices: readonly UnverifiedNotice[]): readonly UnverifiedNotice[] {
+    const { purges, archive, store } = this.#deps;
+    return notices.filter((unverified) => {
+      try {
+        const notice = store.ledger.read(unverified);
+        return (
+          notice.kind !== purges.name ||
+          notice.issuer === peer ||
+          notice.seq > archive.lastSeqOf(notice.issuer)
+        );
+      } catch {
+        // The state machine reports it.
+        return true;
+      }
+    });
   }
 
   #write(token: number, puts: readonly Notice[], removes: readonly Notice[]): Promise<NoticesInput> {

@@ -264,6 +264,18 @@ export class ReplicaStore implements ReplicaIndex {
       }
   }
 
+  /** Deletes the stored replicas that match, and those that this release cannot read. See `Entries.deleteWhere`. */
+  deleteWhere(matches: (replica: Replica) => boolean): AsyncIterable<number> {
+    const matchesRecord = (record: Uint8Array) => {
+      try {
+        return matches(REPLICA_RECORD.decodeIntact(record));
+      } catch {
+        return true;
+      }
+    };
+    return this.#entries.deleteWhere(matchesRecord, (id) => this.commit(this.catalogue.drop(id)));
+  }
+
   /** Returns the place of a replica's entry, unless the replica has been replaced or is encrypted. */
   locate(replica: Replica): EntryLocation | undefined {
     const isCurrent = replica instanceof HeldReplica && this.catalogue.inventory.find(replica.id) === replica;

@@ -18,7 +18,7 @@ export class Witness {
     this.#file = file;
   }
 
-  static async open(disk: Disk, name: 'notices' | 'votes'): Promise<Witness> {
+  static async open(disk: Disk, name: 'batches' | 'notices' | 'votes'): Promise<Witness> {
     return new Witness(await disk.open(name));
   }
 

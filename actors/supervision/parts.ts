@@ -16,7 +16,7 @@ import type { HistoryRow } from '../../protocol/demand/history.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Location } from '../../protocol/placement/location.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
-import type { PurgeNotice } from '../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/purge/notices/notice.ts';
 import type { RoutingTable } from '../../protocol/routing/table.ts';
@@ -33,6 +33,7 @@ import type { OriginReply, WarmingSources } from '../placement/warming.ts';
 import type { PreloadsDeps } from '../preload/parts.ts';
 import type { PopAddresses } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
+import type { PurgeArchive } from '../storage/purge-archive.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
 
 /** The parts of a PoP that exist before its actors start. */
@@ -54,7 +55,7 @@ export interface PopParts {
   /** Returns the current load, storage space and bandwidth of this PoP. */
   capacities(): Capacities;
   /** Receives purges that have just taken effect, before they are acknowledged. */
-  purged(purges: readonly PurgeNotice[]): void;
+  purged(purges: readonly IssuedPurge[]): void;
   /** Receives each new routing table. */
   publish(table: RoutingTable): void;
 }
@@ -77,6 +78,8 @@ export interface PopNetwork {
   certificateOf(pop: PopId): PopAddresses | undefined;
   /** The other PoPs with a valid certificate, connected or not. */
   known(): readonly PopId[];
+  /** The other PoPs that may be serving. Undefined if they are unknown, or if one of them has the key of this PoP. */
+  serving(): readonly PopId[] | undefined;
   /** Whether a PoP is drained or stopping. */
   isAvoided(pop: PopId): boolean;
   /** Whether the release of a PoP speaks the needed protocols and reads the charter, as far as is known. */
@@ -87,6 +90,7 @@ export interface PopStorage {
   readonly database: Database;
   readonly notices: NoticeStore;
   readonly purges: PurgeSet;
+  readonly archive: PurgeArchive;
   readonly texts: TextRecords;
   readonly replicas: ReplicaStore;
   readonly utility: ReplicaUtility;

@@ -16,7 +16,7 @@ export function superviseStorage(
   { demand, events }: World,
 ): Supervisor {
   const { gossip, streams, peers, verify, alone } = network;
-  const { replicas: index, notices: store, purges, texts } = storage;
+  const { replicas: index, notices: store, purges, archive, texts } = storage;
   const isAllowed: IsAllowed = (pop, site) => network.audience.allows(site, pop);
   system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand, isAllowed }));
   system.run(
@@ -24,6 +24,9 @@ export function superviseStorage(
     createNotices({
       store,
       purges,
+      archive,
+      index,
+      members: () => network.serving(),
       texts,
       gossip,
       streams,

@@ -168,6 +168,7 @@ export async function startPop(
     sitePolicy: sitePolicyOf(sites, location, () => parts),
     estimates,
   });
+  onClose('purge archive', () => store.archive.close());
   onClose('notices', () => store.notices.close());
   const votes = await VoteGuard.open(identity.membership && store.witnesses, log);
   onClose('votes', () => votes.close());
@@ -388,14 +389,16 @@ const networkOf = (
   verify: verifyByPop,
   certificateOf: (pop) => (pop === self.pop ? self : network?.certificateOf(pop)),
   known: () => network?.known() ?? [],
+  serving: () => (census.isStranger || census.clones().includes(self.pop) ? undefined : census.others()),
   isAvoided: (pop) => drains.isAvoided(pop) || !census.isReady(pop),
   follows: (pop) => incompatibilityOf({ network, operator }, pop) === undefined,
 });
 
-const storageOf = ({ database, notices, purges, texts, replicas, utility }: Store): PopStorage => ({
+const storageOf = ({ database, notices, purges, archive, texts, replicas, utility }: Store): PopStorage => ({
   database,
   notices,
   purges,
+  archive,
   texts,
   replicas,
   utility,

@@ -72,6 +72,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...measuredProblems(pop.measurements.latest, pop.clock.now()),
     ...hiddenOutages(pop.outages.list(), pop.measurements.latest.downSites, pop.clock.now()),
     ...resourceProblems(pop),
+    ...archiveProblems(pop),
     ...documentProblems(pop),
     ...versionProblems(pop),
     ...peerProblems(pop),
@@ -163,6 +164,27 @@ function* resourceProblems({
       'memory is short, so requests may be rejected',
       'raise memory.total, or lower storage.memory',
     );
+}
+
+function* archiveProblems({ store: { archive, purges }, census, nameOf }: Examined): Iterable<Problem> {
+  const missed = 'this PoP has missed purges that are no longer kept';
+  if (archive.lostResponses > 0)
+    yield problem(
+      'PURGES_MISSED',
+      `${missed}, and has deleted the responses of their sites`,
+      'restart this PoP to clear this message',
+    );
+  else if (purges.hasGap)
+    yield problem('PURGES_MISSED', `${missed}, and is deleting the responses of their sites`, null);
+  if (purges.backlog < 1 / 2) return;
+  const older = census.others().flatMap((pop) => (archive.isReader(pop) ? [] : (nameOf(pop) ?? pop)));
+  yield problem(
+    'PURGES_ACCUMULATE',
+    'purges cannot be archived, so further ones will end in a purge of a whole site',
+    older.length > 0
+      ? `upgrade, connect or retire ${older.slice(0, NAMED_MEMBERS).join(', ')}`
+      : 'solve the other problems of this PoP, or raise memory.history',
+  );
 }
 
 function* documentProblems({ operator: { founders, members, charters } }: Examined): Iterable<Problem> {

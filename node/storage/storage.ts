@@ -6,6 +6,7 @@ import type { OwnAnnouncement } from '../../actors/placement/announcer.ts';
 import type { StoredListing } from '../../actors/placement/new-files.ts';
 import { META } from '../../actors/storage/meta.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
+import { PurgeArchive } from '../../actors/storage/purge-archive.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
@@ -23,6 +24,7 @@ import { regionId } from '../../protocol/core/wire/schemas.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../protocol/demand/announcement.ts';
 import { LISTING, packListing, unpackListing } from '../../protocol/demand/publication.ts';
 import type { Estimates, ReplicaUtility, SitePolicy } from '../../protocol/placement/replica-utility.ts';
+import { BATCHED_PURGE_BYTES } from '../../protocol/purge/invalidation/generation.ts';
 import { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { noticeSigner } from '../../protocol/purge/notices/notice.ts';
 import { Audits } from '../../protocol/replication/provenance/audits.ts';
@@ -107,6 +109,7 @@ export interface Store {
   readonly texts: TextRecords;
   readonly drains: DrainNotices;
   readonly purges: PurgeSet;
+  readonly archive: PurgeArchive;
   readonly replicas: ReplicaStore;
   /** Ranks the replicas, and what could be replicated. */
   readonly utility: ReplicaUtility;
@@ -131,6 +134,12 @@ const PRIVATE_FOLDERS = ['db', 'blobs', 'responses', 'witness'];
 const CONTENT_SHARE = 0.95;
 /** Share of `storage.memory` for small responses. The rest is for blobs. */
 const SMALL_SHARE = 0.5;
+/** Memory for purges from batches, relative to `memory.history`, and their maximum number, which a start has to read. */
+const PURGES_SHARE = 1 / 4;
+const PURGES_MAX = 2 ** 21;
+/** Disk space for the archive of purges, relative to `storage.budget` and at least. */
+const ARCHIVE_SHARE = 1 / 64;
+const ARCHIVE_BYTES_MIN = 128 << 20;
 /** Bytes of `memory.history` per tracked resource. Its request counts take a quarter of them. */
 const HISTORY_BYTES_PER_RESOURCE = 1_024;
 /** Minimum number of tracked resources. A summary has at most half as many, so all of its resources fit. */
@@ -220,13 +229,25 @@ export async function openStore(
     utilityOf: (hash) => replicas?.catalogue.utilityOfBlob(hash, demand.now()) ?? 0,
   });
   const hybrid = new HybridClock(self);
-  const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret });
+  const capacity = Math.min(PURGES_MAX, (PURGES_SHARE * memory.history) / BATCHED_PURGE_BYTES);
+  const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret, capacity, random });
   const texts = new TextRecords();
   const drains = new DrainNotices();
   const witnesses = await deps.openDisk('witness');
+  const responses = await deps.openDisk('responses');
+  const archive = await PurgeArchive.open({
+    ...deps,
+    self,
+    sign: noticeSigner(privateKey),
+    purges,
+    database,
+    witnesses,
+    disks: () => [responses],
+    budgetBytes: Math.max(ARCHIVE_BYTES_MIN, Math.floor(ARCHIVE_SHARE * storage.budget)),
+  });
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(privateKey), kinds: [purges, texts, drains], alone },
-    { database, disk: witnesses, freeSpace, clock, log, metrics },
+    { database, disk: witnesses, hasLostBatches: archive.isDamaged, freeSpace, clock, log, metrics },
   );
   const audience = new OwnAudience(identity.name);
   const trust = new Trust((site) => sites.ofId(site));
@@ -244,7 +265,7 @@ export async function openStore(
       reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>
         SegmentStore.open({
-          disk: await deps.openDisk('responses'),
+          disk: responses,
           clock,
           random,
           log,
@@ -269,6 +290,7 @@ export async function openStore(
     hybrid,
     notices,
     purges,
+    archive,
     texts,
     drains,
     replicas,

@@ -65,6 +65,14 @@ const KINDS = {
   },
   PURGES_LOST: { meaning: 'Purges were lost on a damaged disk.' },
   PURGES_RESTORED: { meaning: 'Lost purges have been restored or replaced.' },
+  PURGES_MISSED: {
+    meaning: 'This PoP or one of its disks has missed purges that are no longer kept.',
+    effect: 'The responses of their sites are fetched again, from other PoPs or the origin.',
+  },
+  PURGES_ACCUMULATE: {
+    meaning: 'This PoP cannot archive its purges, and will purge a whole site to make room.',
+    effect: 'All PoPs will have to fetch that site again.',
+  },
   DATABASE_REPAIRED: { meaning: 'The database was damaged, and has been repaired.' },
   POP_RETIRED: {
     meaning: 'The operator has retired this PoP.',

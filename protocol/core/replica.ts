@@ -89,6 +89,8 @@ export interface Replica {
   readonly requestedAt: number;
   readonly receivedAt: number;
   readonly fence: PurgeFence;
+  /** Position of the last purge of this PoP that it has been checked against. It is neither stored nor sent. */
+  readonly checkedAt?: number;
   /** Surrogate keys. */
   readonly tags: readonly string[];
   readonly version: Stamp;

@@ -24,6 +24,7 @@ export const PARTS = {
   versions: 1,
   notices: 2,
   purgeLog: 1,
+  purgeBatches: 1,
   meta: 1,
   history: 2,
   learned: 2,

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
 import type { ReplicaIndex } from '../../../protocol/core/replica.ts';
-import type { PurgeNotice } from '../../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
 import type { LeaseIssuer, PendingLease } from '../cache/lease-issuer.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -89,7 +89,7 @@ export class Front implements LeaseIssuer {
   }
 
   /** Forwards active purges to the front. It cannot match a hashed prefix, so a prefix purges its whole site there. */
-  purged(purges: readonly PurgeNotice[]): void {
+  purged(purges: readonly IssuedPurge[]): void {
     this.leases.purgeDownstream(
       purges.map(({ body: { target } }) => (target.kind === 'prefix' ? target.site : target.scope)),
     );

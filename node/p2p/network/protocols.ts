@@ -19,6 +19,7 @@ import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
 import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
+import { PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/batch.ts';
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../../protocol/purge/invalidation/purge-log.ts';
 import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
@@ -57,6 +58,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   ORIGIN_TIME_PROTOCOL,
   PARENT_PROTOCOL,
   PUBLICATION_PROTOCOL,
+  PURGE_ARCHIVE_PROTOCOL,
   PURGE_LOG_PROTOCOL,
   PRELOADS_PROTOCOL,
   PRELOAD_FILE_PROTOCOL,

@@ -3,7 +3,7 @@ import type { Key16, PopId } from '../../../protocol/core/ids.ts';
 import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
-import { key16OfPurge, type PurgeNotice } from '../../../protocol/purge/invalidation/purge.ts';
+import { type IssuedPurge, key16OfPurge } from '../../../protocol/purge/invalidation/purge.ts';
 import { CLAIM_MS, CLAIM_PROTOCOL, type Claim, Claims } from '../../../protocol/replication/claims.ts';
 import type { PeerWatchdog, Waiter } from './watchdog.ts';
 
@@ -72,7 +72,7 @@ export class Fetchers {
   }
 
   /** See `Claims.purged`. */
-  purged(purges: readonly PurgeNotice[]): void {
+  purged(purges: readonly IssuedPurge[]): void {
     for (const { body } of purges) this.#claims.purged(key16OfPurge(body), this.#deps.clock.monotonic());
   }
 

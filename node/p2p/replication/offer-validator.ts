@@ -18,7 +18,7 @@ import type { Sites } from '../../../protocol/sites/sites.ts';
 export interface OfferValidatorDeps extends Pick<World, 'clock' | 'demand' | 'log' | 'metrics'> {
   readonly sites: Sites;
   readonly streams: Pick<Streams, 'speaks'>;
-  readonly purges: Pick<PurgeSet, 'covers' | 'wasIssued'>;
+  readonly purges: Pick<PurgeSet, 'beginPull' | 'covers' | 'ordinal' | 'wasIssued'>;
   readonly versions: Pick<Versions, 'get'>;
   readonly blobs: Pick<Blobs, 'has'>;
   /** Returns a site for which a blob is stored. */
@@ -46,15 +46,17 @@ export class OfferValidator {
 
   /** Starts to evaluate the offers for one resource. Their times must be those of this PoP's clock. */
   begin(key16: Key16): AcceptOffer {
-    const { clock, metrics, log, streams } = this.#deps;
+    const { clock, metrics, log, streams, purges } = this.#deps;
+    const isUpToDate = purges.beginPull();
     const earlier: Vouched[] = [];
     return (holder, offered) => {
       const startedAt = clock.monotonic();
       try {
         const site = this.#siteOf(offered);
         this.#allowed(site, holder);
+        if (!isUpToDate(holder)) throw new PresageError('CONTENT_FENCED', 'the peer has missed old purges');
         const rules = sharingRulesOf((protocol) => streams.speaks(holder, protocol));
-        const replica = { ...this.#vouched(key16, site, offered), rules };
+        const replica = { ...this.#vouched(key16, site, offered), rules, checkedAt: purges.ordinal };
         this.#checkClaims(replica);
         this.#checkPossession(replica, offered);
         // Without a digest, the body must come from the origin anyway.

@@ -215,6 +215,31 @@ export class SegmentStore implements Entries {
     }
   }
 
+  async *deleteWhere(
+    matches: (record: Uint8Array) => boolean,
+    drop: (key: EntryKey) => Promise<void>,
+  ): AsyncGenerator<number> {
+    await this.loaded;
+    // The cleaner moves entries to the head, so segments that begin meanwhile are read too.
+    const next = (after: number) => this.#log.segments.find(({ number }) => number > after);
+    for (let segment = next(0); segment; segment = next(segment.number)) {
+      const current = segment;
+      // An entry that has only left the table may be loaded again by the next start.
+      const mayBeServed = (row: IndexRow) => this.#isIn(current, row) || this.#table.find(row) === 0;
+      for await (const batch of segment.entries(mayBeServed)) {
+        if (this.#isClosed) throw new PresageError('CANCELLED');
+        const deletions = batch.flatMap(({ row, bytes }) => {
+          const entry = mayBeServed(row) && decodeEntry(bytes);
+          if (!entry || !matches(entry.record)) return [];
+          return this.#isIn(current, row) ? drop(entry.key) : this.delete(entry.key);
+        });
+        await Promise.all(deletions);
+        yield deletions.length;
+      }
+    }
+    await this.#log.flush(true);
+  }
+
   #scanned(segment: Segment, batch: readonly SegmentEntry[]): ScannedBatch {
     const entries: ScannedEntry[] = [];
     const damaged: EntryKey[] = [];

@@ -6,6 +6,7 @@ export const TABLES = {
   notices: 3,
   purgeLog: 4,
   meta: 5,
+  purgeBatches: 8,
   history: 10,
   learned: 11,
   pops: 12,

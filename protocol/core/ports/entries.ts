@@ -109,6 +109,15 @@ export interface Entries {
   evictBelow(utility: number): Promise<boolean>;
   /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;
+  /**
+   * Deletes every entry whose record `matches`, through `drop` if it is in use, and yields the number of deletions step by step. Unlike `scan`, it skips no
+   * entry that was stored before it began: neither one that moves, nor one that only a restart would bring back. At its end,
+   * all earlier changes are durable. Throws `STORE_*`.
+   */
+  deleteWhere(
+    matches: (record: Uint8Array) => boolean,
+    drop: (key: EntryKey) => Promise<void>,
+  ): AsyncIterable<number>;
   close(): Promise<void>;
 }
 

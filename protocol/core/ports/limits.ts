@@ -190,6 +190,16 @@ export const LIMITS = {
     '50,000',
     'Purges of one PoP in a burst, and then 200 per second; fewer for [repetitions](../guides/purging.md#purge-budget). Further ones fail with `PURGE_LIMITED`.',
   ),
+  'purge.memory': limit(
+    'count',
+    'about 7,700 for each MiB of `memory.history`, at most 2,097,152',
+    '[Old purges](../guides/purging.md#many-purges) that are not applied to the disk yet. Further ones stay notices, of which a PoP may issue 16,384 before it purges a whole site.',
+  ),
+  'purge.archive': limit(
+    'bytes',
+    '1/64 of `storage.budget`, at least 128 MiB',
+    'Purges that are kept for absent PoPs, at 36 bytes each. The oldest are deleted before their seven days are over.',
+  ),
   'peer.handshakes': limit(
     'count',
     '640',

@@ -1,15 +1,19 @@
 import { PresageError } from '../../core/errors.ts';
 import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
 import { highest } from '../../core/ports/limits.ts';
-import { fetchersOf, type PurgeFence, type Validity } from '../../core/replica.ts';
+import type { Random } from '../../core/ports/random.ts';
+import { fetchersOf, type PurgeFence, type Replica, type Validity } from '../../core/replica.ts';
 import { sliceOf } from '../../core/slices.ts';
 import { withoutShadow } from '../../sites/shadow-rules.ts';
 import { plainSpelling } from '../../sites/spellings.ts';
 import type { NoticeKind } from '../notices/notice.ts';
+import { BATCH_PURGES, type Progress, type PurgeBatch, seriesBehind, seriesOf } from './batch.ts';
 import { PurgeBudget } from './budget.ts';
+import { PurgeGeneration, type PurgeMatch } from './generation.ts';
 import {
   decodePurge,
   encodePurge,
+  type IssuedPurge,
   isSiteWide,
   type Purge,
   type PurgeNotice,
@@ -30,13 +34,13 @@ import { type Write, Writes } from './writes.ts';
 //   hard purge, and `stale` after a soft one. Soft purges skip the slices of a large file: only its head is
 //   revalidated.
 // - A purge takes effect when it is applied here, however long the deletion of its content takes.
-// - Purges never expire. A later one of the same issuer replaces them if it has the same scope or covers their whole
-//   site, but a soft one never replaces a hard one. An issuer that keeps too many therefore purges a whole site.
+// - A later purge of the same issuer replaces earlier ones if it has the same scope or covers their whole site, but a
+//   soft one never replaces a hard one. The others are forgotten in the end, as `batch.ts` explains.
 // - Signed purges must prove the numbers in a peer's fence, or it could exempt content from future purges.
 
 /**
- * Maximum number of purges that one issuer keeps, about 10 MB in memory. An issuer that would exceed it purges a whole
- * site instead, which replaces all its purges of that site. The limit falls where many PoPs issue purges.
+ * Maximum number of purges that one issuer keeps as notices, about 10 MB in memory. Only one that cannot issue batches gets
+ * there. It then purges a whole site, which replaces all its purges of that site. The limit falls where many PoPs issue purges.
  */
 const MAX_PURGES_PER_ISSUER = 16_384;
 /** Limit for all issuers together, about 150 MB in memory. Each issuer gets an equal share. */
@@ -50,12 +54,14 @@ const WRITES_SHARE = 0.25;
 const PEER_BURST_FACTOR = 1.5;
 /** Time for which an issuer is reported after it has exceeded its budget, ms. */
 const REPORTED_MS = 60_000;
+/** Most generations in memory, their number at which the oldest are forgotten, and the number that then remain. */
+const GENERATIONS = { max: 8, due: 6, kept: 2 };
+/** Part of its share that an issuer puts into a batch. As many of its latest purges stay notices, for their acknowledgments. */
+const BATCH_SHARE = BATCH_PURGES / MAX_PURGES_PER_ISSUER;
 
 /** A purge that is in effect on this PoP. */
-interface Entry {
+interface Entry extends PurgeMatch {
   readonly purge: PurgeNotice;
-  /** Position in the order in which this PoP applied purges since it started. */
-  readonly ordinal: number;
 }
 
 /** The purges of one issuer for one scope: the latest hard one, and the latest soft one after it. */
@@ -86,6 +92,9 @@ export interface PurgeSetOptions {
   /** Secret of a site of the charter. */
   readonly secretOf: (site: SiteId) => Uint8Array | undefined;
   readonly maxPurgesPerIssuer?: number;
+  /** Number of purges from batches that fit into memory. */
+  readonly capacity?: number;
+  readonly random?: Random;
 }
 
 /**
@@ -101,6 +110,10 @@ export class PurgeSet implements NoticeKind<Purge> {
   /** Called as soon as a purge is in effect, and so before it is acknowledged. */
   onApply: (target: PurgeTarget) => void = () => undefined;
   readonly writes = new Writes();
+  /** The batches that each connected peer has applied, by its own statement. */
+  readonly peerProgress = new Map<PopId, Progress>();
+  /** Number of purges from batches that fit into memory. */
+  readonly capacity: number;
   readonly #options: PurgeSetOptions;
   readonly #issuers = new Map<PopId, Issuer>();
   readonly #scopes = new Map<string, Map<PopId, ScopePurges>>();
@@ -110,13 +123,23 @@ export class PurgeSet implements NoticeKind<Purge> {
   readonly #lastSeqs = new Map<PopId, number>();
   /** Issuers without a certificate share the budget `undefined`, because anyone can create them. */
   readonly #budgets = new Map<PopId | undefined, PurgeBudget>();
-  #ordinal = 0;
+  /** The purges from batches, oldest first. */
+  #generations: PurgeGeneration[] = [];
+  #forgotten: Progress = new Map();
+  /** Highest position of a forgotten purge. */
+  #forgottenOrdinal = 0;
+  /** Notices that batches have replaced, until the ledger takes them. */
+  #batchedNotices: PurgeNotice[] = [];
+  /** 0 stands for the time before the start. */
+  #ordinal = 1;
   #prefixHashes = 0;
   /** Purges that this PoP has requested above its share since it last purged a whole site. */
   #surplus = 0;
 
   constructor(options: PurgeSetOptions) {
     this.#options = options;
+    const step = GENERATIONS.max * BATCH_PURGES;
+    this.capacity = step * Math.max(1, Math.floor((options.capacity ?? 0) / step));
   }
 
   /** Position of the purge that was applied last. */
@@ -130,9 +153,46 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   get size(): number {
-    let size = 0;
+    let size = this.batched;
     for (const { entries } of this.#issuers.values()) size += entries.size;
     return size;
+  }
+
+  /** Number of purges in memory that are from batches. */
+  get batched(): number {
+    return this.#generations.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** Whether a further batch must wait until others are forgotten. */
+  get isFull(): boolean {
+    return this.#generations.length >= GENERATIONS.max && this.#generations.at(-1)!.room < BATCH_PURGES;
+  }
+
+  /** Whether responses are being deleted because purges of their sites were missed. */
+  get hasGap(): boolean {
+    return this.#generations.some(({ gaps }) => gaps.length > 0);
+  }
+
+  /** The batches that have been applied to all stored responses, and are no longer in memory. */
+  get forgotten(): Progress {
+    return this.#forgotten;
+  }
+
+  /** Part of its share that this PoP has filled with notices. At 1, it purges a whole site. */
+  get backlog(): number {
+    return (this.#issuers.get(this.#options.self)?.entries.size ?? 0) / this.#share();
+  }
+
+  get isBatchDue(): boolean {
+    return this.backlog >= 2 * BATCH_SHARE;
+  }
+
+  /** Returns the purges for this PoP's next batch. Those of whole sites are few, and stay notices. */
+  nextBatch(): IssuedPurge[] {
+    const own = [...(this.#issuers.get(this.#options.self)?.entries ?? [])];
+    const narrow = own.map(({ purge }) => purge).filter(({ body }) => !isSiteWide(body.target));
+    const length = Math.min(BATCH_PURGES, Math.ceil(BATCH_SHARE * this.#share()));
+    return narrow.length < length ? [] : narrow.sort((a, b) => a.seq - b.seq).slice(0, length);
   }
 
   /**
@@ -231,6 +291,11 @@ export class PurgeSet implements NoticeKind<Purge> {
 
   #isReplaced(purge: PurgeNotice): boolean {
     const { scope, site } = purge.body.target;
+    const batched: PurgeMatch[] = [];
+    for (const generation of this.#generations) generation.find(scope, batched);
+    const { issuer, seq, body } = purge;
+    if (batched.some((one) => one.issuer === issuer && one.seq >= seq && (body.soft || !one.soft)))
+      return true;
     const sameScope = this.#scopes.get(scope)?.get(purge.issuer);
     return (
       isReplaced(purge, sameScope) || isReplaced(purge, this.#issuers.get(purge.issuer)?.siteWide.get(site))
@@ -256,22 +321,116 @@ export class PurgeSet implements NoticeKind<Purge> {
     return replaced.map((entry) => entry.purge);
   }
 
-  /** Purges are kept until others replace them. */
+  /** Returns the notices that batches have replaced. Time ends no purge. */
   expire(): readonly PurgeNotice[] {
-    return [];
+    return this.#batchedNotices.splice(0);
+  }
+
+  /** Notes that a signature proves the number of a purge. */
+  noteIssued(issuer: PopId, seq: number): void {
+    this.#lastSeqs.set(issuer, Math.max(seq, this.#lastSeqs.get(issuer) ?? 0));
+  }
+
+  /**
+   * Puts a batch into effect, and returns its purges that are new here. `last` is the batch of its series that this PoP had
+   * before. If others lie between the two, the result has a purge of each site that they may have concerned.
+   */
+  applyBatch(batch: PurgeBatch, last: number): IssuedPurge[] {
+    if ((this.#generations.at(-1)?.room ?? 0) < BATCH_PURGES)
+      this.#generations.push(
+        new PurgeGeneration(this.capacity / GENERATIONS.max, this.#options.random?.uint32() ?? 0),
+      );
+    const generation = this.#generations.at(-1)!;
+    generation.progress.set(seriesOf(batch), batch.number);
+    this.noteIssued(batch.issuer, batch.lastSeq);
+    const fresh = batch.number > last + 1 ? this.#addGap(batch, generation) : [];
+    for (const purge of batch.purges) {
+      const { target } = purge.body;
+      const known = this.#replaceNotices(purge);
+      if (known === undefined) fresh.push(purge);
+      const ordinal = known ?? ++this.#ordinal;
+      generation.add(purge, ordinal);
+      const { size } = generation.prefixes;
+      if (target.kind === 'prefix') generation.prefixes.set(target.site + target.length, target);
+      this.#index(target, ordinal, generation.prefixes.size - size);
+    }
+    for (const { body } of fresh) this.onApply(body.target);
+    return fresh;
+  }
+
+  #addGap({ issuer, lastSeq: seq, sites }: PurgeBatch, generation: PurgeGeneration): IssuedPurge[] {
+    generation.lastOrdinal = ++this.#ordinal;
+    generation.gaps.push({ sites: sites && new Set(sites), ordinal: this.#ordinal });
+    return [...this.#hashes.values()]
+      .filter(({ site }) => sites?.includes(site) ?? true)
+      .map(({ all: target }) => ({ issuer, seq, body: { target, soft: false } }));
+  }
+
+  /** Removes the notices that a purge from a batch replaces. Returns its position, if it is one of them. */
+  #replaceNotices({ issuer, seq, body }: IssuedPurge): number | undefined {
+    const sameScope = this.#scopes.get(body.target.scope)?.get(issuer);
+    if (!sameScope) return undefined;
+    const replaced = [...entriesOf(sameScope)].filter(
+      (entry) => entry.seq <= seq && (entry.soft || !body.soft),
+    );
+    for (const entry of replaced) {
+      this.#remove(this.#issuers.get(issuer)!, entry);
+      this.#batchedNotices.push(entry.purge);
+    }
+    return replaced.find((entry) => entry.seq === seq && entry.soft === body.soft)?.ordinal;
+  }
+
+  /** Returns the generations that should now be applied to all stored responses. They take no further purges. */
+  closeOldest(): PurgeGeneration[] {
+    const all = this.#generations;
+    const surplus = all.length >= GENERATIONS.due ? all.length - GENERATIONS.kept : 0;
+    const oldest = all.slice(0, Math.max(surplus, 1 + all.findLastIndex(({ gaps }) => gaps.length > 0)));
+    for (const generation of oldest) generation.isClosed = true;
+    return oldest;
+  }
+
+  /**
+   * Whether a replica must be deleted before some generations are forgotten. A soft purge counts too, because nothing else
+   * would remember it. Without its site, there is no telling.
+   */
+  isPurgedBy(generations: readonly PurgeGeneration[], replica: Purgeable & Pick<Replica, 'fence'>): boolean {
+    const handle = this.handle(replica);
+    const { site } = handle;
+    if (!site || generations.some((generation) => generation.hasGap(site.site, 0))) return true;
+    const matches: PurgeMatch[] = [];
+    for (const scope of this.#scopesOf(handle, 0))
+      for (const generation of generations) generation.find(scope, matches);
+    return matches.some(
+      ({ issuer, seq, soft }) => !(soft && handle.slice) && seq > (replica.fence.get(issuer) ?? -1),
+    );
+  }
+
+  /** Drops generations that match no stored response any more. `forgotten` includes their batches. */
+  forget(generations: readonly PurgeGeneration[], forgotten: Progress): void {
+    for (const { prefixes, lastOrdinal } of this.#generations.filter((one) => generations.includes(one))) {
+      for (const target of prefixes.values()) this.#unindex(target);
+      this.#forgottenOrdinal = Math.max(this.#forgottenOrdinal, lastOrdinal);
+    }
+    this.#generations = this.#generations.filter((one) => !generations.includes(one));
+    this.#forgotten = forgotten;
   }
 
   #insert(issuer: Issuer, purge: PurgeNotice): void {
     const { target, soft } = purge.body;
     const ordinal = ++this.#ordinal;
-    const entry: Entry = { purge, ordinal };
+    const entry: Entry = { purge, ordinal, issuer: purge.issuer, seq: purge.seq, soft };
     issuer.entries.add(entry);
     if (soft) issuer.soft += 1;
-    this.#lastSeqs.set(purge.issuer, Math.max(purge.seq, this.#lastSeqs.get(purge.issuer) ?? 0));
+    this.noteIssued(purge.issuer, purge.seq);
     const byIssuer = getOrCreate(this.#scopes, target.scope, () => new Map<PopId, ScopePurges>());
     const slot = getOrCreate(byIssuer, purge.issuer, (): ScopePurges => ({}));
     slot[soft ? 'soft' : 'hard'] = entry;
     if (isSiteWide(target)) issuer.siteWide.set(target.site, slot);
+    this.#index(target, ordinal, 1);
+  }
+
+  /** Notes a purge by tag or prefix at its site. `uses`: how often `#unindex` will be called for it. */
+  #index(target: PurgeTarget, ordinal: number, uses: number): void {
     if (target.kind === 'url') return;
     const site = getOrCreate(
       this.#sites,
@@ -283,14 +442,12 @@ export class PurgeSet implements NoticeKind<Purge> {
       }),
     );
     if (target.kind === 'tag') {
-      site.lastTag = ordinal;
+      site.lastTag = Math.max(site.lastTag, ordinal);
       return;
     }
-    site.lastPrefix = ordinal;
-    site.prefixLengths.set(target.length, {
-      count: (site.prefixLengths.get(target.length)?.count ?? 0) + 1,
-      last: ordinal,
-    });
+    site.lastPrefix = Math.max(site.lastPrefix, ordinal);
+    const { count = 0, last = 0 } = site.prefixLengths.get(target.length) ?? {};
+    site.prefixLengths.set(target.length, { count: count + uses, last: Math.max(last, ordinal) });
   }
 
   #remove(issuer: Issuer, entry: Entry): void {
@@ -308,6 +465,10 @@ export class PurgeSet implements NoticeKind<Purge> {
         if (isSiteWide(target)) issuer.siteWide.delete(target.site);
       }
     }
+    this.#unindex(target);
+  }
+
+  #unindex(target: PurgeTarget): void {
     const lengths = this.#sites.get(target.site)?.prefixLengths;
     if (target.kind !== 'prefix' || !lengths) return;
     const sameLength = lengths.get(target.length);
@@ -346,14 +507,18 @@ export class PurgeSet implements NoticeKind<Purge> {
   /**
    * Checks content with this fence against the purges applied after the position `since`: `gone` if the fence does not
    * cover a hard one, `stale` if it does not cover a soft one or a stem was written. With `since` 0, all purges count.
+   * Content that was last checked before a forgotten purge is `gone`.
    */
   check(fence: PurgeFence, handle: PurgeHandle, since = 0): Validity {
     let validity: Validity = handle.site ? 'valid' : 'stale';
     if (since >= this.#ordinal) return validity;
-    for (const [issuer, { hard, soft }] of this.#matching(handle, since)) {
-      const covered = fence.get(issuer) ?? -1;
-      if (hard && hard.ordinal > since && hard.purge.seq > covered) return 'gone';
-      if (soft && !handle.slice && soft.ordinal > since && soft.purge.seq > covered) validity = 'stale';
+    if (this.#hasForgottenSince(since)) return 'gone';
+    for (const generation of this.#generations)
+      if (generation.hasGap(handle.site?.site, since)) return 'gone';
+    for (const { issuer, seq, soft, ordinal } of this.#matching(handle, since)) {
+      if (ordinal <= since || seq <= (fence.get(issuer) ?? -1)) continue;
+      if (!soft) return 'gone';
+      if (!handle.slice) validity = 'stale';
     }
     return !handle.slice && this.writes.isBelowWritten(handle.key, since) ? 'stale' : validity;
   }
@@ -364,23 +529,36 @@ export class PurgeSet implements NoticeKind<Purge> {
     return true;
   }
 
+  /** Whether a peer has applied all that this PoP has forgotten. If not, its replicas may be purged without a trace. */
+  isUpToDate(peer: PopId): boolean {
+    return seriesBehind(this.peerProgress.get(peer) ?? new Map(), this.#forgotten).length === 0;
+  }
+
+  /** Call it before requesting replicas. The result tells whether the fence of one that a peer then sends can be relied on. */
+  beginPull(): (peer: PopId) => boolean {
+    const before = new Map(this.peerProgress);
+    return (peer) =>
+      this.isUpToDate(peer) && seriesBehind(before.get(peer) ?? new Map(), this.#forgotten).length === 0;
+  }
+
+  #hasForgottenSince(ordinal: number): boolean {
+    return ordinal > 0 && ordinal < this.#forgottenOrdinal;
+  }
+
   /** `check` for a replica that is not stored here. It may be older than any write that no purge covers yet. */
   covers(
     fence: PurgeFence,
-    resource: Purgeable & { readonly status?: number },
+    resource: Purgeable & Partial<Pick<Replica, 'status' | 'checkedAt'>>,
     handle = this.handle(resource),
   ): Validity {
+    if (this.#hasForgottenSince(resource.checkedAt ?? 0)) return 'gone';
     const validity = this.check(fence, handle);
     return validity === 'valid' && this.writes.outdates(resource.key16, resource.status) ? 'stale' : validity;
   }
 
   /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */
   covered(fence: PurgeFence, handle: PurgeHandle): boolean {
-    for (const [issuer, { hard, soft }] of this.#matching(handle, 0)) {
-      const newest = Math.max(hard?.purge.seq ?? -1, soft?.purge.seq ?? -1);
-      if (newest > (fence.get(issuer) ?? -1)) return false;
-    }
-    return true;
+    return this.#matching(handle, 0).every(({ issuer, seq }) => seq <= (fence.get(issuer) ?? -1));
   }
 
   /**
@@ -400,24 +578,36 @@ export class PurgeSet implements NoticeKind<Purge> {
    */
   fenceAt(ordinal: number, handle: PurgeHandle): PurgeFence {
     const fence = new Map<PopId, number>();
-    for (const [issuer, purges] of this.#matching(handle, 0))
-      for (const { purge, ordinal: position } of entriesOf(purges))
-        if (position <= ordinal) fence.set(issuer, Math.max(fence.get(issuer) ?? 0, purge.seq));
+    for (const { issuer, seq, ordinal: position } of this.#matching(handle, 0))
+      if (position <= ordinal) fence.set(issuer, Math.max(fence.get(issuer) ?? 0, seq));
     return fence;
   }
 
-  /** Purges that match a handle. Those by prefix are left out if none of their length was applied after `since`. */
-  *#matching(handle: PurgeHandle, since: number): Iterable<[PopId, ScopePurges]> {
-    for (const scope of handle.scopes) yield* this.#scopes.get(scope) ?? [];
+  /** Purges that match a handle. Those up to the position `since` may be left out. */
+  #matching(handle: PurgeHandle, since: number): PurgeMatch[] {
+    const matches: PurgeMatch[] = [];
+    for (const scope of this.#scopesOf(handle, since)) {
+      const byIssuer = this.#scopes.get(scope);
+      if (byIssuer) for (const purges of byIssuer.values()) matches.push(...entriesOf(purges));
+      for (const generation of this.#generations)
+        if (generation.lastOrdinal > since) generation.find(scope, matches);
+    }
+    return matches;
+  }
+
+  /** The scopes of a handle, and its prefixes of each length that was purged after `since`. */
+  #scopesOf(handle: PurgeHandle, since: number): readonly string[] {
     const site = handle.site && this.#sites.get(handle.site.site);
-    if (!handle.site || !site || site.lastPrefix <= since) return;
+    if (!handle.site || !site || site.lastPrefix <= since) return handle.scopes;
+    const scopes = [...handle.scopes];
     for (const [length, { last }] of site.prefixLengths) {
       if (last <= since || length > handle.key.length) continue;
       this.#prefixHashes += 1;
-      yield* this.#scopes.get(handle.site.prefix(handle.key.slice(0, length))) ?? [];
+      scopes.push(handle.site.prefix(handle.key.slice(0, length)));
       if (handle.plain && length <= handle.plain.length)
-        yield* this.#scopes.get(handle.site.prefix(handle.plain.slice(0, length))) ?? [];
+        scopes.push(handle.site.prefix(handle.plain.slice(0, length)));
     }
+    return scopes;
   }
 }
 

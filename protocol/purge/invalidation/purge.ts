@@ -20,9 +20,9 @@ const LONGEST_STEP = 2_048;
 export const purgedLength = (length: number): number =>
   length <= EXACT_LENGTH ? length : Math.min(length - (length % LENGTH_STEP), LONGEST_STEP);
 
-const KINDS = ['url', 'tag', 'prefix'] as const;
+export const PURGE_KINDS = ['url', 'tag', 'prefix'] as const;
 
-export type PurgeKind = (typeof KINDS)[number];
+export type PurgeKind = (typeof PURGE_KINDS)[number];
 
 /** The URL, tag or prefix of a purge, as hashes that only PoPs with the site's secret can match. */
 export interface PurgeTarget {
@@ -43,6 +43,9 @@ export interface Purge {
 
 export type PurgeNotice = Notice<Purge>;
 
+/** A purge with its number, whether it came as a notice or in a batch. */
+export type IssuedPurge = Pick<PurgeNotice, 'issuer' | 'seq' | 'body'>;
+
 /** `[kind, site, scope, length, soft]` */
 const PURGE = {
   name: 'purge',
@@ -50,7 +53,7 @@ const PURGE = {
   depth: 1,
   elements: 8,
   schema: v.strictTuple([
-    uint(KINDS.length - 1),
+    uint(PURGE_KINDS.length - 1),
     bytes(8, 8),
     bytes(16, 16),
     uint(MAX_PREFIX_LENGTH),
@@ -59,18 +62,29 @@ const PURGE = {
 } satisfies MessageSpec<v.GenericSchema>;
 
 export function encodePurge({ target: { kind, site, scope, length }, soft }: Purge): Uint8Array {
-  return encode([KINDS.indexOf(kind), Buffer.from(site, 'hex'), Buffer.from(scope, 'hex'), length, soft]);
+  return encode([
+    PURGE_KINDS.indexOf(kind),
+    Buffer.from(site, 'hex'),
+    Buffer.from(scope, 'hex'),
+    length,
+    soft,
+  ]);
 }
 
 /** Throws `WIRE_*`. */
 export function decodePurge(data: Uint8Array): Purge {
   const [kind, site, scope, length, soft] = decode(data, PURGE);
-  const name = KINDS[kind];
+  return { target: targetOf(kind, hex(site), hex(scope), length), soft };
+}
+
+/** `kind` is an index of `PURGE_KINDS`. Throws `WIRE_SCHEMA`. */
+export function targetOf(kind: number, site: string, scope: string, length: number): PurgeTarget {
+  const name = PURGE_KINDS[kind];
   if (name === undefined || (name !== 'prefix' && length !== 0))
     throw new PresageError('WIRE_SCHEMA', 'only the purge of a prefix has a length');
   if (length !== purgedLength(length))
     throw new PresageError('WIRE_SCHEMA', 'a long prefix is not shortened');
-  return { target: { kind: name, site: hex(site), scope: hex(scope), length }, soft };
+  return { kind: name, site, scope, length };
 }
 
 const hex = (data: Uint8Array) => Buffer.from(data).toString('hex');

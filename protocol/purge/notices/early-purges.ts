@@ -25,7 +25,7 @@ export class EarlyPurges {
   }
 
   /** Records a notice of this PoP that it did not have. */
-  returned({ seq }: Notice): void {
+  returned({ seq }: Pick<Notice, 'seq'>): void {
     this.#returnedSeq = Math.max(this.#returnedSeq, seq);
   }
 

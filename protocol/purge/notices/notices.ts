@@ -92,7 +92,15 @@ export class Notices {
         this.#request(input.token, input.from, input.call);
         break;
       case 'answered':
-        this.#answered(input.token, input.reply);
+        this.#answered(input);
+        break;
+      case 'batched':
+        for (const purge of input.unknown) {
+          if (purge.issuer !== this.#ledger.self) continue;
+          this.#ledger.restoreOwnSeq(purge.seq);
+          this.#early.returned(purge);
+        }
+        this.#expire();
         break;
       case 'failed':
         this.#failed(input.token);
@@ -278,9 +286,10 @@ export class Notices {
     );
   }
 
-  #answered(token: number, reply: NoticesReply): void {
+  #answered({ token, reply, batches }: Extract<NoticesInput, { type: 'answered' }>): void {
     const call = this.#calls.get(token);
     if (!call) return;
+    if (batches && call.type === 'reconcile') call.reconciliation.batches = batches;
     try {
       if (call.type === 'push') this.#acknowledged(call, expectReply(reply, 'push').acknowledged);
       else this.#advance(call.peer, call.reconciliation, reply);
@@ -353,11 +362,16 @@ export class Notices {
     if (this.#peers.size === 0 && !this.#standalone) this.#setReconciled(false);
   }
 
+  #expire(): void {
+    const expired = this.#ledger.expire(this.#now);
+    for (const { id } of expired) if (!this.#acknowledgments.has(id)) this.#early.delete(id);
+    if (expired.length > 0) this.#persist([], expired);
+  }
+
   #tick(): void {
     const unwritten = this.#writes.takeUnwritten();
     if (unwritten.length > 0) this.#persist(unwritten, []);
-    const expired = this.#ledger.expire(this.#now);
-    if (expired.length > 0) this.#persist([], expired);
+    this.#expire();
     this.#publish(this.#unconfirmed.takeOverdue(this.#now));
     this.#peers.markNextRound(this.#now);
     const pending = new Set<string>();

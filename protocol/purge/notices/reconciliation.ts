@@ -9,6 +9,7 @@ import {
   type NoticesReply,
 } from './messages.ts';
 import { type Notice, type UnverifiedNotice, unverifiedOf } from './notice.ts';
+import type { BatchDifference } from './steps.ts';
 
 /** Maximum number of comparisons with one peer in a row, each of up to 64,000 ids, in case the peer never agrees. */
 const MAX_ROUNDS = 32;
@@ -18,6 +19,8 @@ const MAX_ROUNDS = 32;
  * side is missing. It is complete when this PoP has requested all notices that the peer listed, and sent all others.
  */
 export class Reconciliation {
+  /** As of the last reply. Purges in batches are in no ledger, so equal ledgers alone prove nothing. */
+  batches: BatchDifference = 'none';
   readonly #ledger: Ledger;
   #queue: NoticesCall[] = [];
   #pending: NoticesCall | undefined;
@@ -34,11 +37,13 @@ export class Reconciliation {
 
   /** Number up to which the peer has all notices of this PoP, if the reconciliation has proven that. */
   get deliveredSeq(): number | undefined {
-    return this.complete && this.#undelivered.size === 0 ? this.#ownSeq : undefined;
+    return this.complete && this.batches === 'none' && this.#undelivered.size === 0
+      ? this.#ownSeq
+      : undefined;
   }
 
   get complete(): boolean {
-    return !this.#compareAgain && this.#queue.length === 0 && !this.#pending;
+    return !this.#compareAgain && this.#queue.length === 0 && !this.#pending && this.batches !== 'missing';
   }
 
   /** Returns the next call, or `undefined` at the end. */

@@ -17,13 +17,23 @@ export interface NoticeRequest {
   readonly waitMs?: number;
 }
 
+/** Whether a peer has batches of purges that are `missing` here, or else lacks some that this PoP has issued. */
+export type BatchDifference = 'none' | 'missing' | 'undelivered';
+
 /** Inputs of the state machine `Notices`. */
 export type NoticesInput =
   /** Answered by `settled` or `refused` with the same token. */
   | { readonly type: 'issue'; readonly token: number; readonly request: NoticeRequest }
   /** A call from a peer. Answered by `reply` or `refused` with the same token. */
   | { readonly type: 'request'; readonly token: number; readonly from: PopId; readonly call: NoticesCall }
-  | { readonly type: 'answered'; readonly token: number; readonly reply: NoticesReply }
+  | {
+      readonly type: 'answered';
+      readonly token: number;
+      readonly reply: NoticesReply;
+      readonly batches?: BatchDifference;
+    }
+  /** A batch of purges has taken effect. `unknown`: those that this PoP did not have as notices. */
+  | { readonly type: 'batched'; readonly unknown: readonly Pick<Notice, 'issuer' | 'seq'>[] }
   | { readonly type: 'failed'; readonly token: number }
   | { readonly type: 'persisted'; readonly token: number }
   | { readonly type: 'not-persisted'; readonly token: number; readonly code: ErrorCode }

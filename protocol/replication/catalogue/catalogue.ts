@@ -19,7 +19,7 @@ import {
 } from '../../core/replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
 import { type Estimates, ReplicaUtility, type SitePolicy } from '../../placement/replica-utility.ts';
-import { key16OfPurge, type PurgeNotice } from '../../purge/invalidation/purge.ts';
+import { type IssuedPurge, key16OfPurge } from '../../purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
 import { Stems } from '../../purge/invalidation/stems.ts';
 import { isShadowKey } from '../../sites/shadow-rules.ts';
@@ -379,7 +379,7 @@ export class Catalogue {
    * Deletes the replicas that URL purges match, or withdraws them if the purge is soft. `sweep` applies purges by
    * surrogate key or prefix.
    */
-  purged(purges: readonly PurgeNotice[]): CatalogueChange {
+  purged(purges: readonly IssuedPurge[]): CatalogueChange {
     const draft = new Draft();
     for (const purge of purges) {
       const key16 = key16OfPurge(purge.body);

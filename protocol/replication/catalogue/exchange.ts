@@ -1,7 +1,7 @@
 import { codeOf, type ErrorCode } from '../../core/errors.ts';
 import type { PopId, SiteId } from '../../core/ids.ts';
 import { type Rate, TokenBucket } from '../../core/token-bucket.ts';
-import type { PurgeNotice } from '../../purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../purge/invalidation/purge.ts';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueChange, Moment } from './change.ts';
 import type { HeldReplica } from './held-replica.ts';
@@ -19,6 +19,8 @@ const LAST_REMINDER_MS = 64_000;
 const PEERS_PER_TICK = 2;
 /** Number of replicas that one step checks after a purge by surrogate key or prefix. */
 const SWEEP_REPLICAS = 200;
+/** Sweeps that may begin. They only free memory and tell the peers, so a stream of purges must not keep them running. */
+const SWEEPS: Rate = { perSecond: 0.2, burst: 16 };
 /** Maximum calls in one synchronization with a peer. The 4,096 shards never need more pages. */
 const MAX_CALLS = 5_000;
 /** Rate at which one peer may make stored replicas outdated. Each costs a request to the origin. */
@@ -29,7 +31,7 @@ export type IsAllowed = (pop: PopId, site: SiteId) => boolean;
 
 export type ExchangeInput =
   /** These purges have taken effect. */
-  | { readonly type: 'purged'; readonly purges: readonly PurgeNotice[] }
+  | { readonly type: 'purged'; readonly purges: readonly IssuedPurge[] }
   /** The revocations or the charter have changed. */
   | { readonly type: 'trust-changed' }
   | { readonly type: 'sweep' }
@@ -76,6 +78,7 @@ export class CatalogueExchange {
   /** Whether a purge has arrived since the last sweep began. */
   #needsSweep = false;
   #isSweeping = false;
+  readonly #sweeps = new TokenBucket(SWEEPS, 0);
   #nextPeer = 0;
 
   constructor(catalogue: Catalogue, connected: () => readonly PopId[], isAllowed: IsAllowed) {
@@ -90,14 +93,14 @@ export class CatalogueExchange {
       case 'purged':
         this.#effects.push({ type: 'commit', change: this.#catalogue.purged(input.purges) });
         this.#needsSweep ||= input.purges.some(({ body }) => body.target.kind !== 'url');
-        if (!this.#isSweeping) this.#continueSweep();
+        if (!this.#isSweeping) this.#continueSweep(now);
         break;
       case 'trust-changed':
         this.#needsSweep = true;
-        if (!this.#isSweeping) this.#continueSweep();
+        if (!this.#isSweeping) this.#continueSweep(now);
         break;
       case 'sweep':
-        this.#continueSweep();
+        this.#continueSweep(now);
         break;
       case 'announce':
         this.#publish(log.publish(), FIRST_REMINDER_MS);
@@ -124,8 +127,8 @@ export class CatalogueExchange {
     return this.#effects.splice(0);
   }
 
-  #continueSweep(): void {
-    if (!this.#sweep && this.#needsSweep) {
+  #continueSweep(now: Moment): void {
+    if (!this.#sweep && this.#needsSweep && this.#sweeps.take(now.real)) {
       this.#needsSweep = false;
       this.#sweep = this.#catalogue.inventory[Symbol.iterator]();
     }
@@ -201,6 +204,7 @@ export class CatalogueExchange {
       const peer = connected[this.#nextPeer++ % connected.length];
       if (peer) this.#synchronize(peer, this.#catalogue.peers.first(peer));
     }
+    if (!this.#isSweeping) this.#continueSweep(now);
     if (this.#postponed.size > 0) this.#learn(this.#postponed.take(), now);
   }
 }

@@ -19,6 +19,7 @@ import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
+import { PURGE_ARCHIVE_PROTOCOL, PURGE_BATCH } from '../../../protocol/purge/invalidation/batch.ts';
 import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
 import {
   NOTICES_PROTOCOL,
@@ -353,6 +354,38 @@ export const wireTargets: readonly Target[] = [
     shape,
     seeds: [CLIENT_HEADERS_PROTOCOL.request.encode('example.net')],
     run: called(CLIENT_HEADERS_PROTOCOL),
+  },
+  {
+    name: 'purge-archive',
+    shape,
+    seeds: [
+      PURGE_ARCHIVE_PROTOCOL.request.encode({
+        progress: new Map([[`${one.pop}.7`, 2]]),
+        wanted: `${one.pop}.7`,
+      }),
+    ],
+    run: called(PURGE_ARCHIVE_PROTOCOL),
+  },
+  {
+    name: 'purge-batch',
+    shape,
+    seeds: [
+      PURGE_BATCH.encode({
+        issuer: one.pop,
+        nonce: 7,
+        number: 1,
+        sites: ['0'.repeat(16)],
+        lastSeq: START,
+        purges: [
+          {
+            issuer: one.pop,
+            seq: START,
+            body: { target: { kind: 'url', site: '0'.repeat(16), scope: key16(1), length: 0 }, soft: false },
+          },
+        ],
+      }),
+    ],
+    run: (bytes) => void PURGE_BATCH.decode(bytes),
   },
   {
     name: 'removal',

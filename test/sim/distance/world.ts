@@ -43,6 +43,8 @@ export const bodyAt = (path: string): Buffer =>
 export interface Options {
   readonly mirror?: Partial<Config['mirror']>;
   readonly audit?: number;
+  readonly memory?: Partial<Config['memory']>;
+  readonly objects?: number;
   /** Number of PoPs that start at once. */
   readonly running?: number;
   /** Number of further PoPs, which are beside the origin like the first. */
@@ -101,10 +103,15 @@ export class DistantCluster {
       p2p: { ...base.p2p, bootstrap: ['simulated'] },
       http: { ...base.http, ownRequests },
       mirror: { ...base.mirror, ...mirror },
-      storage: { ...base.storage, budget: location?.budget ?? 256 << 20, memory: 32 << 20, objects: 10_000 },
+      storage: {
+        ...base.storage,
+        budget: location?.budget ?? 256 << 20,
+        memory: 32 << 20,
+        objects: options.objects ?? 10_000,
+      },
       // These tests count origin requests, so each one says whether it wants audits.
       cluster: { ...base.cluster, audit },
-      memory: { ...base.memory, history: 8 << 20 },
+      memory: { ...base.memory, history: 8 << 20, ...options.memory },
     };
     const reply = (name: string, bytes: Uint8Array, to: number) => {
       sent?.(to, name, bytes, false);

@@ -290,3 +290,25 @@ describe('SegmentStore', () => {
     expect(requested).toContain(Number.POSITIVE_INFINITY);
   });
 });
+
+describe('Deleting by record', () => {
+  it('reaches entries that have left the table, and those that are written meanwhile', async () => {
+    const keys = Array.from(
+      { length: 400 },
+      () => random.uint32().toString(16).padStart(8, '0').repeat(4) as Key16,
+    );
+    const store = await open({ capacity: 100, budgetBytes: 8 << 20 });
+    const put = (key: Key16) =>
+      store.put(key, text(key === keys.at(-1) ? 'kept' : 'x'.repeat(2_000)), text(''));
+    for (const key of keys.slice(0, 200)) await put(key);
+    const later = keys.slice(200);
+    for await (const _ of store.deleteWhere(
+      ({ length }) => length > 4,
+      (key) => store.delete(key),
+    ))
+      for (const key of later.splice(0)) await put(key);
+    virtual.crash(random);
+    const reopened = await open();
+    expect(textsOf((await Promise.all(keys.map((key) => reopened.get(key)))).flat())).toEqual(['kept ']);
+  });
+});

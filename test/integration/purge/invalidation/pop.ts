@@ -7,6 +7,7 @@ import { ActorSystem } from '../../../../actors/kernel/system.ts';
 import { type CatalogueMessage, createCatalogue } from '../../../../actors/storage/catalogue.ts';
 import { NoticeStore } from '../../../../actors/storage/notice-store.ts';
 import { createNotices, type NoticesMessage } from '../../../../actors/storage/notices.ts';
+import { PurgeArchive } from '../../../../actors/storage/purge-archive.ts';
 import { ReplicaStore } from '../../../../actors/storage/replicas.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
 import { openBlobs } from '../../../../node/storage/blobs/store.ts';
@@ -27,7 +28,7 @@ import type { Peers } from '../../../../protocol/core/ports/peers.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import type { Streams } from '../../../../protocol/core/ports/streams.ts';
 import type { FetchedResponse, FetchTicket, Replica, Validity } from '../../../../protocol/core/replica.ts';
-import type { PurgeNotice } from '../../../../protocol/purge/invalidation/purge.ts';
+import type { IssuedPurge } from '../../../../protocol/purge/invalidation/purge.ts';
 import { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
 import type { Purgeable, PurgeScope } from '../../../../protocol/purge/invalidation/scopes.ts';
 import type { Acknowledged } from '../../../../protocol/purge/notices/acknowledgments.ts';
@@ -57,7 +58,7 @@ export interface PopOptions {
   /** The part of the budget that is for replicas. Default: all of it. */
   readonly contentBytes?: number;
   /** Called with purges that have just taken effect. */
-  readonly applied?: (purges: readonly PurgeNotice[]) => void;
+  readonly applied?: (purges: readonly IssuedPurge[]) => void;
 }
 
 /** The storage side of a PoP, with a real database, blob store and actors. */
@@ -114,6 +115,19 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const purges = new PurgeSet({ self, secretOf });
   const trust = new Trust(() => options.site);
   const texts = new TextRecords();
+  const archive = await PurgeArchive.open({
+    self,
+    sign: noticeSigner(keyOf(n)),
+    purges,
+    database,
+    witnesses: await openDirectory(join(directory, 'witness')),
+    disks: () => [],
+    budgetBytes: 10_000_000,
+    clock,
+    random: systemRandom,
+    log,
+    metrics,
+  });
   const notices = await NoticeStore.open(
     { self, sign: noticeSigner(keyOf(n)), kinds: [purges, texts], alone },
     {
@@ -172,6 +186,9 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
     createNotices({
       ...network,
       store: notices,
+      archive,
+      index,
+      members: options.roster ?? (() => []),
       purges,
       texts,
       alone,
@@ -236,6 +253,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       await index.close();
       await blobs.close();
       await notices.close();
+      await archive.close();
       await database.close();
     },
   };

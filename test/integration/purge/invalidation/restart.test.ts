@@ -102,7 +102,7 @@ describe('A restarted PoP', () => {
         expect(pop.replicas.catalogue.metadataOf(page.key16)).toMatchObject({ labels: ['news'] });
         expect((await pop.purge(url(other.key))).seq).toBeGreaterThan(seq);
         expect(pop.validity(other)).toBe('absent');
-        expect(old.ordinal).toBe(0);
+        expect(old.ordinal).toBe(1);
       } finally {
         await pop.close();
       }
