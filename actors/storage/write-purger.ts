@@ -6,14 +6,14 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import { HEAD_STATUS } from '../../protocol/core/slices.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import type { Purge } from '../../protocol/purge/invalidation/purge.ts';
-import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import type { SiteScopes } from '../../protocol/purge/invalidation/scopes.ts';
 import { STEM_LENGTH_MAX } from '../../protocol/purge/invalidation/stems.ts';
+import { WRITES_PROTOCOL } from '../../protocol/purge/invalidation/write-log.ts';
 import { type Change, DUE_MAX, type Write } from '../../protocol/purge/invalidation/writes.ts';
-import type { Catalogue } from '../../protocol/replication/catalogue/catalogue.ts';
 import type { Holder } from '../../protocol/replication/catalogue/holdings.ts';
 import { variantId } from '../../protocol/replication/catalogue/versions.ts';
 import { plainSpelling } from '../../protocol/sites/spellings.ts';
+import { WriteReports, type WriteReportsDeps } from './write-reports.ts';
 
 /** Purges for writes. They are a small part of `PURGE_RATES`, so that the operator's purges always have room. */
 const URL_RATE = { perSecond: 20, burst: 2_000 };
@@ -25,6 +25,8 @@ const SITE_PAUSE_MS = 300_000;
 /** Waiting writes of a site above which it is purged as a whole. Folders count more, because they wait longer. */
 const BACKLOG_MAX = 1_024;
 const FOLDER_WEIGHT = 16;
+/** Waiting writes above which further ones are only reported, if that reaches all members. These take 10 s. */
+const REPORTED_BACKLOG = 200;
 /** Purges that are issued one by one at shutdown, whatever the rate. */
 const LAST_PURGES_MAX = 64;
 const TICK_MS = 500;
@@ -33,9 +35,7 @@ const WAIT_MS = 1_000;
 /** A replica that is announced this soon after a write is probably older, real ms. */
 const ANNOUNCEMENT_MS = 1_000;
 
-export interface WritePurgerDeps extends Pick<World, 'clock' | 'log' | 'metrics'> {
-  readonly purges: PurgeSet;
-  readonly catalogue: Catalogue;
+export interface WritePurgerDeps extends WriteReportsDeps, Pick<World, 'log'> {
   readonly isStandalone: boolean;
   /** Resolves when a purge is on disk and in effect on this PoP. */
   issue(purge: Purge): Promise<unknown>;
@@ -44,6 +44,7 @@ export interface WritePurgerDeps extends Pick<World, 'clock' | 'log' | 'metrics'
 /**
  * Turns the writes through this PoP into purges. Any client can write, so a purge is issued only for what some PoP
  * stores, and at a limited rate. The others wait in `PurgeSet.writes`, where they already apply to this PoP.
+ * Writes without a purge are reported to the peers.
  */
 export class WritePurger {
   readonly #deps: WritePurgerDeps;
@@ -54,15 +55,29 @@ export class WritePurger {
   readonly #sitePausedUntil = new Map<string, number>();
   readonly #issuing = new Map<string, Promise<void>>();
   readonly #limit: Limit;
+  readonly #reports: WriteReports;
   #cancelTick: (() => void) | undefined;
   #isClosed = false;
 
   constructor(deps: WritePurgerDeps) {
-    const { clock, metrics, purges, catalogue } = deps;
+    const {
+      clock,
+      metrics,
+      purges,
+      index: { catalogue },
+    } = deps;
     this.#deps = deps;
     this.#urls = new TokenBucket(URL_RATE, clock.monotonic());
     this.#prefixes = new TokenBucket(PREFIX_RATE, clock.monotonic());
     this.#limit = declareLimit(metrics, 'purge.writes', { max: DUE_MAX, used: () => purges.writes.size });
+    this.#reports = new WriteReports(deps, ({ site, key16, soft }) => {
+      const target = purges.hashesOf(site)?.url(key16);
+      // The other half is for the writes through this PoP.
+      const isPossible = target && !this.#isClosed && purges.fitting({ target, soft })?.soft === soft;
+      return isPossible
+        ? this.#try({ hashes: purges.hashesOf(site)!, target, soft }, URL_RATE.burst / 2)
+        : undefined;
+    });
     catalogue.peers.onHeld = (key16, holder) => this.#announced(key16, holder);
   }
 
@@ -83,7 +98,7 @@ export class WritePurger {
     const { purges } = this.#deps;
     this.#isClosed = true;
     this.#cancelTick?.();
-    await Promise.all(this.#issuing.values());
+    await Promise.all([...this.#issuing.values(), this.#reports.close()]);
     const due = purges.writes.due();
     const sites = purges.writes.overflowed();
     for (const [at, write] of due.entries()) {
@@ -97,7 +112,12 @@ export class WritePurger {
 
   /** Returns the writes that need a purge. */
   #note(change: Change): Write[] {
-    const { purges, catalogue, clock, isStandalone } = this.#deps;
+    const {
+      purges,
+      index: { catalogue },
+      clock,
+      isStandalone,
+    } = this.#deps;
     const { site, key, key16, views, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
     const hashes = purges.hashesOf(site);
     if (!hashes) return [];
@@ -108,8 +128,11 @@ export class WritePurger {
     const isSliced = catalogue.get(key16).some(({ status }) => status === HEAD_STATUS);
     const own = { hashes, at, isCreated, namesHash, target: hashes.url(key16), soft: !isReplaced };
     const due: Write[] = [];
-    if (isStandalone ? isSliced && isReplaced : isStored) due.push(own);
-    else if (!isStandalone) purges.writes.watch(own);
+    if (isStandalone ? isSliced && isReplaced : isStored && (isSliced || !this.#isBacklogged)) due.push(own);
+    else if (!isStandalone) {
+      purges.writes.watch(own);
+      this.#reports.add({ site, key16, soft: own.soft });
+    }
     // Frameworks request the data of a page with a further parameter, such as `_rsc` of Next.js.
     const prefixes = views.filter((view) => (isPosted && isStored) || catalogue.stems.has(view));
     const folder = key.replace(/\/?(?:\?.*)?$/, '/');
@@ -122,18 +145,27 @@ export class WritePurger {
     return due.flatMap((write) => this.#add(write) ?? []);
   }
 
+  get #isBacklogged(): boolean {
+    return this.#deps.purges.writes.size - this.#issuing.size >= REPORTED_BACKLOG && this.#reports.reachesAll;
+  }
+
   #add(write: Write): Write | undefined {
     const added = this.#deps.purges.wrote(write);
     if (!added) this.#limit.reject();
     return added;
   }
 
-  /** A peer may have requested its replica before a write, and announced it afterwards. */
-  #announced(key16: Key16, { variant, content }: Holder): void {
-    const { purges, catalogue, clock } = this.#deps;
+  /** A peer that gets no reports may have requested its replica before a write, and announced it afterwards. */
+  #announced(key16: Key16, { pop, variant, content }: Holder): void {
+    const {
+      purges,
+      index: { catalogue },
+      clock,
+    } = this.#deps;
     const write = purges.writes.watched(key16);
+    if (!write || this.#deps.streams.speaks(pop, WRITES_PROTOCOL)) return;
     // The replicas of this PoP are younger than the write.
-    if (!write || catalogue.get(key16).some((replica) => replica.content === content)) return;
+    if (catalogue.get(key16).some((replica) => replica.content === content)) return;
     // New files are often replicated at once. A wrong clock only leaves a peer with its response until that expires.
     const storedAt = catalogue.versions.get(variantId(key16, variant))?.stamp.time ?? 0;
     if (write.isCreated && storedAt > write.at) return;
@@ -142,7 +174,7 @@ export class WritePurger {
   }
 
   /** Issues the purge for a write, if `tokens` are left and the other limits allow it. */
-  #try(write: Write, tokens: number): Promise<void> | undefined {
+  #try(write: Omit<Write, 'at'>, tokens: number): Promise<void> | undefined {
     const { purges, clock } = this.#deps;
     const { kind, scope } = write.target;
     const now = clock.monotonic();
@@ -157,7 +189,7 @@ export class WritePurger {
   }
 
   #tickSoon(): void {
-    if (this.#isClosed || this.#deps.purges.writes.isIdle) return;
+    if (this.#isClosed || (this.#deps.purges.writes.isIdle && this.#reports.isIdle)) return;
     this.#cancelTick ??= this.#deps.clock.after(TICK_MS, () => {
       this.#cancelTick = undefined;
       this.#tick();
@@ -167,6 +199,7 @@ export class WritePurger {
 
   #tick(): void {
     const { purges } = this.#deps;
+    this.#reports.send();
     const fullest = purges.writes.size > 0 ? purges.siteToCompact() : undefined;
     for (const site of [...purges.writes.overflowed(), ...(fullest ? [fullest] : [])]) this.#trySite(site);
     const due = purges.writes.due();

@@ -223,7 +223,9 @@ export async function startPop(
   const writes = new WritePurger({
     ...world,
     purges: store.purges,
-    catalogue: store.replicas.catalogue,
+    ...connections,
+    index: store.replicas,
+    members: () => connections.census.others(),
     isStandalone: !network,
     issue: async (purge) => {
       const request = { kind: store.purges.name, bodies: [purge], wait: false };

@@ -23,6 +23,7 @@ import { PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/bat
 import { CLEARANCE_PROTOCOL, PARENT_PROTOCOL } from '../../../protocol/purge/invalidation/fronts.ts';
 import { PURGE_LOG_PROTOCOL } from '../../../protocol/purge/invalidation/purge-log.ts';
 import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts';
+import { WRITES_PROTOCOL } from '../../../protocol/purge/invalidation/write-log.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../protocol/purge/notices/messages.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/replication/catalogue/messages.ts';
@@ -72,6 +73,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   TOKENS_PROTOCOL,
   SEQUENCE_PROTOCOL,
   WATCH_PROTOCOL,
+  WRITES_PROTOCOL,
 ];
 /** Protocols for whose calls clients wait. */
 export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [

@@ -200,6 +200,11 @@ export const LIMITS = {
     '1/64 of `storage.budget`, at least 128 MiB',
     'Purges that are kept for absent PoPs, at 36 bytes each. The oldest are deleted before their seven days are over.',
   ),
+  'peer.writes': limit(
+    'count',
+    '65,536',
+    '[Writes](writes.md#limits) that an absent PoP has not been told of. The oldest are dropped, so it may serve those URLs until they expire.',
+  ),
   'peer.handshakes': limit(
     'count',
     '640',

@@ -548,12 +548,14 @@ export class PurgeSet implements NoticeKind<Purge> {
   /** `check` for a replica that is not stored here. It may be older than any write that no purge covers yet. */
   covers(
     fence: PurgeFence,
-    resource: Purgeable & Partial<Pick<Replica, 'status' | 'checkedAt'>>,
+    resource: Purgeable & Partial<Pick<Replica, 'status' | 'checkedAt' | 'requestedAt'>>,
     handle = this.handle(resource),
   ): Validity {
     if (this.#hasForgottenSince(resource.checkedAt ?? 0)) return 'gone';
     const validity = this.check(fence, handle);
-    return validity === 'valid' && this.writes.outdates(resource.key16, resource.status) ? 'stale' : validity;
+    const { key16, status, requestedAt } = resource;
+    const isWritten = this.writes.outdates(key16, status) || this.writes.isReportedAfter(key16, requestedAt);
+    return validity === 'valid' && isWritten ? 'stale' : validity;
   }
 
   /** Whether a fence covers every matching purge, hard or soft. Also works for a handle without its site. */

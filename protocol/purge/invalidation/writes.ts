@@ -49,6 +49,8 @@ export class Writes {
   /** By scope, oldest first. */
   readonly #due = new Map<string, Write>();
   readonly #watched = new BoundedMap<string, Write>(WATCHED_MAX);
+  /** The last writes through other PoPs, demand ms. A fetch or a pull from before one may still be in progress. */
+  readonly #reported = new BoundedMap<Key16, number>(WATCHED_MAX);
   /** The last write to each stem. */
   readonly #stems = new Map<string, Write>();
   /** Sites with writes that did not fit into `#due`, by hash. */
@@ -95,6 +97,15 @@ export class Writes {
 
   watched(key16: Key16): Write | undefined {
     return this.#watched.get(key16);
+  }
+
+  reported(key16: Key16, at: number): void {
+    this.#reported.set(key16, Math.max(at, this.#reported.get(key16) ?? at));
+  }
+
+  /** Whether a peer has reported a write that came after a request to the origin. */
+  isReportedAfter(key16: Key16, requestedAt = Number.POSITIVE_INFINITY): boolean {
+    return requestedAt < (this.#reported.get(key16) ?? Number.NEGATIVE_INFINITY);
   }
 
   /** Whether a write may have changed a response. A new URL that names its hash can have only one content. */

@@ -21,6 +21,7 @@ import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
 import { PURGE_ARCHIVE_PROTOCOL, PURGE_BATCH } from '../../../protocol/purge/invalidation/batch.ts';
 import { PurgeSet } from '../../../protocol/purge/invalidation/purge-set.ts';
+import { WRITES_PROTOCOL } from '../../../protocol/purge/invalidation/write-log.ts';
 import {
   NOTICES_PROTOCOL,
   NOTICES_TOPIC,
@@ -386,6 +387,14 @@ export const wireTargets: readonly Target[] = [
       }),
     ],
     run: (bytes) => void PURGE_BATCH.decode(bytes),
+  },
+  {
+    name: 'writes',
+    shape,
+    seeds: [
+      WRITES_PROTOCOL.request.encode([{ site: 'shop' as SiteId, key16: key16(1), soft: false, ageMs: 9 }]),
+    ],
+    run: called(WRITES_PROTOCOL),
   },
   {
     name: 'removal',

@@ -131,6 +131,22 @@ describe('A write through one PoP', () => {
     expect(await read(NEIGHBOR, '/a', '/b')).toEqual(['v3', 'v3']);
   });
 
+  it.each(['connected', 'absent'])(
+    'reaches a PoP that is %s, and is not known to store the URL',
+    async (state) => {
+      await start();
+      origin.isTagFixed = true;
+      await store(NEIGHBOR, '/a', '/other');
+      cluster.running(FAR).store.replicas.catalogue.peers.holders = () => [];
+      if (state === 'absent') await cluster.pass(5_000, cluster.pop(NEIGHBOR).stop());
+      await send(FAR, 'PUT', '/a');
+      await cluster.wait(2_000);
+      await cluster.add(NEIGHBOR, 5_000);
+      connect(NEIGHBOR);
+      expect(await read(NEIGHBOR, '/a', '/other')).toEqual(['v2', 'v1']);
+    },
+  );
+
   it('applies to its own PoP while its purge has to wait', async () => {
     await start();
     await store(NEIGHBOR, '/page', '/page?_rsc=1');
@@ -185,6 +201,25 @@ describe('Many writes', () => {
     await cluster.wait(2_000);
     expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
   });
+
+  it.runIf(process.env.TEST_LONG)(
+    'to 4,000 files and as many beacons cause no purge of the site',
+    { timeout: 120_000 },
+    async () => {
+      await start();
+      const parts = numbered(16, '/part').map((folder) => numbered(250, `${folder}/`));
+      for (const paths of parts) await store(NEIGHBOR, '/other', ...paths);
+      for (const paths of parts)
+        await finish(
+          Promise.all(
+            paths.flatMap((path) => [begin(FAR, 'PUT', path), begin(FAR, 'POST', `/beacon${path}`)]),
+          ),
+        );
+      await cluster.wait(20_000);
+      for (const paths of parts)
+        expect(await read(NEIGHBOR, '/other', ...paths)).toEqual(['v1', ...current(paths)]);
+    },
+  );
 
   it('to folders end in one soft purge of the site, and then wait', async () => {
     await start();

@@ -110,6 +110,7 @@ async function foretell(): Promise<void> {
 async function invalidate(): Promise<void> {
   const write = { host: STALE_HOST, path: pathOf('part'), method: 'DELETE', address: addressIn(FAR, 1) };
   await cluster.finish(cluster.pop(FAR).request(write));
+  await cluster.finish(cluster.pop(FAR).request({ ...write, path: pathOf('beacon'), method: 'POST' }));
   for (const target of [{ url: urlOf(PAGE) }, { prefix: urlOf(`/${SECRET}/brief`) }, { tag: SECRET }])
     await cluster.finish(purge.call({ ...target, wait: true }, at(NEAR), CALL));
   await cluster.wait(15_000);
@@ -299,6 +300,7 @@ describe('A cluster with every feature', () => {
       'release-file',
       'removal',
       'shield',
+      'writes',
     ];
     expect(closed.filter((name) => called.allowed.has(name))).toEqual(closed);
     expect(closed.filter((name) => called.excluded.has(name))).toEqual([]);

@@ -1,0 +1,93 @@
+import * as v from 'valibot';
+import { idBytes, type Key16, type PopId, type SiteId } from '../../core/ids.ts';
+import { streamProtocol } from '../../core/ports/streams.ts';
+import { messageCodec } from '../../core/wire/codec.ts';
+import { key16, rows, siteId, uint } from '../../core/wire/schemas.ts';
+
+// Reported writes. No PoP knows all that the others store, and a purge for every write would be too much, because beacons
+// are writes too. So a PoP tells its peers the key16s that were written through it without a purge. A peer that stores an
+// older response ends it, and the others have done one look-up.
+
+/** Maximum number of writes in a call. */
+export const REPORTED_WRITES = 2_048;
+/** Maximum number of writes that are kept for absent peers. */
+export const LOGGED_WRITES = 65_536;
+
+export interface ReportedWrite {
+  readonly site: SiteId;
+  readonly key16: Key16;
+  readonly soft: boolean;
+  /** Real ms since the write, so that no clocks are compared. */
+  readonly ageMs: number;
+}
+
+export const WRITES_PROTOCOL = streamProtocol({
+  name: 'writes',
+  id: '/presage/writes/1',
+  concurrency: 2,
+  request: messageCodec(
+    'writes',
+    rows(v.strictTuple([siteId, key16, v.boolean(), uint()]), REPORTED_WRITES),
+    (writes: readonly ReportedWrite[]) =>
+      writes.map(({ site, key16, soft, ageMs }) => [site, idBytes(key16), soft, ageMs]),
+    (writes): readonly ReportedWrite[] =>
+      writes.map(([site, key16, soft, ageMs]) => ({ site, key16, soft, ageMs })),
+  ),
+  /** Whether the writes were taken. Otherwise they came too fast, and are sent again. */
+  reply: messageCodec(
+    'writes reply',
+    v.boolean(),
+    (isTaken: boolean) => isTaken,
+    (isTaken) => isTaken,
+  ),
+});
+
+/** `at` is monotonic ms. */
+type LoggedWrite = Omit<ReportedWrite, 'ageMs'> & { readonly at: number };
+
+/** The writes that some member has not been told of yet, in order. */
+export class WriteLog {
+  #writes: LoggedWrite[] = [];
+  /** Position of the first of them. */
+  #first = 0;
+  /** Writes since the last `flush`. Those to one URL are merged. */
+  readonly #recent = new Map<Key16, LoggedWrite>();
+  readonly #positions = new Map<PopId, number>();
+
+  get size(): number {
+    return this.#writes.length + this.#recent.size;
+  }
+
+  add(write: LoggedWrite): void {
+    this.#recent.set(write.key16, {
+      ...write,
+      soft: write.soft && this.#recent.get(write.key16)?.soft !== false,
+    });
+  }
+
+  /** Takes in the recent writes, and drops what all `members` have. Returns how many more had to be dropped for room. */
+  flush(members: readonly PopId[]): number {
+    for (const write of this.#recent.values()) this.#writes.push(write);
+    this.#recent.clear();
+    const { length } = this.#writes;
+    const told = Math.min(length, ...members.map((pop) => this.#indexOf(pop)));
+    const dropped = Math.max(told, length - LOGGED_WRITES);
+    this.#writes.splice(0, dropped);
+    this.#first += dropped;
+    return dropped - told;
+  }
+
+  /** Returns the next writes for a peer. Call `told` when it has taken them. */
+  next(peer: PopId, now: number): { readonly writes: ReportedWrite[]; told(): void } {
+    const index = this.#indexOf(peer);
+    const writes = this.#writes
+      .slice(index, index + REPORTED_WRITES)
+      .map(({ at, ...write }) => ({ ...write, ageMs: Math.floor(now - at) }));
+    const end = this.#first + index + writes.length;
+    return { writes, told: () => void this.#positions.set(peer, end) };
+  }
+
+  #indexOf(peer: PopId): number {
+    return Math.max(0, (this.#positions.get(peer) ?? 0) - this.#first);
+  }
+}
