@@ -14,14 +14,18 @@ import type { Trending } from '../../forecasting/signals/trends.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
-import { coded, codeOf } from '../../protocol/core/errors.ts';
+import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Events } from '../../protocol/core/ports/events.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { ReplicaSource } from '../../protocol/core/replica.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
+import { isPast, PAST_PROTOCOL, PastWindows } from '../../protocol/demand/past.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
+import type { Observation } from '../../protocol/demand/window.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { DemandArchive } from './archive.ts';
 
@@ -29,6 +33,12 @@ export type ForecasterMessage =
   | { readonly type: 'summary'; readonly summary: Summary }
   /** This PoP has closed its window. The summaries of other PoPs may still be in flight. */
   | { readonly type: 'closed'; readonly epoch: number }
+  /** Requests of old logs, for the history of all PoPs. The reply lists the members that have not got them all. */
+  | {
+      readonly type: 'past';
+      readonly requests: readonly Observation[];
+      readonly reply: ActorReply<PlannerMember[]>;
+    }
   /** A height was decided. */
   | { readonly type: 'decided'; readonly decision: Decision }
   /** A charter has taken effect. `hash` is the hash of its document. */
@@ -115,6 +125,8 @@ export interface ForecasterDeps {
   /** Returns the PoPs with a valid certificate. */
   readonly members: () => readonly PlannerMember[];
   readonly demand: DemandClock;
+  readonly peers: Pick<Peers, 'self'>;
+  readonly streams: Streams;
   readonly events: Events;
   readonly history: Table<HistoryRow[1]>;
   readonly learned: Table<unknown>;
@@ -130,6 +142,7 @@ export interface ForecasterDeps {
 /** How long to wait for the summaries of other PoPs, real ms. */
 const graceMs = (epochMs: number) => Math.min(2_000, epochMs / 5);
 const EPOCHS_KEPT = 120;
+const PAST_CALL_MS = 10_000;
 
 /** Passes the summaries of all PoPs to the planner. Once per epoch, it requests forecasts and activates a plan. */
 export function createForecaster(deps: ForecasterDeps): CreateBehavior<Message> {
@@ -157,6 +170,7 @@ class Forecaster implements Behavior<Message> {
   readonly #epochs: EpochRecord[] = [];
   readonly #newest = new Map<PopId, Summary>();
   readonly #restarts: number;
+  readonly #past: PastWindows;
   #planning = false;
   #forecastMs = 0;
   #planned: PlanState;
@@ -183,6 +197,13 @@ class Forecaster implements Behavior<Message> {
     this.#startedAt = Math.floor(deps.demand.now());
     this.#planned = { epoch: 0, madeAt: 0, basis: 'own', height: 0, hash: '', charterDiffers: false };
     context.pipe(thread.died);
+    this.#past = new PastWindows(deps.peers.self);
+    deps.streams.handle(PAST_PROTOCOL, async (from, summary) => {
+      if (!isPast(summary, from, deps.demand.now()))
+        throw new PresageError('WIRE_SCHEMA', 'not an hour of the past');
+      await thread.remote.addPast([summary]);
+      return null;
+    });
   }
 
   receive(message: Message): void {
@@ -190,6 +211,9 @@ class Forecaster implements Behavior<Message> {
     switch (message.type) {
       case 'summary':
         this.#fold(message.summary);
+        return;
+      case 'past':
+        this.#answer(message.reply, this.#teach(this.#past.summarize(message.requests)), (missed) => missed);
         return;
       case 'closed':
         this.#closedAt.set(message.epoch, this.#context.clock.monotonic());
@@ -263,6 +287,20 @@ class Forecaster implements Behavior<Message> {
     this.#context.pipe(answered, (result) => {
       if (result) reply.ok(shape(result.answer));
     });
+  }
+
+  /** Adds hours of old logs to the history of all members. Returns those at which that has failed. */
+  async #teach(summaries: readonly Summary[]): Promise<PlannerMember[]> {
+    const { members, peers, streams } = this.#deps;
+    await this.#planner.addPast(summaries);
+    const others = members().filter(({ id }) => id !== peers.self);
+    const results = await Promise.allSettled(
+      others.map(async ({ id }) => {
+        for (const summary of summaries)
+          await streams.call(id, PAST_PROTOCOL, summary, { deadlineMs: PAST_CALL_MS });
+      }),
+    );
+    return others.filter((_, at) => results[at]?.status === 'rejected');
   }
 
   #fold(summary: Summary): void {

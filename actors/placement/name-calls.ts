@@ -13,9 +13,17 @@ interface Line {
 export class NameCalls {
   readonly #streams: Pick<Streams, 'call'>;
   readonly #lines = new Map<PopId, Line>();
+  /** The number of the last call in which each PoP knew no name; -1 if it knew one. */
+  readonly #failedIn = new Map<PopId, number>();
+  #calls = 0;
 
   constructor(streams: Pick<Streams, 'call'>) {
     this.#streams = streams;
+  }
+
+  /** Returns `pops`, those first that knew a name in their last reply, and then those asked longest ago. */
+  byPromise(pops: readonly PopId[]): PopId[] {
+    return pops.toSorted((a, b) => (this.#failedIn.get(a) ?? 0) - (this.#failedIn.get(b) ?? 0));
   }
 
   /** Returns the key that a peer states, unchecked. Never rejects. */
@@ -37,6 +45,8 @@ export class NameCalls {
         .call(pop, NAME_PROTOCOL, keys, { deadlineMs: DEADLINE_MS })
         .catch(() => undefined);
       const names = new Map(reply);
+      this.#calls += 1;
+      this.#failedIn.set(pop, names.size > 0 ? -1 : this.#calls);
       // The others should not wait for a peer that fails.
       if (!reply) batch.push(...line.waiting.splice(0));
       for (const { key16, resolve } of batch) resolve(names.get(key16));

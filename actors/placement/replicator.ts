@@ -43,7 +43,7 @@ export type ReplicatorMessage =
   /** The summary of a PoP, this one included. */
   | { readonly type: 'summary'; readonly summary: Summary }
   /** The forecast on which the PoPs agreed, for this PoP. */
-  | { readonly type: 'forecast'; readonly forecasts: readonly Forecast[] }
+  | { readonly type: 'forecast'; readonly forecasts: readonly Forecast[]; readonly horizonMs: number }
   /** All announcements that concern this PoP now; `start` is in demand time, ms. */
   | {
       readonly type: 'announced';
@@ -149,7 +149,7 @@ class Replicator implements Behavior<Message> {
         this.#queue.add(utility.fold(message.summary, peers.connected().length + 1));
         return;
       case 'forecast':
-        this.#queue.add(utility.expect(message.forecasts, demand.now()));
+        this.#queue.add(utility.expect(message.forecasts, message.horizonMs, demand.now()));
         return;
       case 'announced':
         this.#queue.add(utility.announce(message.announced, demand.now()));

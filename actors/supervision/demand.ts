@@ -89,13 +89,15 @@ function forecasterOf(
     learned,
     accuracy,
     capacities,
+    peers: parts.network.peers,
+    streams: parts.network.streams,
     planner: () => planner.start(),
     neuralNetwork: () => planning.neuralNetwork(),
     members: () => membersOf(parts),
     epochMs: charter.current().epochMs,
     ready: () => agreement.notify({ type: 'propose' }),
     planned: ({ forecasts, preferred }) => {
-      replicator.tell({ type: 'forecast', forecasts });
+      replicator.tell({ type: 'forecast', forecasts, horizonMs: charter.current().horizonMs });
       router.tell({
         type: 'preferred',
         preferred: new Map(preferred.map(([site, region, pop]) => [preferredKey(site, region), pop])),

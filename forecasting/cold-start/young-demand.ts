@@ -26,6 +26,7 @@ export class YoungDemand {
   /** Call this if the history has requests from before the start of this process. */
   restored(): void {
     this.#since = Number.NEGATIVE_INFINITY;
+    this.#counts.clear();
   }
 
   add({ from, to, resources }: Summary): void {

@@ -70,7 +70,8 @@ function fittedCurve(
     steps,
     selection.seasons,
     counts
-      ? selection.options
+      ? // Hold-outs that span a whole day include its peak, whenever that is.
+        { ...selection.options, spacing: Math.min(steps, SEASONS[0]) }
       : {
           ...selection.options,
           spacing: Math.min(steps, SEASONS[0]),

@@ -53,11 +53,22 @@ export class Outlook {
   add(summary: Summary): boolean {
     if (!this.history.add(summary)) return false;
     this.#young.add(summary);
+    this.#addShares(summary);
+    return true;
+  }
+
+  /** Adds an hour of an old log. */
+  addPast(summary: Summary): void {
+    this.history.count(summary);
+    this.#young.restored();
+    this.#addShares(summary);
+  }
+
+  #addShares(summary: Summary): void {
     for (const resource of summary.resources) {
       if (isFamily(resource.key16)) continue;
       for (const { region, count } of resource.regions) this.#shares.add(resource, region, count, summary.to);
     }
-    return true;
   }
 
   /**

@@ -179,6 +179,11 @@ export class Planner {
     return this.#trends.add(summary).filter(({ key16 }) => !isFamily(key16));
   }
 
+  /** Adds hours of old logs. */
+  addPast(summaries: readonly Summary[]): void {
+    for (const summary of summaries) this.#outlook.addPast(summary);
+  }
+
   /** Adds signals from outside the cluster. Returns how many were accepted. */
   addSignals(signals: readonly DemandSignal[], now: number): number {
     return signals.filter((signal) => this.#signals.add(signal, now, this.#expected)).length;

@@ -29,6 +29,8 @@ export async function ingest(
   const total = { read: 0, accepted: 0, refused: 0, malformed: 0 };
   const reasons = new Map<string, number>();
   const progress = new Progress(io, options.json !== true);
+  const missedBy = new Set<string>();
+  let outdated = 0;
   let waiting: LogEntry[] = [];
 
   const send = async () => {
@@ -39,6 +41,9 @@ export async function ingest(
     const result = await client.call('ingest', params, { timeoutMs: CALL_MS });
     total.accepted += result.accepted;
     total.refused += result.refused;
+    // The daemon may be of an older release.
+    outdated += result.outdated ?? 0;
+    for (const name of result.missedBy ?? []) missedBy.add(name);
     for (const { code, count } of result.reasons) reasons.set(code, (reasons.get(code) ?? 0) + count);
     progress.show(total);
   };
@@ -67,6 +72,14 @@ export async function ingest(
   } catch (error) {
     failed = error;
   }
+  if (outdated > 0)
+    progress.report(
+      `warning: forecasts look back two weeks, and learn nothing from ${counted(outdated, 'older request')}`,
+    );
+  if (missedBy.size > 0)
+    progress.report(
+      `warning: ${[...missedBy].join(', ')} did not get all past requests; a forecast counts if most PoPs have them`,
+    );
   progress.end();
   const refusals = [...reasons].map(([code, count]) => ({ code, count }));
   if (options.json) io.stdout.write(`${jsonText({ ...total, reasons: refusals })}\n`);

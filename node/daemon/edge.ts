@@ -135,5 +135,6 @@ export function createEdge(
       return by === 'default' ? home : region;
     },
   });
+  store.utility.onAnticipated = (key16) => void edge.refresher.resume(key16);
   return edge;
 }

@@ -139,6 +139,12 @@ export class History {
     if (previous !== undefined && summary.sequence <= previous.sequence) return false;
     if (previous === undefined && this.#windows.size >= SENDERS_MAX) return false;
     this.#windows.set(summary.pop, { sequence: summary.sequence, to: summary.to });
+    this.count(summary);
+    return true;
+  }
+
+  /** Adds requests of any time. */
+  count(summary: Pick<Summary, 'pop' | 'from' | 'to' | 'resources'>): void {
     for (const row of summary.resources) {
       const resource = this.#resource(row.key16, summary.to);
       resource.site = row.site;
@@ -157,7 +163,6 @@ export class History {
       this.#addPop(resource, summary, all);
       this.#changed.add(resource);
     }
-    return true;
   }
 
   /** Estimated number of client prefixes that requested a resource, at all PoPs. */
@@ -283,17 +288,19 @@ export class History {
       resource.regions = resource.regions.concat(known);
       this.#recordBytes += REGION_BYTES;
     }
+    known.first = Math.min(known.first, at);
     return known;
   }
 
   #bump(
     demand: ResourceDemand | RegionDemand,
     count: number,
-    { from, to }: Summary,
+    { from, to }: Pick<Summary, 'from' | 'to'>,
     ringMin: number,
     whole?: ResourceDemand,
   ): void {
-    demand.recent = demand.recent * fade(to - demand.last, RECENT_MS) + count;
+    demand.recent =
+      demand.recent * fade(to - demand.last, RECENT_MS) + count * fade(demand.last - to, RECENT_MS);
     demand.last = Math.max(demand.last, to);
     demand.total += count;
     if (demand.slot < 0 && demand.total >= ringMin) {

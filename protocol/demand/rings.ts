@@ -5,6 +5,8 @@ const RINGS = {
   hour: { stepMs: 3_600_000, length: 336, offset: 204 },
 } as const;
 export type RingName = keyof typeof RINGS;
+/** How far back a series reaches, ms. */
+export const SERIES_MS = RINGS.hour.stepMs * RINGS.hour.length;
 const RING_LIST = Object.values(RINGS);
 
 /** Counts of complete buckets, oldest first, and the start of the oldest, ms. */

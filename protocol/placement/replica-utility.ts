@@ -139,6 +139,9 @@ const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 const UNREAD_MS = 10_000;
 const UNREAD_MAX = 4_096;
 
+/** A forecast does not say when in its horizon the requests come, so it keeps no response fresh that lives for less, s. */
+const ANTICIPATED_PERIOD_MIN_S = 300;
+
 /** Tells which other PoPs store a resource. */
 interface PeerHoldings {
   holders(key16: Key16): readonly { readonly pop: PopId }[];
@@ -179,6 +182,8 @@ export class ReplicaUtility {
   readonly families = new Families();
   /** Called for each replica that has been stored or revalidated. */
   onStored: (replica: Replica) => void = () => undefined;
+  /** Called when the forecast begins to expect requests for a stored resource, which may have expired since its last one. */
+  onAnticipated: (key16: Key16) => void = () => undefined;
   readonly #policy: SitePolicy;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
@@ -265,8 +270,13 @@ export class ReplicaUtility {
 
   /** Outcome of the proactive replicas, by kind. */
   get copies(): readonly (ReplicationOutcome & ReplicationCounts & { readonly kind: ReplicationKind })[] {
-    const { copies } = this.#utility;
-    return REPLICATION_KINDS.map((kind) => ({ kind, ...copies.outcomeOf(kind), ...copies.countsOf(kind) }));
+    const { copies, forecastCredit } = this.#utility;
+    return REPLICATION_KINDS.map((kind) => ({
+      kind,
+      ...copies.outcomeOf(kind),
+      ...copies.countsOf(kind),
+      ...(kind === 'forecast' && { trust: forecastCredit.overall }),
+    }));
   }
 
   /** See `RateWeights.ofForecast`. */
@@ -368,11 +378,14 @@ export class ReplicaUtility {
   }
 
   /** Replaces the forecast on which the PoPs agreed: requests per second that are expected here. */
-  expect(forecasts: readonly Forecast[], now: number): ReplicationRequest[] {
+  expect(forecasts: readonly Forecast[], horizonMs: number, now: number): ReplicationRequest[] {
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const);
-    this.#utility.setForecasts(rates);
+    for (const resource of this.#utility.setForecasts(rates, horizonMs / 1000, now / 1000)) {
+      const key16 = this.#numbers.keyOf(resource);
+      if (key16 !== undefined && this.#stored.has(key16)) this.onAnticipated(key16);
+    }
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
     return [...this.published('all', now), ...this.#replicateForDemand(resources, now / 1000)];
@@ -437,7 +450,11 @@ export class ReplicaUtility {
   /** Whether a client of any PoP is expected to request the resource within `periodMs`. */
   isExpectedWithin(key16: Key16, periodMs: number, now: number): boolean {
     const resource = this.#numbers.find(key16);
-    return resource !== undefined && this.#lastRequests.recursWithin(resource, periodMs / 1000, now / 1000);
+    if (resource === undefined) return false;
+    const periodS = periodMs / 1000;
+    const isAnticipated =
+      periodS >= ANTICIPATED_PERIOD_MIN_S && this.#utility.anticipated(resource) * periodS >= 1 / 2;
+    return isAnticipated || this.#lastRequests.recursWithin(resource, periodS, now / 1000);
   }
 
   /** Returns what to prefetch because a client received content that refers to `part`. */

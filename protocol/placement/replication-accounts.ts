@@ -1,10 +1,8 @@
-import { WasteLimit } from './waste-limit.ts';
-
-/** Target share of replicated bytes that stay unused. It is below the limit of 50 %, because first uses come later. */
+/** Target share of replicated bytes that stay unused. */
 const UNUSED = 0.4;
 /** Learning rate of trust. */
 const STEP = 0.02;
-/** Loss of trust per unused eviction while the limit is exceeded. By `STEP` alone, it would take hundreds of them. */
+/** Loss of trust per unused eviction while most bytes are evicted unused. By `STEP` alone, it would take hundreds of them. */
 const OVER_LIMIT_STEP = 0.1;
 const TRUST_MIN = 0.01;
 /** Weight of the newest proactive replica in the moving average of sizes. */
@@ -26,7 +24,8 @@ const PART_FACTORS: Partial<Record<ReplicationKind, number>> = {
 /**
  * Why a PoP replicates: co-requested files (`companions`), demand at other PoPs, an announcement, a peer's report of a
  * burst, the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself,
- * the dependencies of a package, or the request sequence of an earlier visit (`trails`).
+ * the dependencies of a package, the request sequence of an earlier visit (`trails`), or a forecast for a file without
+ * recent requests.
  */
 export const REPLICATION_KINDS = [
   'companions',
@@ -40,6 +39,7 @@ export const REPLICATION_KINDS = [
   'join',
   'dependencies',
   'trails',
+  'forecast',
 ] as const;
 export type ReplicationKind = (typeof REPLICATION_KINDS)[number];
 /** Kinds of prefetch, in which content names the files. Each site has its own account for them. */
@@ -48,10 +48,6 @@ export type PartKind = Extract<ReplicationKind, 'parts' | 'segments' | 'dependen
 export type WarmKind = Extract<ReplicationKind, 'purge' | 'join'>;
 
 export const isWarming = (kind: ReplicationKind): kind is WarmKind => kind === 'purge' || kind === 'join';
-
-/** Whether the operator wants replicas of this kind long before their use. `WasteLimit` leaves them out. */
-const isStock = (kind: ReplicationKind): boolean =>
-  isWarming(kind) || kind === 'announcement' || kind === 'published';
 
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
@@ -63,6 +59,7 @@ const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
   segments: 1,
   dependencies: 1,
   trails: 1,
+  forecast: 1,
   published: 1,
   purge: 1,
   join: 1,
@@ -125,7 +122,6 @@ export interface SavedAccounts {
  * raises it, so that trust settles where `UNUSED` of the replicated bytes stay unused. Resources are numbered.
  */
 export class ReplicationAccounts {
-  readonly waste = new WasteLimit();
   readonly #accounts = new Map<string, OpenAccount>();
   readonly #unused = new Map<number, PendingReplica>();
   readonly #counts = new Map<ReplicationKind, ReplicationCounts>();
@@ -213,7 +209,6 @@ export class ReplicationAccounts {
     // The replica of a sliced file is larger than the head that clients request.
     this.#resize(copy, Math.max(size, copy.size));
     copy.account.usedBytes += copy.size;
-    if (!isStock(copy.account.kind)) this.waste.used(copy.size);
     this.#count(copy.account.kind, 'uses');
     this.#adjustTrust(copy.account, copy.size, STEP / (1 - UNUSED));
     return copy;
@@ -298,7 +293,6 @@ export class ReplicationAccounts {
   #book(account: OpenAccount, copies: number, bytes: number): void {
     account.copies += copies;
     account.bytes += bytes;
-    if (!isStock(account.kind)) this.waste.copied(copies, bytes);
   }
 
   #resize(copy: PendingReplica, size: number): void {
@@ -307,7 +301,8 @@ export class ReplicationAccounts {
   }
 
   #adjustTrust(account: OpenAccount, size: number, step: number): void {
-    if (isWarming(account.kind)) return;
+    // Forecasts have a credit that also learns without replicas.
+    if (isWarming(account.kind) || account.kind === 'forecast') return;
     if (size > 0) this.#meanSize += (size - this.#meanSize) * (this.#meanSize === 0 ? 1 : SIZE_STEP);
     // The size of an announced resource is unknown until it is replicated, so assume the mean.
     const bySize = size > 0 ? Math.min(SIZE_FACTOR_MAX, size / this.#meanSize) : 1;

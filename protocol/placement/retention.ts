@@ -30,6 +30,11 @@ export class Retention {
     this.#storage = storage;
   }
 
+  /** Whether the store has evicted nothing and will not fill within a day, so that a replica displaces no other. */
+  get hasRoom(): boolean {
+    return this.stay === 0 && this.stayOfReplica(false, this.#lastRequestAt) >= MAX_WAIT_S;
+  }
+
   /** Records a request. `newBytes` is the size of its resource if that is new here. */
   requested(newBytes: number, now: number): void {
     this.#firstRequestAt ??= now;

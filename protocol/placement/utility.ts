@@ -3,6 +3,7 @@ import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
 import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
+import { ForecastCredit } from './forecast-credit.ts';
 import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
 import { RATES, RateWeights } from './rate-weights.ts';
 import {
@@ -24,7 +25,8 @@ import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 //
 // Two files have the same size and demand. A peer 5 ms away stores the first, while only an origin 200 ms away has the
 // second. The first is evicted first, because its miss is cheap. The expected requests combine the counts of this PoP,
-// those of the others and the agreed forecast, with weights that are learned from actual requests.
+// those of the others and the agreed forecast, with weights that are learned from actual requests. For a
+// file without recent requests, the forecast counts by a credit of its own (`forecast-credit.ts`).
 //
 // - Utility is computed on demand, so it reflects changes of demand and holders immediately. Eviction therefore
 //   compares a random sample instead of keeping a sorted list.
@@ -47,6 +49,8 @@ const CHECK_EVERY_S = 0.5;
 /** Minimum chance of use to replicate from another PoP, and from the origin. */
 const PEER_CHANCE_MIN = 0.1;
 const ORIGIN_CHANCE_MIN = 0.25;
+/** The minimum for demand at another PoP while the replica displaces nothing. It stands for the work of a pull. */
+const FREE_SPACE_CHANCE_MIN = 0.04;
 /** Price of a replicated byte that stays unused, ms: three times its transfer time. */
 const UNUSED_BYTE_MS = 0.0003;
 /** The same price in off-peak hours, when replication hardly competes with clients. */
@@ -73,9 +77,14 @@ const DISTRUSTED_MAX = 4_096;
 /** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
 const NEW_REQUESTS_MAX = 2;
 
+/** Time without a request after which counts say little about the next hours, s, or the horizon if that is shorter. */
+const QUIET_S = 1_800;
+/** Requests within the horizon from which a forecast opens a claim, and from which that claim is in the sure class. */
+const CLAIMED_REQUESTS = { least: 0.25, sure: 3 };
+
 /** Time until which an unused replica is not evicted, s. */
 const protectionOf = (kind: ReplicationKind, now: number): number =>
-  kind === 'demand' || isWarming(kind) ? 0 : now + VISIT_S;
+  kind === 'demand' || kind === 'forecast' || isWarming(kind) ? 0 : now + VISIT_S;
 
 /** The policy's view of the storage of this PoP and its peers. */
 export interface Surroundings {
@@ -156,6 +165,7 @@ export class Utility {
   readonly copies = new ReplicationAccounts();
   readonly trends = new Trends();
   readonly uses = new UseForecast();
+  readonly forecastCredit = new ForecastCredit();
   readonly retention: Retention;
   readonly #options: UtilityOptions;
   /** Requests of clients at this PoP. */
@@ -173,6 +183,7 @@ export class Utility {
   readonly #distrusted = new BoundedMap<number, ReplicationOrder>(DISTRUSTED_MAX);
   readonly #checks: Check[] = [];
   #checkedAt = 0;
+  #horizonS = 0;
   /** Whether the region of this PoP is in an off-peak window. */
   isOffPeak = false;
   readonly #rates = new Float64Array(RATES);
@@ -189,10 +200,24 @@ export class Utility {
     this.#borrowed = new Float32Array(options.capacity);
   }
 
-  /** Replaces all forecasts: the requests per second that are expected at this PoP. */
-  setForecasts(forecasts: Iterable<readonly [resource: number, rate: number]>): void {
+  /**
+   * Replaces all forecasts: the requests per second that are expected at this PoP within the horizon. Returns the resources
+   * without recent requests for which that is news.
+   */
+  setForecasts(
+    forecasts: Iterable<readonly [resource: number, rate: number]>,
+    horizonS: number,
+    now: number,
+  ): number[] {
+    this.#horizonS = horizonS;
     this.#forecasts.fill(0);
-    for (const [resource, rate] of forecasts) this.#forecasts[resource] = rate;
+    this.forecastCredit.expire(now);
+    const claimed: number[] = [];
+    for (const [resource, rate] of forecasts) {
+      this.#forecasts[resource] = rate;
+      if (this.#claim(resource, rate * horizonS, now)) claimed.push(resource);
+    }
+    return claimed;
   }
 
   /** Forgets a resource, so that its number can be given to another one. */
@@ -201,6 +226,7 @@ export class Utility {
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
     this.trends.forget(resource);
+    this.forecastCredit.forget(resource);
     this.uses.drop(resource);
     this.#borrowed[resource] = 0;
     this.#purges.clear(resource);
@@ -213,6 +239,7 @@ export class Utility {
   count(resource: number, now: number, requests = 1): void {
     this.#learn(now);
     this.trends.requested(resource, requests, now);
+    this.forecastCredit.requested(resource);
     const size = this.#options.surroundings.sizeOf(resource);
     this.retention.requested(this.#requests[resource] === 0 ? size : 0, now);
     if (this.uses.has(resource)) {
@@ -266,7 +293,6 @@ export class Utility {
   /** Opens predictions for the resources in a summary. Returns those to pass to `demandElsewhere`. */
   reported(resources: readonly number[], now: number): readonly number[] {
     const { surroundings } = this.#options;
-    this.copies.waste.fade(now);
     for (const resource of resources) {
       const isCandidate =
         this.copies.get(resource)?.account.kind === 'demand' || !surroundings.isStored(resource);
@@ -279,13 +305,15 @@ export class Utility {
     return [...resources, ...earlier.filter((resource) => surroundings.nearestPeer(resource))];
   }
 
-  /** Returns an order if demand at other PoPs justifies replication now. */
+  /** Returns an order if demand at other PoPs or the forecast justifies replication now. */
   demandElsewhere(resource: number, now: number): ReplicationOrder | undefined {
     const { surroundings } = this.#options;
     if (surroundings.isStored(resource) || surroundings.isKeptElsewhere?.(resource)) return undefined;
     // What a purge has removed comes back from the origin only by `warm`, at the origin's pace, or for a client.
     const isPurged = this.#purges.isPurgedSince(resource, now - this.counts.silence(resource, now));
-    if (isPurged && !surroundings.nearestPeer(resource)) return undefined;
+    const isLongAgo =
+      this.forecastCredit.isOpen(resource) && !this.#purges.isPurgedSince(resource, now - QUIET_S);
+    if (isPurged && !isLongAgo && !surroundings.nearestPeer(resource)) return undefined;
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
   }
@@ -407,9 +435,12 @@ export class Utility {
     const { kind, reporter } = copy.account;
     const size = Math.max(copiedBytes, surroundings.sizeOf(resource));
     const protectedUntil =
-      kind === 'announcement' ? copy.protectedUntil : copy.protectedUntil && protectionOf(kind, now);
+      kind === 'announcement' || kind === 'forecast'
+        ? copy.protectedUntil
+        : copy.protectedUntil && protectionOf(kind, now);
     // The size of announced content is unknown until it arrives, and may exceed what `#refusal` allows.
-    const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
+    const unused =
+      reporter === 0 && kind !== 'forecast' ? 0 : this.copies.unusedBytes(kind) - copy.size + size;
     const isTooLarge = unused > surroundings.storage * REPLICA_SHARE_MAX;
     this.copies.arrived(resource, size, isTooLarge ? 0 : protectedUntil);
   }
@@ -432,8 +463,13 @@ export class Utility {
 
   /** Requests per second that are expected here. */
   expected(resource: number, now: number): number {
-    const measured = this.weights.expected(this.#measure(resource, now, this.#rates));
-    return Math.max(measured, this.#borrowed[resource] ?? 0);
+    return Math.max(this.#counted(resource, now), this.anticipated(resource));
+  }
+
+  /** Requests per second that only the forecast expects here, as far as it has credit. */
+  anticipated(resource: number): number {
+    const rate = this.#forecasts[resource] ?? 0;
+    return rate && rate * this.forecastCredit.of(resource);
   }
 
   /** The utility by which replicas are evicted: infinite for proactive replicas that are still protected. */
@@ -463,6 +499,7 @@ export class Utility {
   evicted(resource: number, storedAt: number, now: number): void {
     const unused = Math.min(now - storedAt, this.counts.silence(resource, now));
     this.retention.evicted(unused, this.savedPerByte(resource, now), now);
+    this.forecastCredit.evicted(resource);
     this.uses.drop(resource);
     this.copies.evicted(resource);
   }
@@ -477,6 +514,11 @@ export class Utility {
   #recent(resource: number, now: number): number {
     this.counts.read(resource, now, this.#ownCounts);
     return this.#ownCounts[0] ?? 0;
+  }
+
+  #counted(resource: number, now: number): number {
+    const measured = this.weights.expected(this.#measure(resource, now, this.#rates));
+    return Math.max(measured, this.#borrowed[resource] ?? 0);
   }
 
   #missMs(resource: number): number {
@@ -504,10 +546,36 @@ export class Utility {
     return 1 - Math.exp(-this.expected(resource, now) * WARM_AHEAD_S);
   }
 
+  /** Lets the forecast claim a resource of which the counts know nothing. Returns whether the claim is new. */
+  #claim(resource: number, requests: number, now: number): boolean {
+    const { cluster, surroundings } = this.#options;
+    // What only other PoPs have been asked for is left to the classes of `Sightings`, which know sweeps and live streams.
+    const counts = this.#requests[resource] === 0 ? cluster.counts : this.counts;
+    const isQuiet = counts.silence(resource, now) >= Math.min(QUIET_S, this.#horizonS);
+    if (!isQuiet || requests < CLAIMED_REQUESTS.least) return false;
+    const isUnseen = cluster.sightings.requestsOf(resource) === 0;
+    const site = surroundings.siteOf?.(resource) ?? 0;
+    const group = 4 * site + 2 * Number(isUnseen) + Number(requests >= CLAIMED_REQUESTS.sure);
+    return this.forecastCredit.claim(resource, group, requests, this.#horizonS, now);
+  }
+
   #demandOrder(resource: number, now: number): ReplicationOrder {
+    const counted = this.#countedOrder(resource, now);
+    if (!this.forecastCredit.isOpen(resource)) return counted;
+    const requests = (this.#forecasts[resource] ?? 0) * this.#horizonS;
+    const chance = this.forecastCredit.of(resource) * (1 - Math.exp(-requests));
+    const order = { resource, kind: 'forecast', reporter: 0, chance } as const;
+    // A signal promises only the first request for a new file, which is too little utility to last in a busy store.
+    if (this.#options.surroundings.sizeOf(resource) === 0) return { ...order, until: now + this.#horizonS };
+    return this.#wouldLast(resource, now) && !this.#refusal(order) ? order : counted;
+  }
+
+  #countedOrder(resource: number, now: number): ReplicationOrder {
     this.#options.cluster.counts.read(resource, now, this.#clusterCounts);
     const stay = this.retention.stayOfReplica((this.#clusterCounts[SPEEDS - 1] ?? 0) > 1, now);
-    const byRate = 1 - Math.exp(-this.copies.trustIn('demand') * this.expected(resource, now) * stay);
+    // In a store with room, an unused replica has not failed yet, and has cost only its transfer.
+    const trust = this.retention.hasRoom ? 1 : this.copies.trustIn('demand');
+    const byRate = 1 - Math.exp(-trust * this.#counted(resource, now) * stay);
     const byClass = this.#chanceByClass(resource, byRate, now);
     const chance = Math.min(byClass, byClass ** HOPEFUL_CLASS_WEIGHT * byRate ** (1 - HOPEFUL_CLASS_WEIGHT));
     return { resource, kind: 'demand', reporter: 0, chance };
@@ -565,7 +633,9 @@ export class Utility {
     const size = surroundings.sizeOf(resource);
     // Peers lose their replicas to the same purge.
     const peer = kind === 'purge' ? undefined : surroundings.nearestPeer(resource);
-    if (chance < (peer ? PEER_CHANCE_MIN : ORIGIN_CHANCE_MIN)) return 'unlikely';
+    const peerChanceMin =
+      kind === 'demand' && this.retention.hasRoom ? FREE_SPACE_CHANCE_MIN : PEER_CHANCE_MIN;
+    if (chance < (peer ? peerChanceMin : ORIGIN_CHANCE_MIN)) return 'unlikely';
     const unused = reporter === 0 ? 0 : this.copies.unusedBytes(kind);
     if (unused + size > surroundings.storage * REPLICA_SHARE_MAX) return 'too-large';
     const origin = surroundings.originOf(resource);
@@ -574,11 +644,7 @@ export class Utility {
     // If the replica is used, the price of its traffic would have been paid anyway.
     const pays =
       chance * savedMs >= unusedMs * (1 - 2 * chance) + priceOf(peer ?? origin, size) * (1 - chance);
-    if (!pays) return 'not-worth-its-bytes';
-    // Other kinds are used within moments or not at all, so trust steers them in time.
-    if (kind !== 'demand' || this.isOffPeak) return undefined;
-    const pending = this.uses.pending(this.retention.reach(size));
-    return this.copies.waste.admits(size, chance, pending) ? undefined : 'not-worth-its-bytes';
+    return pays ? undefined : 'not-worth-its-bytes';
   }
 
   /** Writes the rates that estimate the demand: four of this PoP, four of the others at its size, and the forecast. */

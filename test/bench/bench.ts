@@ -38,6 +38,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   http: () => import('./http.ts'),
   hostile: () => import('./hostile/hostile.ts'),
   replicate: () => import('./replicate.ts'),
+  'first-requests': () => import('./first-requests.ts'),
   foresight: () => import('./foresight.ts'),
   forecast: () => import('./forecast.ts'),
   indexes: () => import('./indexes/indexes.ts'),

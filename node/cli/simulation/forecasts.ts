@@ -6,7 +6,7 @@ import { isFamily } from '../../../protocol/demand/publication.ts';
 import type { Summary, SummaryResource } from '../../../protocol/demand/summary.ts';
 
 /** The default of the charter, s. */
-const HORIZON_S = 7_200;
+export const HORIZON_S = 7_200;
 /**
  * The models take as long for one resource as the replay takes for dozens of requests. So each request pays for this
  * share of a resource, and the resources with the most news come first.

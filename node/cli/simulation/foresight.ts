@@ -3,7 +3,7 @@ import { familyOf, isFamily } from '../../../protocol/demand/publication.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from '../../../protocol/placement/families.ts';
 import { REPLICATION_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import type { ReplicationOrder, Utility } from '../../../protocol/placement/utility.ts';
-import { Forecasts, keyOf, resourceOf, SITE } from './forecasts.ts';
+import { Forecasts, HORIZON_S, keyOf, resourceOf, SITE } from './forecasts.ts';
 import type { Contribution, Replay } from './replay.ts';
 import type { PublishedName } from './trace.ts';
 
@@ -88,7 +88,7 @@ export class Foresight {
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
       .map(({ key16, rate }) => [resourceOf(key16), rate] as const);
-    utility.setForecasts(rates);
+    utility.setForecasts(rates, HORIZON_S, this.#replay.now);
     this.#families[pop]?.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     this.#replicateNewFiles(pop, utility, 'all');
     for (const [resource] of rates)

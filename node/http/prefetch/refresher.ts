@@ -93,6 +93,16 @@ export class Refresher {
     this.#schedule(stored);
   }
 
+  /** Schedules the refreshes of a resource for which requests are expected after a long pause. Never rejects. */
+  async resume(key16: Replica['key16']): Promise<void> {
+    const { index, metrics } = this.#context.deps;
+    try {
+      for (const replica of await index.load(key16)) this.#schedule(this.#context.stored(replica));
+    } catch (error) {
+      metrics.count('edge_refreshes_total', { outcome: codeOf(error) });
+    }
+  }
+
   /** Revalidates a response for another PoP or the prefetcher, or fetches it. Throws if the origin fails. */
   async refreshOnBehalf(
     site: Site,

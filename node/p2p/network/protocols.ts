@@ -12,6 +12,7 @@ import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { commonVersion } from '../../../protocol/core/ports/versions.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
+import { PAST_PROTOCOL } from '../../../protocol/demand/past.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
@@ -58,6 +59,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   NOTICES_PROTOCOL,
   ORIGIN_TIME_PROTOCOL,
   PARENT_PROTOCOL,
+  PAST_PROTOCOL,
   PUBLICATION_PROTOCOL,
   PURGE_ARCHIVE_PROTOCOL,
   PURGE_LOG_PROTOCOL,

@@ -104,7 +104,7 @@ export class WithSignals extends PresagePolicy {
       const rates = forecasts
         .filter(({ region }) => region === String(pop))
         .map(({ key16, mean }) => [resourceOf(key16), mean / 1_000 / HORIZON_S] as const);
-      utility.setForecasts(rates);
+      utility.setForecasts(rates, HORIZON_S, nowS);
       for (const [resource] of rates) copy(replay, pop, utility, utility.demandElsewhere(resource, nowS));
     }
   }

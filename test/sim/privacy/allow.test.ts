@@ -1,8 +1,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { announce } from '../../../node/admin/rpc/methods/announce.ts';
+import { ingest } from '../../../node/admin/rpc/methods/ingest.ts';
 import { purge } from '../../../node/admin/rpc/methods/purge.ts';
 import { purges } from '../../../node/admin/rpc/methods/purges.ts';
 import { signal } from '../../../node/admin/rpc/methods/signal.ts';
+import { loadConfig } from '../../../node/config/config.ts';
+import { LogDemand } from '../../../node/http/demand.ts';
 import { PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/messages.ts';
@@ -152,6 +155,21 @@ async function look(pop: number): Promise<void> {
   );
 }
 
+async function importLog(): Promise<void> {
+  const pop = at(NEAR);
+  const line = {
+    at: Math.floor(pop.demand.now()) - 7_200_000,
+    client: '10.0.0.1',
+    method: 'GET',
+    url: pathOf('logged'),
+    host: STALE_HOST,
+    status: 200,
+    bytes: 1_000,
+  };
+  const needs = { ...pop, config: loadConfig({ env: {}, cwd: '/' }), logDemand: new LogDemand(pop) };
+  await cluster.finish(ingest.call({ observations: [line, line, line] }, needs, CALL));
+}
+
 /** A call about the site, with a test of whether the reply reveals anything. */
 const question = <Request, Reply>(
   protocol: StreamProtocol<Request, Reply>,
@@ -238,6 +256,7 @@ beforeAll(async () => {
   findSharedWrongly();
   await serveClients();
   await foretell();
+  await importLog();
   await invalidate();
   for (const pop of [NEAR, FAR]) await build(cluster, pop, JOB);
   await burst();

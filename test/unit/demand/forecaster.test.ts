@@ -8,7 +8,7 @@ import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { AccuracyTally } from '../../../forecasting/demand/accuracy.ts';
 import { Planner } from '../../../forecasting/planner/planner.ts';
 import { inProcess } from '../../../forecasting/workers/thread.ts';
-import { previewCharter } from '../../../node/cluster/standalone.ts';
+import { previewCharter, standaloneNetwork } from '../../../node/cluster/standalone.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
 import type { Table } from '../../../protocol/core/ports/database.ts';
@@ -84,6 +84,7 @@ async function forecaster(options: {
   const actor = system.run(
     system.reference<ForecasterMessage>('forecaster', MAILBOX),
     createForecaster({
+      ...standaloneNetwork(self),
       planner: () => {
         const members = [{ id: self, name: 'a', region }];
         const planner = {

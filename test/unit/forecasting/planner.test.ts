@@ -145,7 +145,7 @@ describe('Planner with signals', () => {
 
     const storage = { budgetBytes: 1 << 30, has: () => false, random: () => undefined };
     const utility = new ReplicaUtility(FOUNDER.pop, storage, new PeerHoldings(), 1_000);
-    const copies = utility.expect(plan?.forecasts ?? [], driver.now);
+    const copies = utility.expect(plan?.forecasts ?? [], 7_200_000, driver.now);
     expect(copies.map(({ key16 }) => key16)).toContain(key(9_000));
   });
 

@@ -57,7 +57,11 @@ class Pop {
   hour(forecast = 0): number[] {
     this.now += HOUR_MS;
     return this.#copy(
-      this.utility.expect([{ key16: FAMILY, site: SITE, size: 0, rate: forecast / 3_600 }], this.now),
+      this.utility.expect(
+        [{ key16: FAMILY, site: SITE, size: 0, rate: forecast / 3_600 }],
+        7_200_000,
+        this.now,
+      ),
     );
   }
 

@@ -79,7 +79,7 @@ describe('Warming after a purge', () => {
       const utility = createUtility(holders);
       request(utility, 1, 30);
       purge(utility, [1]);
-      return utility.expect(forecastOf(1), START + 1_000);
+      return utility.expect(forecastOf(1), 2 * HOUR_MS, START + 1_000);
     });
     expect(alone).toEqual([]);
     expect(withHolder).toMatchObject([{ kind: 'demand' }]);
@@ -88,8 +88,8 @@ describe('Warming after a purge', () => {
   it('keeps demand from before a wide purge away from the origin for a while', () => {
     const utility = createUtility();
     utility.warming.purgedMany(SITE, START);
-    expect(utility.expect(forecastOf(1), START + 1_000)).toEqual([]);
-    expect(utility.expect(forecastOf(1), START + HOUR_MS)).toHaveLength(1);
+    expect(utility.expect(forecastOf(1), 2 * HOUR_MS, START + 1_000)).toEqual([]);
+    expect(utility.expect(forecastOf(1), 2 * HOUR_MS, START + HOUR_MS)).toHaveLength(1);
   });
 });
 

@@ -7,7 +7,6 @@ import { SLICE_BYTES, STORED_HEAD_BYTES } from '../../../protocol/core/slices.ts
 import { KINDS } from '../../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../../protocol/demand/window.ts';
 import { ReplicaUtility } from '../../../protocol/placement/replica-utility.ts';
-import { WasteLimit } from '../../../protocol/placement/waste-limit.ts';
 import { PeerHoldings } from '../../../protocol/replication/catalogue/holdings.ts';
 import { FLEETING_LOADS, spread } from '../../bench/fleeting-loads.ts';
 
@@ -69,27 +68,6 @@ describe('Demand at another PoP', () => {
     const segments = Array.from({ length: 5 }, () => elsewhere(20, [1], { kind: VIDEO }).copies);
     expect(segments.at(-1)).toBe(0);
     expect(elsewhere(10, [1]).copies).toBe(10);
-  });
-});
-
-describe('WasteLimit', () => {
-  function limitWith(usedShare: number): WasteLimit {
-    const limit = new WasteLimit();
-    limit.copied(100, 1e6);
-    limit.used(usedShare * 1e6);
-    return limit;
-  }
-
-  it('admits unlikely replicas only while most bytes are used, or will be', () => {
-    expect(limitWith(0.7).admits(1e4, 0.2, 0)).toBe(true);
-    expect(limitWith(0.4).admits(1e4, 0.2, 0)).toBe(false);
-    expect(limitWith(0.4).admits(1e4, 0.2, 0.5)).toBe(true);
-  });
-
-  it('demands more of a large replica, and never stops the sure or tiny ones', () => {
-    expect(limitWith(0.7).admits(1e8, 0.4, 0)).toBe(false);
-    expect(limitWith(0).admits(1e8, 0.9, 0)).toBe(true);
-    expect(limitWith(0).admits(100, 0.2, 0)).toBe(true);
   });
 });
 

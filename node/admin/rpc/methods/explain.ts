@@ -303,6 +303,7 @@ export const REPLICATION_REASONS: Readonly<Record<ReplicationKind, string>> = {
   companions: 'requests for related resources',
   parts: 'a page that refers to it',
   dependencies: 'a package that needs it',
+  forecast: 'a forecast',
   trails: 'an earlier visit that a client repeats',
   segments: 'a stream that clients play',
   published: 'its appearance in an index',

@@ -627,7 +627,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   'apply.try': { run: KEY16 },
   'apply.confirm': { run: KEY16 },
   'apply.release': { run: KEY16 },
-  ingest: { accepted: 1, refused: 0, reasons: [] },
+  ingest: { accepted: 1, outdated: 0, missedBy: [], refused: 0, reasons: [] },
   watched: {
     indexes: [
       {
