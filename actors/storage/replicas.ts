@@ -5,6 +5,7 @@ import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/core/ports/entries.ts';
+import { SPARE } from '../../protocol/core/ports/entries.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type {
   FetchedResponse,
@@ -20,13 +21,12 @@ import type { CatalogueChange, Moment } from '../../protocol/replication/catalog
 import { HeldReplica } from '../../protocol/replication/catalogue/held-replica.ts';
 import { type VariantId, variantHash, variantId } from '../../protocol/replication/catalogue/versions.ts';
 import type { Trust } from '../../protocol/replication/provenance/trust.ts';
-import { nextIncarnation } from './meta.ts';
+import { META, nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
-import { CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
+import { blobOfRecord, CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
+import { UnusedBlobs } from './unused-blobs.ts';
 import { UtilityArchive } from './utility-archive.ts';
 
-/** How long an unreferenced blob is kept, real ms. Readers can finish, and a new replica can reuse the blob. */
-const UNUSED_MS = 30_000;
 /** Interval at which routine revalidations are written, demand ms. A response from disk may seem this much older. */
 const ROUTINE_MS = 60_000;
 
@@ -70,7 +70,7 @@ export interface ReplicaStoreOptions {
  */
 export class ReplicaStore implements ReplicaIndex {
   readonly catalogue: Catalogue;
-  /** Resolves when the references to all blobs are restored. */
+  /** Resolves when the table is loaded, and the blobs without a replica are known. */
   readonly loaded: Promise<void>;
   readonly scrubber: Scrubber;
   readonly #options: ReplicaStoreOptions;
@@ -80,8 +80,7 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #tables: CatalogueTables;
   readonly #utility: UtilityArchive;
   readonly #loads = new BriefMap<Key16, Promise<readonly HeldReplica[]>>();
-  /** Blobs to be deleted, by the real time when they are due. */
-  readonly #unused = new Map<BlobHash, number>();
+  readonly #unused: UnusedBlobs;
   /** The reason why the last response could not be written, if any. */
   writeFailure: ErrorCode | undefined;
   /** Called when the catalogue's log has new changes. Set by the catalogue actor. */
@@ -127,16 +126,19 @@ export class ReplicaStore implements ReplicaIndex {
       clock,
       log,
       bytesPerSecond,
+      meta: deps.database.table(META),
       ruleOf,
       refetch: (key16) => this.onDamage(key16),
       isPurged: (replica) => this.catalogue.validity(replica) === 'gone',
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });
-    this.loaded = this.#loadBlobs([...deps.blobs.list()].map(({ hash }) => hash));
+    const deleting = (content: BlobHash): void => void this.lost(content).catch(() => undefined);
+    this.#unused = new UnusedBlobs({ blobs, clock, log, metrics, deleting });
+    this.loaded = entries.loaded.then(() => this.#unused.start());
   }
 
-  /** Restores versions and demand; replicas follow in the background (see `loaded`). Load the purges first. */
+  /** Restores versions and demand; replicas follow in the background (see `listed`). Load the purges first. */
   static async open(
     options: ReplicaStoreOptions,
     deps: ReplicaStoreDeps,
@@ -145,19 +147,32 @@ export class ReplicaStore implements ReplicaIndex {
     let index: ReplicaStore | undefined;
     const { blobs, hybrid } = deps;
     const { clock, demand } = world;
+    const incarnation = await nextIncarnation(deps.database, clock.now());
     const entries = await deps.openEntries({
       utilityOf: (entry) =>
         index?.catalogue.kept.hasTag(entry.tag)
           ? Number.POSITIVE_INFINITY
           : (index?.catalogue.utility.ofEntry(entry, demand.now()) ?? 0),
-      isKept: (key) => index?.catalogue.kept.has(key) ?? false,
+      utilityOfRecord: (entry) => {
+        const replica = replicaOf(entry, blobs, false);
+        return replica && index
+          ? index.catalogue.utility.of(index.catalogue.describe(replica), demand.now())
+          : SPARE;
+      },
+      isKept: (tag) => index?.catalogue.kept.hasTag(tag) ?? false,
       removed: ({ tag }, reason) => {
         if (index) index.#removed(tag, reason);
       },
-      usedElsewhere: () => blobs.usage().diskBytes,
-      evictElsewhere: async (utility) => (await index?.evictBlob(utility)) ?? false,
+      now: () => demand.now(),
+      blobs: blobs.table,
+      blobOf: blobOfRecord,
+      blobBytesOn: (disk) => blobs.bytesOn(disk),
+      unused: (content) => {
+        if (index && content) index.#unused.add(content);
+        else if (index) void index.#unused.search();
+      },
+      deleteUnused: async (disk) => (await index?.deleteUnused(Number.POSITIVE_INFINITY, disk)) ?? 0,
     });
-    const incarnation = await nextIncarnation(deps.database, clock.now());
     index = new ReplicaStore(options, deps, world, entries, incarnation);
     const { catalogue } = index;
     for await (const [id, version] of index.#tables.versions.entries()) {
@@ -172,28 +187,6 @@ export class ReplicaStore implements ReplicaIndex {
     if (reason === 'evicted') this.catalogue.utility.evicted(tag, this.#world.demand.now());
     this.catalogue.removed(tag);
     this.onAnnounce();
-  }
-
-  /** Loads the replicas that have a blob, then deletes the blobs in `stored` that no replica refers to. */
-  async #loadBlobs(stored: readonly BlobHash[]): Promise<void> {
-    const { log, metrics } = this.#world;
-    try {
-      for await (const { entries } of this.#entries.scan({ isMarked: true }))
-        for (const entry of entries) this.#restore(entry);
-    } catch (error) {
-      log.error('large responses could not be loaded', { code: codeOf(error) });
-      return;
-    }
-    const nameless = stored.filter((hash) => this.catalogue.references.count(hash) === 0);
-    for (const hash of nameless) this.#discard(hash);
-    if (nameless.length > 0) {
-      metrics.count('contents_nameless_total', {}, nameless.length);
-      log.info('deleting blobs that no replica refers to', {
-        blobs: nameless.length,
-      });
-    }
-    // The operator may have lowered the budget.
-    await this.freeSpace(this.usage().diskBytes - this.#options.budgetBytes).catch(() => undefined);
   }
 
   get(key16: Key16): readonly HeldReplica[] {
@@ -235,7 +228,7 @@ export class ReplicaStore implements ReplicaIndex {
     const replica = replicaOf(entry, this.#blobs, false);
     if (replica) {
       const held = this.catalogue.restoreReplica(replica, this.#world.demand.now(), isForOneUse);
-      // The blob of a purged replica may be deleted. Its record would then look damaged.
+      // A purged replica must not keep its blob on disk.
       if (!held && !replica.body) this.commit(this.catalogue.drop(entry.key)).catch(() => undefined);
       this.onAnnounce();
       return held;
@@ -325,7 +318,7 @@ export class ReplicaStore implements ReplicaIndex {
     const wasLoaded = this.get(replica.key16).some(({ variant }) => variant === replica.variant);
     const change = this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment());
     // An entry contains its body, which would be written again with every request.
-    if (!isRecorded || change?.writes.length !== 1 || change.unused.length > 0) return this.#finish(change);
+    if (!isRecorded || change?.writes.length !== 1) return this.#finish(change);
     // Peers may have been told a guess about a replica that was only on disk.
     return wasLoaded ? change.replica : this.#finish({ ...change, writes: [] });
   }
@@ -347,8 +340,8 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   /** Disk space that blobs must leave for records and small bodies. */
-  get entryBytes(): number {
-    return this.#entries.bytes + this.#entries.headroom;
+  entryBytesOn(disk: number): number {
+    return this.#entries.reservedOn(disk);
   }
 
   /** Number of stored replicas, and the space that they take. */
@@ -382,26 +375,8 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   /** Frees `bytes` for a blob. Deletes unreferenced blobs first, then evicts the replicas of least utility. */
-  async freeSpace(bytes: number): Promise<void> {
-    const used = () => this.usage().diskBytes;
-    const before = used();
-    await this.deleteUnused(Number.POSITIVE_INFINITY);
-    while (before - used() < bytes) {
-      const least = this.catalogue.leastBlob(this.#world.demand.now());
-      if (await this.#entries.evictBelow(least?.utility ?? Number.POSITIVE_INFINITY)) continue;
-      if (!(await this.evictBlob(Number.POSITIVE_INFINITY))) return;
-    }
-  }
-
-  /** Evicts a blob whose utility is below `utility`. Returns false if the sample contains none. */
-  async evictBlob(utility: number): Promise<boolean> {
-    const now = this.#world.demand.now();
-    const least = this.catalogue.leastBlob(now);
-    if (!least || least.utility >= utility) return false;
-    // A full disk cannot record the eviction. A record without its blob is dropped when it is read.
-    await this.commit(this.catalogue.evict(least.replica, now)).catch(() => undefined);
-    await this.deleteUnused(Number.POSITIVE_INFINITY);
-    return true;
+  freeSpace(bytes: number, disk: number): Promise<void> {
+    return this.#entries.free(bytes, disk);
   }
 
   /** Drops the replicas of a blob that is damaged or missing. */
@@ -414,7 +389,6 @@ export class ReplicaStore implements ReplicaIndex {
    * memory and is still announced.
    */
   async commit(change: CatalogueChange): Promise<void> {
-    for (const content of change.unused) this.#discard(content);
     const rows = change.writes.filter((write) => write.table !== 'replicas');
     // No `await` before the last of these calls: entries are stored in the order of the changes in memory.
     const writing = change.writes.flatMap((write) =>
@@ -437,7 +411,7 @@ export class ReplicaStore implements ReplicaIndex {
     const { body, site } = replica;
     return this.#entries.put(id, REPLICA_RECORD.encode(replica), body ?? new Uint8Array(), {
       isEncrypted: this.#options.ruleOf(site) !== 'plain',
-      isMarked: body === undefined,
+      blob: body ? undefined : replica,
     });
   }
 
@@ -446,23 +420,9 @@ export class ReplicaStore implements ReplicaIndex {
     await this.#write(this.catalogue.describe(replica).id, replica);
   }
 
-  /** Deletes the unreferenced blobs that are due by `until` (real ms). Returns the number of bytes freed. */
-  async deleteUnused(until = this.#world.clock.now()): Promise<number> {
-    let freed = 0;
-    for (const [content, due] of [...this.#unused]) {
-      if (due > until) continue;
-      this.#unused.delete(content);
-      if (this.catalogue.references.count(content) > 0) continue;
-      const size = this.#blobs.size(content) ?? 0;
-      try {
-        await this.#blobs.delete(content);
-        freed += size;
-      } catch (error) {
-        this.#world.log.warn('a blob could not be deleted', { content, reason: String(error) });
-        this.#discard(content);
-      }
-    }
-    return freed;
+  /** See `UnusedBlobs.delete`. */
+  deleteUnused(until = this.#world.clock.now(), disk?: number): Promise<number> {
+    return this.#unused.delete(until, disk);
   }
 
   async flush(): Promise<void> {
@@ -471,13 +431,9 @@ export class ReplicaStore implements ReplicaIndex {
 
   async close(): Promise<void> {
     this.scrubber.stop();
+    this.#unused.stop();
     await this.flush();
     await this.#entries.close();
-    await this.loaded;
-  }
-
-  #discard(content: BlobHash): void {
-    this.#unused.set(content, this.#world.clock.now() + UNUSED_MS);
   }
 
   #moment(): Moment {
@@ -493,16 +449,12 @@ export class ReplicaStore implements ReplicaIndex {
     fetched?: Pick<Replica, 'body' | 'content'>,
   ): Promise<Replica | undefined> {
     if (!change) this.#world.metrics.count('replicas_refused_total');
-    // The blob of a refused response would otherwise stay on disk until the next start.
-    if (
-      !change?.replica &&
-      fetched &&
-      !fetched.body &&
-      this.catalogue.references.count(fetched.content) === 0
-    )
-      this.#discard(fetched.content);
-    if (!change) return undefined;
-    await this.commit(change);
-    return change.replica;
+    try {
+      if (change) await this.commit(change);
+      return change?.replica;
+    } finally {
+      // The blob of a refused response would otherwise stay on disk until the next start.
+      if (fetched && !fetched.body) this.#unused.add(fetched.content);
+    }
   }
 }

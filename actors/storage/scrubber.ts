@@ -2,6 +2,7 @@ import { codeOf } from '../../protocol/core/errors.ts';
 import type { Key16, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Table } from '../../protocol/core/ports/database.ts';
 import type { Entries, ScannedBatch, ScannedEntry } from '../../protocol/core/ports/entries.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
@@ -11,6 +12,9 @@ import { replicaOf } from './tables.ts';
 
 /** Shortest time between two scrubs, real ms. */
 const PAUSE_MS = 3_600_000;
+/** Interval at which the regular scrub notes how far it is, and its delay after a restart, real ms. */
+const PLACE_MS = 60_000;
+const PLACE = 'scrub';
 
 /** How a site's content may be stored here. */
 export type StorageRule = 'plain' | 'encrypted' | 'forbidden';
@@ -20,6 +24,8 @@ export interface ScrubberDeps {
   readonly blobs: Blobs;
   readonly clock: Clock;
   readonly log: Log;
+  /** Keeps the place of the regular scrub, which takes days on a large store. */
+  readonly meta: Table<number>;
   /** Rate at which the store is read. */
   readonly bytesPerSecond: number;
   readonly ruleOf: (site: SiteId) => StorageRule;
@@ -37,6 +43,10 @@ export interface ScrubOptions {
   /** Read rate. Unlimited by default. */
   readonly bytesPerSecond?: number;
   readonly signal?: AbortSignal;
+  /** See `ScanOptions`. */
+  readonly after?: number;
+  /** Called with the place up to which all is checked. */
+  readonly reached?: (place: number) => void;
 }
 
 /** Numbers of replicas and bytes that a scrub read, and of replicas that it dropped, by reason. */
@@ -58,16 +68,17 @@ export class Scrubber {
 
   constructor(deps: ScrubberDeps) {
     this.#deps = deps;
-    this.#schedule();
+    this.#cancel = deps.clock.after(PLACE_MS, async () => {
+      const place = await deps.meta.get(PLACE).catch(() => undefined);
+      this.#schedule(place ? 0 : PAUSE_MS - PLACE_MS, place);
+    });
   }
 
   async scrub(options: ScrubOptions): Promise<ScrubReport> {
     const report = { replicas: 0, bytes: 0, purged: 0, forbidden: 0, damaged: 0 };
-    for await (const batch of this.#deps.entries.scan()) {
+    for await (const batch of this.#deps.entries.scan(options)) {
       if (this.#isStopped || options.signal?.aborted) break;
-      const bytes = batch.bytes + (await this.#check(batch, options.readsBlobs, report));
-      report.bytes += bytes;
-      if (options.bytesPerSecond) await this.#wait((1_000 * bytes) / options.bytesPerSecond);
+      await this.#check(batch, options, report);
     }
     return report;
   }
@@ -77,31 +88,37 @@ export class Scrubber {
     this.#cancel?.();
   }
 
-  #schedule(): void {
-    const { clock, log, bytesPerSecond } = this.#deps;
-    this.#cancel = clock.after(PAUSE_MS, () => {
-      this.scrub({ readsBlobs: true, bytesPerSecond })
+  #schedule(delayMs: number, after = 0): void {
+    if (this.#isStopped) return;
+    const { clock, log, meta, bytesPerSecond } = this.#deps;
+    let notedAt = Number.NEGATIVE_INFINITY;
+    const reached = (place: number): void => {
+      if (this.#isStopped || (place > 0 && clock.monotonic() < notedAt + PLACE_MS)) return;
+      notedAt = clock.monotonic();
+      meta.put(PLACE, place).catch(() => undefined);
+    };
+    this.#cancel = clock.after(delayMs, () => {
+      this.scrub({ readsBlobs: true, bytesPerSecond, after, reached })
         .then(({ damaged }) => {
           if (damaged > 0) log.warn('some stored responses were damaged; check the disk', { damaged });
         })
         .catch((error: unknown) => log.error('the store cannot be scrubbed', { code: codeOf(error) }))
         .finally(() => {
-          if (!this.#isStopped) this.#schedule();
+          reached(0);
+          this.#schedule(PAUSE_MS);
         });
     });
   }
 
-  #wait(ms: number): Promise<void> {
-    return sleep(this.#deps.clock, ms);
-  }
-
-  /** Returns the number of bytes of blobs that were read. */
   async #check(
-    { entries, damaged }: ScannedBatch,
-    readsBlobs: boolean,
+    { entries, damaged, bytes }: ScannedBatch,
+    { readsBlobs, bytesPerSecond, signal, reached }: ScrubOptions,
     report: { -readonly [K in keyof ScrubReport]: number },
-  ): Promise<number> {
-    let blobBytes = 0;
+  ): Promise<void> {
+    const pace = async (read: number): Promise<void> => {
+      report.bytes += read;
+      if (bytesPerSecond) await sleep(this.#deps.clock, (1_000 * read) / bytesPerSecond);
+    };
     for (const key of damaged) this.#deps.refetch(key16OfVariant(key));
     report.damaged += damaged.length;
     report.replicas += entries.length;
@@ -109,11 +126,15 @@ export class Scrubber {
     for (const { entry, finding } of await Promise.all(findings)) {
       if (finding) report[finding] += 1;
       const replica = readsBlobs && !finding ? replicaOf(entry, this.#deps.blobs) : undefined;
-      if (!replica || replica.body) continue;
-      blobBytes += replica.size;
-      if (!(await this.#isReadable(replica))) report.damaged += 1;
+      if (this.#isStopped || signal?.aborted) return;
+      // A batch of records stands for gigabytes of blobs.
+      if (replica && !replica.body) {
+        if (!(await this.#isReadable(replica))) report.damaged += 1;
+        await pace(replica.size);
+      }
+      reached?.(entry.place);
     }
-    return blobBytes;
+    await pace(bytes);
   }
 
   async #inspect(entry: ScannedEntry): Promise<Finding> {

@@ -9,7 +9,7 @@ import {
 } from '../../protocol/core/ids.ts';
 import { type Blobs, chunkHashOf } from '../../protocol/core/ports/blobs.ts';
 import type { Database, Table, TableSpec, TableWrite } from '../../protocol/core/ports/database.ts';
-import { type Entry, MAX_RECORD_BYTES } from '../../protocol/core/ports/entries.ts';
+import { type Entry, type EntryBlob, MAX_RECORD_BYTES } from '../../protocol/core/ports/entries.ts';
 import type { Provenance, Replica } from '../../protocol/core/replica.ts';
 import { decode, decodeOwn, encode } from '../../protocol/core/wire/codec.ts';
 import { replicaFields, replicaStatus, replicaTags } from '../../protocol/core/wire/http-metadata.ts';
@@ -178,6 +178,15 @@ export function replicaOf(
     const replica = isVerified ? REPLICA_RECORD.decode(record) : REPLICA_RECORD.decodeIntact(record);
     if (body.length !== replica.size) return blobs.has(replica.content) ? replica : undefined;
     return !isVerified || chunkHashOf(body) === replica.content ? { ...replica, body } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** See `EntryPolicy.blobOf`. */
+export function blobOfRecord(record: Uint8Array): EntryBlob | undefined {
+  try {
+    return REPLICA_RECORD.decodeIntact(record);
   } catch {
     return undefined;
   }

@@ -1,11 +1,13 @@
 import { isIP } from 'node:net';
 import { dirname, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
+import { budgetOf } from './disks.ts';
 import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
-import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory } from './memory.ts';
+import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory, machineBytes } from './memory.ts';
 import { RETIRED_KEYS } from './retired.ts';
 import { nearest } from './spelling.ts';
+import { storageDefaults } from './storage.ts';
 import { readToml } from './toml.ts';
 import { defaultTransfer } from './transfer.ts';
 import { isLoopback, printDuration, printEndpoint, printSize, unitWarning } from './units.ts';
@@ -124,7 +126,7 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
     });
   }
   if (problems.length > 0) throw invalid(problems);
-  const fitted = fitTransfer(values, fitCaches(values, inheritTimeout(values, entries)));
+  const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, inheritTimeout(values, entries))));
   const hasTables = Object.keys(tables).length > 0;
   const config = { ...nest(values), tables: { file: hasTables ? file : undefined, values: tables } };
   const wrong = contradictions(config);
@@ -157,13 +159,27 @@ function fitTransfer(values: Map<ConfigPath, unknown>, entries: readonly ConfigE
 export const isDefault = ({ entries }: Pick<Explained, 'entries'>, path: ConfigPath): boolean =>
   entries.some(({ key, source }) => key === path && source === 'default');
 
-/** Shrinks the default sizes of caches in `values` to fit `memory.total`. Returns the updated entries. */
+const totalBytesOf = ({ memory }: Config): number => memory.total ?? machineBytes();
+
+/** Lets the defaults of the store in `values` follow its budget. Returns the updated entries. */
+function fitStorage(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
+  const config = nest(values);
+  const defaults = storageDefaults(config, totalBytesOf(config));
+  return entries.map((entry) => {
+    const value = defaults[entry.key];
+    if (value === undefined || entry.source !== 'default') return entry;
+    values.set(entry.key, value);
+    return { ...entry, value: specOf(entry.key).kind.print(value) };
+  });
+}
+
+/** Shrinks the default sizes of caches in `values` to fit the memory. Returns the updated entries. */
 function fitCaches(values: Map<ConfigPath, unknown>, entries: readonly ConfigEntry[]): ConfigEntry[] {
   const unset = entries.filter(
     ({ key, source }) => source === 'default' && CACHE_KEYS.some((one) => one === key),
   );
   const smallest = new Map([...values, ...unset.map(({ key }) => [key, LEAST_CACHE_BYTES] as const)]);
-  const bytes = fittedCacheBytes(nest(smallest));
+  const bytes = fittedCacheBytes(nest(smallest), totalBytesOf(nest(values)));
   return entries.map((entry) => {
     if (!unset.includes(entry) || Number(values.get(entry.key)) <= bytes) return entry;
     values.set(entry.key, bytes);
@@ -350,8 +366,15 @@ function contradictions(config: Config): readonly Problem[] {
       'expected a loopback address such as "127.0.0.1:9090"; use an SSH tunnel for remote access',
     );
   }
+  if (storage.disks.length > 0 && storage.budget !== budgetOf(storage.disks))
+    report(
+      'storage.budget',
+      printSize(storage.budget),
+      'remove it: storage.disks sets the budget of each disk',
+    );
   if (storage.maxObject > storage.budget) {
     report('storage.maxObject', storage.maxObject, 'expected at most storage.budget');
-  }
+  } else if (storage.disks.some(({ budget }) => storage.maxObject > budget))
+    report('storage.maxObject', storage.maxObject, 'expected at most the smallest budget in storage.disks');
   return found;
 }

@@ -309,19 +309,36 @@ export const KEYS = {
     0.01,
     'Share of the responses from other PoPs that are compared with the origin. 0 disables it.',
   ),
-  'storage.budget': key(KINDS.size, '10GiB', 'Maximum disk space for stored responses.'),
+  'storage.budget': key(
+    KINDS.size,
+    '10GiB',
+    'Maximum disk space for stored responses. With storage.disks, it is their sum.',
+  ),
+  'storage.disks': key(
+    KINDS.disks,
+    [],
+    'Existing directories for stored responses, each with its budget, such as /mnt/a/presage=900GiB. By default, dataDir has them all.',
+  ),
   'storage.memory': key(
     KINDS.size,
     '64MiB',
-    'Memory for frequently requested content, in addition to the disk. The default shrinks to fit memory.total.',
+    'Memory for frequently requested content, in addition to the disk. The default grows to 1/1024 of storage.budget, and shrinks to fit the memory.',
   ),
   'storage.objects': key(
     KINDS.objects,
     1_000_000,
-    'Maximum number of stored responses. Each takes 16 bytes of memory, and under 1 KiB more if it is larger than 64 KiB.',
+    'Maximum number of stored responses and slices. Each takes 35 to 56 bytes of memory. The default grows to 100,000 for each GiB of storage.budget, as far as memory allows.',
   ),
-  'storage.scrub': key(KINDS.rate, '4MiB/s', 'Rate at which stored responses are read to find damage.'),
-  'storage.maxObject': key(KINDS.size, '1GiB', 'Maximum size of a response that is stored in one piece.'),
+  'storage.scrub': key(
+    KINDS.rate,
+    '4MiB/s',
+    'Rate at which stored responses are read to find damage. The default grows so that storage.budget takes a week.',
+  ),
+  'storage.maxObject': key(
+    KINDS.size,
+    '1GiB',
+    'Maximum size of a response that is stored in one piece. The default shrinks to the budget of the smallest disk.',
+  ),
   'mirror.bandwidth': key(
     KINDS.rate,
     '50MiB/s',

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { HARMLESS_ENTRY } from '../../protocol/cluster/charter/rule-settings.ts';
 import { isRegionId, type RegionId } from '../../protocol/core/ids.ts';
 import { FRONT_KINDS } from '../../protocol/purge/invalidation/fronts.ts';
+import { type DiskSpec, parseDisks, printDisks } from './disks.ts';
 import { parseListener, printListener } from './listeners.ts';
 import {
   type Endpoint,
@@ -156,6 +157,14 @@ export const KINDS = {
   endpoint: kind<Endpoint | undefined>('HOST:PORT', parseEndpoint, printEndpoint),
   endpoints: addressesOf<Endpoint>(parseEndpoint, printEndpoint),
   listeners: addressesOf(parseListener, printListener),
+  disks: {
+    ...kind<readonly DiskSpec[]>(
+      'PATH=SIZE',
+      (raw, base) => parseDisks([raw].flat().flatMap(split), base),
+      printDisks,
+    ),
+    list: true,
+  },
   size: kind('SIZE', parseSize, printSize),
   rate: kind('RATE', parseRate, (value: number) => `${printSize(value)}/s`),
   duration: kind('DURATION', parseDuration, printDuration),

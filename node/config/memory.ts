@@ -1,3 +1,5 @@
+import { totalmem } from 'node:os';
+
 /** The settings that determine how much memory a PoP needs. */
 interface Sizes {
   readonly storage: { readonly memory: number; readonly objects: number };
@@ -23,6 +25,9 @@ const FITTED = { share: 0.25, leastBytes: 16 * MIB };
 export const CACHE_KEYS = ['storage.memory', 'memory.history'] as const;
 export const LEAST_CACHE_BYTES = FITTED.leastBytes;
 
+/** Returns the memory of the container or the machine. */
+export const machineBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || totalmem());
+
 /** Returns the part of a memory limit that clients must not fill. */
 export const reserveOf = (totalBytes: number): number =>
   Math.max(RESERVE.leastBytes, RESERVE.share * totalBytes);
@@ -44,7 +49,7 @@ export function defaultHttpThreads(sizes: Sizes, cores: number, totalBytes: numb
 }
 
 /** Returns the maximum size of a cache that is not set. In `smallest`, these caches have `LEAST_CACHE_BYTES`. */
-export function fittedCacheBytes(smallest: Sizes): number {
-  const spare = (smallest.memory.total ?? Number.POSITIVE_INFINITY) - leastMemory(smallest);
+export function fittedCacheBytes(smallest: Sizes, totalBytes: number): number {
+  const spare = totalBytes - leastMemory(smallest);
   return FITTED.leastBytes + MIB * Math.floor((FITTED.share * Math.max(0, spare)) / MIB);
 }

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
 import type { ForecasterStatus } from '../../actors/demand/forecaster.ts';
 import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
@@ -34,9 +33,9 @@ import { demandClock, systemClock } from '../platform/clock.ts';
 import { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
-import { openDirectory } from '../storage/disk.ts';
+import type { BlobPlace } from '../storage/blobs/chunk-file.ts';
 import type { KnownPeers } from '../storage/known-peers.ts';
-import { blobPlace, NEURAL_NETWORK, openBlobFiles, openDatabase } from '../storage/storage.ts';
+import { NEURAL_NETWORK, openDatabase, openStoreFiles } from '../storage/storage.ts';
 import { eventLoopUtilization } from './capacity.ts';
 import { acmeAuthority } from './certificates.ts';
 import { openChanges } from './changes.ts';
@@ -49,6 +48,7 @@ import { startHttpThreads } from './http-threads.ts';
 import { KeptSockets } from './kept-sockets.ts';
 import { explainListenError, isPortTaken } from './listen-error.ts';
 import { isOfEarlierRelease, refuseNewer } from './migrations/formats.ts';
+import { migrateIndexes } from './migrations/indexes.ts';
 import { formerPeers } from './migrations/peers.ts';
 import { checkFormat, migrate } from './migrations/upgrade.ts';
 import { answerOperator } from './operator-calls.ts';
@@ -146,6 +146,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const format = await checkFormat(config.dataDir, database, world);
   const identity = await loadIdentity(config, clock.now());
   if (format === 'old') await migrate(config, identity, database, world);
+  await migrateIndexes(config.dataDir, world);
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
@@ -277,17 +278,22 @@ async function openPlatform(
   }: { database: Database; trainer: NetworkTrainer; operatorHandler: OperatorHandler },
   origin: OriginClient,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
-): Promise<Platform & { readonly memory: MemoryMonitor }> {
+): Promise<Platform & { readonly memory: MemoryMonitor; readonly place: BlobPlace }> {
   const { config } = explained;
+  const files = await openStoreFiles(config, identity, { clock, log, metrics, random });
   return {
+    ...files,
     database,
     origin,
     countries: await countries(config),
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
-    openBlobs: openBlobFiles(config, identity, { log, metrics, random }),
-    openDisk: (name) => openDirectory(join(config.dataDir, name)),
     connect: (known, operator) =>
-      connect(explained, identity, known, operator, operatorHandler, { log, metrics, clock, random }),
+      connect(explained, identity, known, operator, operatorHandler, files.place, {
+        log,
+        metrics,
+        clock,
+        random,
+      }),
     startPlanner,
     certificateAuthority: (deps) => acmeAuthority(config, deps),
     neuralNetwork: () => trainer.parameters,
@@ -317,6 +323,7 @@ async function connect(
   known: KnownPeers,
   operator: ClusterDocuments,
   operatorHandler: OperatorHandler,
+  place: BlobPlace,
   deps: { log: Log; metrics: MetricsRegistry; clock: Clock; random: Random },
 ): ReturnType<Platform['connect']> {
   const { config } = explained;
@@ -329,7 +336,7 @@ async function connect(
   const certificate = await writeCertificate(config.dataDir, identity.name);
   const startTransfers = (address: Endpoint | undefined) =>
     HttpsTransfers.start(
-      { ...blobPlace(config, identity), listen: address, certificate },
+      { ...place, listen: address, certificate },
       { ...deps, roundTripMs: (pop) => peers?.roundTripMs(pop) },
     );
   const { transfer: preferred } = config.p2p;

@@ -1,4 +1,5 @@
 import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { Config } from '../config/config.ts';
@@ -6,7 +7,6 @@ import { defaultHttpThreads } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
-import { storePaths } from '../storage/storage.ts';
 import type { Pop } from './pop.ts';
 
 /** Share of `memory.total` for the unsent responses of all threads, and at most the same for their copies. */
@@ -33,7 +33,11 @@ export async function startHttpThreads({ config, edge, store, memory, log, metri
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
   const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
-  const disk = { paths: storePaths(config), locate: (replica: Replica) => store.replicas.locate(replica) };
+  const [first = ''] = store.disks.paths;
+  const disk = {
+    paths: { responses: join(first, 'responses'), blobs: join(first, 'blobs') },
+    locate: (replica: Replica) => store.replicas.locate(replica),
+  };
   const started = await HttpThreads.start(
     { threads, keepsHeads, copyBytes, unsentBytes, disk },
     edge.core,

@@ -63,10 +63,9 @@ import {
   HISTORY,
   LEARNED,
   NEW_FILES,
-  type OpenBlobs,
-  type OpenDisk,
   openStore,
   type Store,
+  type StoreFiles,
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
@@ -83,10 +82,8 @@ import { openWatching } from './watching.ts';
  * The I/O of a PoP. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
  * provides virtual ones, and runs the same code otherwise.
  */
-export interface Platform {
+export interface Platform extends StoreFiles {
   readonly database: Database;
-  readonly openBlobs: OpenBlobs;
-  readonly openDisk: OpenDisk;
   readonly origin: OriginClient;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
@@ -126,7 +123,7 @@ export interface Pop extends PopBase {
 
 export type PopConfig = Pick<
   Config,
-  'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns' | 'front'
+  'dataDir' | 'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns' | 'front'
 >;
 
 /** Registers a shutdown phase. Phases run in reverse order of registration. */
@@ -147,7 +144,7 @@ export async function startPop(
   { onClose, failed }: { onClose: OnClose; failed(error: PresageError): void },
 ): Promise<Pop> {
   const { clock, log, metrics } = world;
-  const { database, origin, openBlobs, openDisk, yieldTurn } = platform;
+  const { database, origin, disks, openBlobs, openDisk, yieldTurn } = platform;
   const operator = await ClusterDocuments.open(config, identity, { database, log, metrics });
   const charter = operator.charters.current();
   const sites = new Sites(charter);
@@ -162,6 +159,7 @@ export async function startPop(
   const location = new Location(config.cluster.location, { pop: identity.self, storageMiB });
   const store = await openStore(config, identity, sites, alone, database, {
     ...world,
+    disks,
     openBlobs,
     openDisk,
     yieldTurn,

@@ -27,6 +27,8 @@ import type { Pop } from './pop.ts';
 
 /** Maximum number of missing members that a problem names. In a large cluster, most are never connected to this PoP. */
 const NAMED_MEMBERS = 5;
+/** Shares of `storage.objects` above which, and of `storage.budget` below which, the former limits the store. */
+const TABLE_FULL = { objects: 0.99, budget: 0.8 };
 
 /** The parts of a daemon that can have a problem. */
 export interface Examined
@@ -120,22 +122,41 @@ export function* blockingProblems({
 
 const UNRECONCILED = 'purges are not reconciled with any peer yet';
 
-const diskOf = ({ dataDir }: Config): string => `the disk of ${dataDir}`;
+const diskOf = ({ dataDir }: Pick<Config, 'dataDir'>): string => `the disk of ${dataDir}`;
 
-const diskRemedy = (code: string, config: Config): string =>
+const diskRemedy = (code: string, config: Pick<Config, 'dataDir'>): string =>
   code === 'STORE_FULL'
     ? `free space on ${diskOf(config)}`
     : `check that ${diskOf(config)} works and is writable`;
 
 function* resourceProblems({
-  store: { database, notices, replicas },
+  store: { database, disks, notices, replicas },
   config,
   memory,
 }: Examined): Iterable<Problem> {
   if (replicas.writeFailure) {
     const what = `responses cannot be written (${replicas.writeFailure})`;
-    yield problem('RESPONSES_UNWRITABLE', what, diskRemedy(replicas.writeFailure, config));
+    yield problem(
+      'RESPONSES_UNWRITABLE',
+      what,
+      diskRemedy(replicas.writeFailure, { dataDir: disks.paths.join(' or ') }),
+    );
   }
+  for (const [path, reason] of disks.failures)
+    yield problem(
+      'DISK_FAILED',
+      `${path} is not used (${reason})`,
+      'repair it or remove it from storage.disks, then restart this PoP',
+      path,
+    );
+  const { objects, budget } = config.storage;
+  const used = replicas.usage();
+  if (used.replicas >= TABLE_FULL.objects * objects && used.diskBytes < TABLE_FULL.budget * budget)
+    yield problem(
+      'TABLE_FULL',
+      `the store has reached ${objects} responses, and evicts although the disk has room`,
+      'raise storage.objects',
+    );
   if (database.isOnReserve) {
     const what = 'the disk is full, so this PoP does not vote, and writes purges into a reserve';
     yield problem('DATABASE_FULL', what, diskRemedy('STORE_FULL', config));

@@ -40,7 +40,7 @@ export function createPuller(
     log,
     metrics,
     versions: index.catalogue.versions,
-    siteOfBlob: (content) => index.catalogue.references.siteOf(content),
+    siteOfBlob: (content) => index.catalogue.siteOfBlob(content),
   });
   const puller = new Puller({
     offers,

@@ -1,11 +1,10 @@
-import { totalmem } from 'node:os';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
-import { reserveOf } from '../config/memory.ts';
+import { machineBytes, reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
@@ -33,9 +32,6 @@ const COLLECTING_SHARE = { short: 0.02, exhausted: 0.2 };
 const GROWTH_SHARE = 0.02;
 /** Interval of forced collections while memory is short but does not grow, real ms. */
 const RETRY_MS = 10_000;
-
-/** Returns the memory of the container or the machine. */
-export const machineBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || totalmem());
 
 /** The memory of the process, as far as load shedding needs to know it. */
 export interface Memory {

@@ -55,7 +55,7 @@ export class OpenFile implements ExtentFile {
     return this.#fd;
   }
 
-  /** Whether a page may have come from the disk without being verified. All bytes must then be loaded. */
+  /** Whether a page may have changed, or come from the disk, without being verified. All bytes must then be loaded. */
   get isUnverified(): boolean {
     return (
       this.#isUnverified ||
@@ -74,20 +74,14 @@ export class OpenFile implements ExtentFile {
     return this.#stamp;
   }
 
-  /** Compares the file with its stamp. A deleted one still has its bytes. */
-  state(): 'same' | 'deleted' | 'changed' {
+  /** Compares the file with its stamp. A deleted one still has its bytes. A touched one may have them, as after `chmod`. */
+  state(): 'same' | 'deleted' | 'touched' | 'changed' {
     const stamp = this.#stamp;
     if (!stamp) return 'same';
     const { ctimeMs, mtimeMs, size, nlink } = fstatSync(this.#fd);
     if (mtimeMs !== stamp.mtimeMs || size !== stamp.size) return 'changed';
     if (nlink === 0) return 'deleted';
-    return ctimeMs === (stamp.ctimeMs ?? ctimeMs) ? 'same' : 'changed';
-  }
-
-  /** Throws `CONTENT_MISMATCH` if the file has changed. */
-  assertUnchanged(): void {
-    if (this.state() === 'changed')
-      throw new PresageError('CONTENT_MISMATCH', 'a file has changed while it was being sent');
+    return ctimeMs === (stamp.ctimeMs ?? ctimeMs) ? 'same' : 'touched';
   }
 
   hold(): void {
@@ -102,7 +96,8 @@ export class OpenFile implements ExtentFile {
 
   isReady(position: number, length: number): boolean {
     if (this.isUnverified) return false;
-    if (isCached(this.#fd, position, length)) return true;
+    const state = isCached(this.#fd, position, length) && this.state();
+    if (state === 'same' || state === 'deleted') return true;
     this.markUnverified();
     return false;
   }
@@ -112,13 +107,13 @@ export class OpenFile implements ExtentFile {
     for (const { length } of views) missing += length;
     if (missing > 0) throw new PresageError('CONTENT_MISMATCH', 'a file is truncated');
     // A write changes the stamp before the bytes, so this notices one during the read too.
-    this.assertUnchanged();
+    if (this.state() === 'changed')
+      throw new PresageError('CONTENT_MISMATCH', 'a file has changed while it was being sent');
   }
 
   async load(position: number, length: number): Promise<Uint8Array> {
     this.hold();
     try {
-      this.assertUnchanged();
       return await this.#owner.load(position, length);
     } finally {
       this.release();

@@ -7,7 +7,7 @@ import { decompress } from '../platform/compression.ts';
 import { BlobFiles } from './blobs/files.ts';
 import { HEADER_BYTES } from './blobs/format.ts';
 import { readPart } from './blobs/read-part.ts';
-import { COMPRESSED, decodeEntry, ENCRYPTED, MARKED, UNIT } from './segments/format.ts';
+import { COMPRESSED, decodeEntry, ENCRYPTED, IN_BLOB, UNIT } from './segments/format.ts';
 import { logName } from './segments/segment.ts';
 
 /** The directories of the segments and of the blobs. */
@@ -30,7 +30,7 @@ export async function readFromDisk(
     if (!entry || entry.encoding & ENCRYPTED) return undefined;
     const replica = REPLICA_RECORD.decodeIntact(entry.record);
     const { content: hash, size } = replica;
-    if (!(entry.encoding & MARKED))
+    if (!(entry.encoding & IN_BLOB))
       return {
         ...replica,
         body: entry.encoding & COMPRESSED ? decompress(entry.body, MAX_BODY_BYTES) : entry.body,

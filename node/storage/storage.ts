@@ -10,6 +10,7 @@ import { PurgeArchive } from '../../actors/storage/purge-archive.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
 import type { AccuracyTally } from '../../forecasting/demand/accuracy.ts';
 import { SAVED_NETWORK, type SavedNetwork } from '../../forecasting/training/trainer.ts';
+import { BlobTable } from '../../protocol/core/blob-table.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { HybridClock } from '../../protocol/core/hybrid-clock.ts';
 import type { ResourceKey, SiteId } from '../../protocol/core/ids.ts';
@@ -38,9 +39,11 @@ import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
+import { fileBytes } from './blobs/format.ts';
 import { type BlobDependencies, openBlobs } from './blobs/store.ts';
-import type { StorePaths } from './disk-reads.ts';
+import { openDirectory } from './disk.ts';
 import { openLevel } from './level.ts';
+import { openDisks, type StoreDisks } from './open-disks.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
 
@@ -102,6 +105,7 @@ export interface Store {
   readonly database: Database;
   /** The folder of the files that reveal losses of the database. */
   readonly witnesses: Disk;
+  readonly disks: StoreDisks;
   readonly blobs: Blobs;
   readonly hybrid: HybridClock;
   readonly notices: NoticeStore;
@@ -121,12 +125,17 @@ export interface Store {
 }
 
 /** Opens the blob store, which calls `hooks` to free space and to report lost blobs. */
-export type OpenBlobs = (
+type OpenBlobs = (
   hooks: Required<Pick<BlobDependencies, 'freeSpace' | 'lost' | 'usedElsewhere' | 'utilityOf'>>,
 ) => Promise<Blobs>;
 
-/** Opens a folder of the data directory. */
-export type OpenDisk = (name: 'responses' | 'witness') => Promise<Disk>;
+/** The files of a store, real or simulated. */
+export interface StoreFiles {
+  readonly disks: StoreDisks;
+  readonly openBlobs: OpenBlobs;
+  /** Opens a folder of the data directory, or of the disk with this number. */
+  openDisk(name: 'responses' | 'witness', disk?: number): Promise<Disk>;
+}
 
 /** Folders of the data directory that only its owner may read, whatever the mode of the directory itself. */
 const PRIVATE_FOLDERS = ['db', 'blobs', 'responses', 'witness'];
@@ -165,67 +174,60 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
   return openLevel(join(config.dataDir, 'db'), deps);
 }
 
-export const storePaths = ({ dataDir }: Pick<Config, 'dataDir'>): StorePaths => ({
-  responses: join(dataDir, 'responses'),
-  blobs: join(dataDir, 'blobs'),
-});
-
-export const blobPlace = (
-  config: Pick<Config, 'dataDir'>,
+/** Prepares the real files of a store. `place` lets other threads read its blobs. Throws `STORE_*`. */
+export async function openStoreFiles(
+  config: Pick<Config, 'dataDir' | 'storage'>,
   { privateKey }: Pick<Identity, 'privateKey'>,
-): BlobPlace => ({
-  directory: storePaths(config).blobs,
-  encryptionKey: encryptionKey(privateKey),
-});
-
-/** Returns a function that opens the file-based blob store with the configured budgets. */
-export const openBlobFiles =
-  (
-    config: Pick<Config, 'dataDir' | 'storage'>,
-    identity: Pick<Identity, 'privateKey'>,
-    deps: { readonly log: Log; readonly metrics: Metrics; readonly random: Random },
-  ): OpenBlobs =>
-  (hooks) =>
-    openBlobs(
-      {
-        ...blobPlace(config, identity),
-        budgetBytes: config.storage.budget,
-        memoryBytes: Math.floor(config.storage.memory * (1 - SMALL_SHARE)),
-        maxObjectBytes: config.storage.maxObject,
-      },
-      { ...deps, ...hooks },
-    );
+  deps: { readonly clock: Clock; readonly log: Log; readonly metrics: Metrics; readonly random: Random },
+): Promise<StoreFiles & { readonly place: BlobPlace }> {
+  const { dataDir, storage } = config;
+  const disks = await openDisks(config, deps);
+  const table = new BlobTable(storage.objects, fileBytes);
+  const folders = {
+    directories: disks.paths.map((path) => join(path, 'blobs')),
+    encryptionKey: encryptionKey(privateKey),
+  };
+  const sizes = {
+    memoryBytes: Math.floor(storage.memory * (1 - SMALL_SHARE)),
+    maxObjectBytes: storage.maxObject,
+  };
+  return {
+    disks,
+    place: { ...folders, table: table.memory },
+    openBlobs: (hooks) => openBlobs({ ...folders, ...sizes, table, disks: disks.set }, { ...deps, ...hooks }),
+    openDisk: (name, disk) => openDirectory(join(disk === undefined ? dataDir : disks.paths[disk]!, name)),
+  };
+}
 
 /** Opens the stores of blobs, notices and replicas, and restores their state. */
 export async function openStore(
-  { storage, memory, cluster }: Pick<Config, 'storage' | 'memory' | 'cluster'>,
+  { dataDir, storage, memory, cluster }: Pick<Config, 'dataDir' | 'storage' | 'memory' | 'cluster'>,
   identity: Identity,
   sites: Sites,
   /** Whether this PoP is standalone, and so has no peer to reconcile purges with. */
   alone: boolean,
   database: Database,
-  deps: {
+  deps: StoreFiles & {
     readonly log: Log;
     readonly metrics: Metrics;
     readonly clock: Clock;
     readonly demand: DemandClock;
     readonly random: Random;
-    readonly openBlobs: OpenBlobs;
-    readonly openDisk: OpenDisk;
     readonly sitePolicy?: SitePolicy;
     readonly estimates?: Estimates;
     yieldTurn(): Promise<void>;
   },
 ): Promise<Store> {
-  const { log, metrics, clock, demand, random } = deps;
+  const { log, metrics, clock, demand, random, disks } = deps;
   const { self, privateKey } = identity;
   let replicas: ReplicaStore | undefined;
   const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
-  const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes);
+  const freeSpace = async (bytes: number, disk = disks.paths.indexOf(dataDir)) =>
+    disk < 0 ? undefined : replicas?.freeSpace(bytes, disk);
   const blobs = await deps.openBlobs({
     freeSpace,
     lost: (hash) => void replicas?.lost(hash).catch(failed),
-    usedElsewhere: () => replicas?.entryBytes ?? 0,
+    usedElsewhere: (disk) => replicas?.entryBytesOn(disk) ?? 0,
     utilityOf: (hash) => replicas?.catalogue.utilityOfBlob(hash, demand.now()) ?? 0,
   });
   const hybrid = new HybridClock(self);
@@ -234,7 +236,7 @@ export async function openStore(
   const texts = new TextRecords();
   const drains = new DrainNotices();
   const witnesses = await deps.openDisk('witness');
-  const responses = await deps.openDisk('responses');
+  const folders = await Promise.all(disks.paths.map((_, disk) => deps.openDisk('responses', disk)));
   const archive = await PurgeArchive.open({
     ...deps,
     self,
@@ -242,7 +244,7 @@ export async function openStore(
     purges,
     database,
     witnesses,
-    disks: () => [responses],
+    disks: () => disks.set.working.map((disk) => folders[disk]!),
     budgetBytes: Math.max(ARCHIVE_BYTES_MIN, Math.floor(ARCHIVE_SHARE * storage.budget)),
   });
   const notices = await NoticeStore.open(
@@ -265,7 +267,8 @@ export async function openStore(
       reconciled: () => notices.reconciled && !notices.damaged,
       openEntries: async (policy) =>
         SegmentStore.open({
-          disk: responses,
+          disks: disks.set,
+          folders,
           clock,
           random,
           log,
@@ -273,7 +276,6 @@ export async function openStore(
           policy,
           secret: encryptionKey(privateKey),
           capacity: storage.objects,
-          budgetBytes: storage.budget,
         }),
       learned: database.table(LEARNED),
       yieldTurn: () => deps.yieldTurn(),
@@ -286,6 +288,7 @@ export async function openStore(
   return {
     database,
     witnesses,
+    disks,
     blobs,
     hybrid,
     notices,
@@ -321,7 +324,7 @@ const replicaOptions = (
 });
 
 /** Derives the key that encrypts the content of private sites on disk from this PoP's private key. */
-function encryptionKey(privateKey: KeyObject): Uint8Array {
+export function encryptionKey(privateKey: KeyObject): Uint8Array {
   const seed = Buffer.from(privateKey.export({ format: 'jwk' }).d ?? '', 'base64url');
   return new Uint8Array(hkdfSync('sha256', seed, '', 'presage/blobs/1', 32));
 }

@@ -58,6 +58,16 @@ const KINDS = {
     isUnlisted: true,
   },
   PURGES_UNWRITABLE: { meaning: 'Purges and votes cannot be written.', unready: 'purges cannot be written' },
+  DISK_FAILED: {
+    meaning: 'A directory of `storage.disks` is missing or has failed, and is not used until the next start.',
+    subject: 'directory',
+    effect: 'Its responses are fetched again. The other disks keep theirs.',
+  },
+  TABLE_FULL: {
+    meaning: 'The store has reached `storage.objects`, with less than 80 % of its budget.',
+    effect: 'Responses are evicted although the disk has room.',
+    isUnlisted: true,
+  },
   RESPONSES_UNWRITABLE: { meaning: 'Responses cannot be written.' },
   DATABASE_FULL: {
     meaning: 'The disk is full, so only purges and documents are written, into a reserve.',

@@ -22,6 +22,13 @@ export function rateOf(count: number, speed: number, silence: number): number {
   return rate / (1 + rate * silence);
 }
 
+/** Estimates the count of a speed from one with another half-life, as if the requests before the last had been evenly spread. */
+export function countAt(speed: number, count: number, halfLife: number, silence: number): number {
+  const own = HALF_LIVES_S[speed] ?? 1;
+  const earlier = Math.max(0, count * 2 ** (silence / halfLife) - 1);
+  return (1 + (earlier * own) / halfLife) * 2 ** (-silence / own);
+}
+
 /** Requests for numbered resources, each in four counts that halve at different speeds. Times are in seconds. */
 export class DecayingCounts {
   readonly #counts: Float32Array;

@@ -127,11 +127,6 @@ export interface StoredReplicas {
   random(): EntrySummary | undefined;
 }
 
-/**
- * Utility of one use of an untracked one-byte resource, ms per second. Recently requested resources are tracked, so
- * this value ranks untracked ones below nearly all of them.
- */
-const UNTRACKED_UTILITY = 1e-6;
 /** Half-life of the utility that a slice inherits from its file, ms. Slices of old versions must not keep it. */
 const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
 
@@ -570,9 +565,11 @@ export class ReplicaUtility {
   }
 
   /** Latency that a stored byte of an entry saves, ms per second. */
-  ofEntry({ tag, bytes, uses }: EntrySummary, now: number): number {
+  ofEntry(entry: EntrySummary, now: number): number {
+    const { tag } = entry;
     const resource = this.#byTag.get(tag);
-    if (resource === undefined) return this.#untracked(tag, (UNTRACKED_UTILITY * (uses + 1)) / bytes);
+    if (resource === undefined)
+      return this.#untracked(tag, this.#utility.savedPerByteOf(entry, undefined, this.#originOf(undefined)));
     return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
   }
 

@@ -1,7 +1,8 @@
 import { BoundedMap } from '../core/bounded-map.ts';
+import type { EntrySummary } from '../core/ports/entries.ts';
 import { VISIT_S, Visits } from '../demand/visits.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
-import { DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
+import { countAt, DecayingCounts, rateOf, SPEEDS } from './decaying-counts.ts';
 import { type Borrowed, FRESH_S } from './families.ts';
 import { ForecastCredit } from './forecast-credit.ts';
 import { costMs, type FetchSource, fetchMs, isNear, priceOf, sourceOfMiss } from './miss-cost.ts';
@@ -15,6 +16,7 @@ import {
 } from './replication-accounts.ts';
 import { Retention } from './retention.ts';
 import { Trends } from './trends.ts';
+import { USE_HALF_LIFE_MS } from './use-count.ts';
 import { UseForecast } from './use-forecast.ts';
 import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 
@@ -490,9 +492,20 @@ export class Utility {
     const { surroundings } = this.#options;
     const size = surroundings.sizeOf(resource);
     const peer = (surroundings.nearestOutside ?? surroundings.nearestPeer)(resource);
-    const origin = surroundings.originOf(resource);
-    const lastReplicaMs = peer ? 0 : LAST_REPLICA_MS + LAST_REPLICA_TRANSFERS * size * origin.byteMs;
-    return costMs(sourceOfMiss(peer, origin, size), size) + lastReplicaMs;
+    return savedMsOf(peer, surroundings.originOf(resource), size);
+  }
+
+  /** Like `savedPerByte`, for an entry that has only the count in its row. */
+  savedPerByteOf(
+    { bytes, uses, idleMs }: EntrySummary,
+    peer: FetchSource | undefined,
+    origin: FetchSource,
+  ): number {
+    const rates = this.#rates.fill(0);
+    const silence = idleMs / 1000;
+    for (let speed = 0; speed < SPEEDS; speed += 1)
+      rates[speed] = rateOf(countAt(speed, uses, USE_HALF_LIFE_MS / 1000, silence), speed, silence);
+    return (this.weights.expected(rates) * savedMsOf(peer, origin, bytes)) / bytes;
   }
 
   /** Records an eviction. `storedAt`: when the replica was stored, s. */
@@ -686,4 +699,9 @@ export class Utility {
       rates: this.#measure(resource, now, new Float64Array(RATES)),
     });
   }
+}
+
+function savedMsOf(peer: FetchSource | undefined, origin: FetchSource, size: number): number {
+  const lastReplicaMs = peer ? 0 : LAST_REPLICA_MS + LAST_REPLICA_TRANSFERS * size * origin.byteMs;
+  return costMs(sourceOfMiss(peer, origin, size), size) + lastReplicaMs;
 }

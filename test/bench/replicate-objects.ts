@@ -12,6 +12,7 @@ import { ReplicaRequests } from '../../node/p2p/replication/replica-requests.ts'
 import { serveReplicas } from '../../node/p2p/replication/server.ts';
 import { ReplicaSigner } from '../../node/p2p/replication/signer.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
+import { DiskSet } from '../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../node/storage/segments/store.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { genesisOf } from '../../protocol/cluster/membership/genesis.ts';
@@ -213,14 +214,14 @@ export class ObjectPeer {
 
   async #open(): Promise<SegmentStore> {
     this.#store ??= await SegmentStore.open({
-      disk: await openDirectory(join(this.#directory, 'segments')),
+      folders: [await openDirectory(join(this.#directory, 'segments'))],
       clock: realClock,
       log: silentLog,
       metrics: new CountingMetrics(),
       secret: new Uint8Array(32),
       capacity: 200_000,
       random: systemRandom,
-      budgetBytes: 2 ** 32,
+      disks: new DiskSet([2 ** 32]),
       policy: usePolicy,
     });
     return this.#store;

@@ -4,8 +4,7 @@ import type { Trace } from '../../node/cli/simulation/trace.ts';
 import { loadIdentity } from '../../node/cluster/identity.ts';
 import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';
-import { openDirectory } from '../../node/storage/disk.ts';
-import { openBlobFiles, openDatabase, openStore, type Store } from '../../node/storage/storage.ts';
+import { openDatabase, openStore, openStoreFiles, type Store } from '../../node/storage/storage.ts';
 import { type Key16, key16Of, type ResourceKey, type SiteId } from '../../protocol/core/ids.ts';
 import { chunkHashOf } from '../../protocol/core/ports/blobs.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
@@ -55,8 +54,7 @@ async function openPop(dataDir: string, budget: number, demand: DemandClock) {
     demand,
     clock: systemClock,
     yieldTurn: () => setImmediate(),
-    openBlobs: openBlobFiles(config, identity, world),
-    openDisk: (name) => openDirectory(join(dataDir, name)),
+    ...(await openStoreFiles(config, identity, { ...world, clock: systemClock })),
   });
   await store.replicas.loaded;
   return { store, region: identity.region };

@@ -10,6 +10,7 @@ import { loadIdentity } from '../../node/cluster/identity.ts';
 import { loadConfig } from '../../node/config/config.ts';
 import { systemClock } from '../../node/platform/clock.ts';
 import { openDirectory } from '../../node/storage/disk.ts';
+import { DiskSet } from '../../node/storage/disks/disk-set.ts';
 import { openLevel } from '../../node/storage/level.ts';
 import { SegmentStore } from '../../node/storage/segments/store.ts';
 import { key16Of, type ResourceKey } from '../../protocol/core/ids.ts';
@@ -77,14 +78,14 @@ type EntryOf = Awaited<ReturnType<typeof entriesOf>>;
 
 const open = async (directory: string) =>
   SegmentStore.open({
-    disk: await openDirectory(directory),
+    folders: [await openDirectory(directory)],
     clock: systemClock,
     log: silentLog,
     metrics: new CountingMetrics(),
     secret: new Uint8Array(32),
     random,
     capacity: OBJECTS,
-    budgetBytes: OBJECTS * BUDGET_PER_OBJECT,
+    disks: new DiskSet([OBJECTS * BUDGET_PER_OBJECT]),
     policy: usePolicy,
   });
 

@@ -7,13 +7,13 @@ import type { ServedRequest } from '../../node/http/cache/observation.ts';
 import { Edge } from '../../node/http/edge.ts';
 import { createOrigin, type OriginDeps } from '../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../node/http/origins/options.ts';
-import { openBlobs } from '../../node/storage/blobs/store.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import type { RegionId, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../protocol/core/ports/clock.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
 import { FetchTimes } from '../../protocol/placement/fetch-times.ts';
+import { openListedBlobs } from './blob-store.ts';
 import { MemoryIndex } from './memory-index.ts';
 import { CountingMetrics, silentLog } from './step-clock.ts';
 import { virtualMarkers } from './virtual-markers.ts';
@@ -75,7 +75,7 @@ export async function startEdge(setting: EdgeSetting): Promise<EdgeUnderTest> {
   const directory = await mkdtemp(join(tmpdir(), 'presage-edge-'));
   const maxObjectBytes = setting.options?.maxObjectBytes ?? 64 * 1024 * 1024;
   const metrics = new CountingMetrics();
-  const blobs = await openBlobs(
+  const blobs = await openListedBlobs(
     {
       directory,
       budgetBytes: setting.blobs?.budgetBytes ?? 1024 ** 3,

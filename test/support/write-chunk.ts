@@ -8,7 +8,7 @@ export async function writeChunk(
   chunk: ChunkRequest,
   bytes: Uint8Array,
 ): Promise<void> {
-  const file = await ChunkFile.openPartial({ directory, encryptionKey }, chunk);
+  const file = await ChunkFile.openPartial({ directories: [directory], encryptionKey }, chunk);
   try {
     await file.write(chunk, bytes);
   } finally {

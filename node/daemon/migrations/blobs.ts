@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { type FileHandle, open, rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, idBytes } from '../../../protocol/core/ids.ts';
 import { chunksOfBlob1, SALT_OF_BLOB_1 } from '../../../protocol/core/legacy/blob-file.ts';
@@ -15,7 +16,7 @@ import {
   fileBytes,
   tablePosition,
 } from '../../storage/blobs/format.ts';
-import { blobPlace } from '../../storage/storage.ts';
+import { encryptionKey } from '../../storage/storage.ts';
 import { allFinished, inBatches, type Migration, progress, rawTable } from './migration.ts';
 
 /** Limits of a batch of large files: their number, and the bytes after which no file is added. */
@@ -50,11 +51,17 @@ export class OldBlobs {
   }
 
   static async open(migration: Migration): Promise<OldBlobs> {
-    const { directory, encryptionKey } = blobPlace(migration.config, migration.identity);
-    const files = await BlobFiles.open(directory);
+    const files = await BlobFiles.open(join(migration.config.dataDir, 'blobs'));
     // Unfinished transfers cannot be resumed, because their chunks have another length.
     await files.sweep(Number.POSITIVE_INFINITY, 0);
-    return new OldBlobs(migration, files, encryptionKey, await files.list());
+    const found: BlobName[] = [];
+    for await (const names of files.list()) found.push(...names);
+    // A crash while a blob was being encrypted leaves it in both forms.
+    const encrypted = new Set(found.filter((name) => name.encrypted).map(({ hash }) => hash));
+    const isSurplus = (name: BlobName): boolean => !name.encrypted && encrypted.has(name.hash);
+    for (const name of found.filter(isSurplus)) await files.remove(name);
+    const kept = found.filter((name) => !isSurplus(name));
+    return new OldBlobs(migration, files, encryptionKey(migration.identity.privateKey), kept);
   }
 
   /** Size of all files. */

@@ -46,7 +46,9 @@ export const PARTS = {
   markers: 1,
   replicaRecords: 2,
   segments: 1,
-  segmentIndexes: 1,
+  segmentRows: 1,
+  useCounts: 1,
+  diskLabels: 1,
   blobs: 2,
   witness: 1,
 } as const satisfies Record<Exclude<TableName, MigrationTable>, number> & Record<string, number>;

@@ -1,5 +1,6 @@
 import { join } from 'node:path';
-import { REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
+import { blobOfRecord, REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
+import { printOf } from '../../../protocol/core/blob-table.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { readReplicaRecord1 } from '../../../protocol/core/legacy/replica-record.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
@@ -14,10 +15,10 @@ import { explicitLifetime } from '../../http/semantics/freshness.ts';
 import { HTTPS_VARIANT } from '../../http/semantics/vary.ts';
 import { openDirectory } from '../../storage/disk.ts';
 import { BodyCodec } from '../../storage/segments/body.ts';
-import { ENTRY, encodeEntry, hashOf, MARKED, sizeOf, UNIT } from '../../storage/segments/format.ts';
+import { ENTRY, encodeEntry, hashOf, IN_BLOB, UNIT } from '../../storage/segments/format.ts';
 import { SegmentLog } from '../../storage/segments/log.ts';
 import { segmentBytesFor } from '../../storage/segments/store.ts';
-import { blobPlace } from '../../storage/storage.ts';
+import { encryptionKey } from '../../storage/storage.ts';
 import type { OldBlobs } from './blobs.ts';
 import {
   allFinished,
@@ -42,9 +43,9 @@ export async function migrateResponses(
 ): Promise<void> {
   const { config, database, clock, log, metrics } = migration;
   const disk = await openDirectory(join(config.dataDir, 'responses'));
-  // The log has no cleaner, so nothing is evicted. A response that is appended again after a crash replaces itself.
+  // The log has no evictor, so nothing is evicted. A response that is appended again after a crash replaces itself.
   const segments = await SegmentLog.open(
-    { disk, clock, log, metrics },
+    { disk, number: 0, blobOf: blobOfRecord, clock, log, metrics },
     segmentBytesFor(config.storage.budget),
   );
   try {
@@ -85,7 +86,7 @@ class ResponseMover {
     this.#segments = segments;
     this.#rows = rawTable(database, 'replicas');
     this.#versions = database.table(VERSIONS);
-    this.#codec = new BodyCodec(blobPlace(config, identity).encryptionKey);
+    this.#codec = new BodyCodec(encryptionKey(identity.privateKey));
     this.#schemes = schemesOf(config);
     this.#room = {
       bytes: FILLED_SHARE * config.storage.budget - blobs.bytes - segments.bytes,
@@ -177,7 +178,8 @@ class ResponseMover {
   #append(replica: Replica): boolean {
     const isEncrypted = this.#migration.sites.ofId(replica.site)?.private !== false;
     const stored = this.#codec.encode(replica.body ?? NO_BODY, isEncrypted);
-    const encoding = stored.encoding | (replica.body ? 0 : MARKED);
+    const encoding = stored.encoding | (replica.body ? 0 : IN_BLOB);
+    const blob = replica.body ? undefined : printOf(replica.content, replica.size);
     for (const [index, scheme] of this.#schemes.entries()) {
       const variant = scheme + replica.variant;
       const record = REPLICA_RECORD.encode({ ...replica, variant });
@@ -185,7 +187,7 @@ class ResponseMover {
       const key = variantId(replica.key16, variantHash(variant));
       const entry = encodeEntry({ kind: ENTRY, encoding, key, record, body: stored.bytes });
       if (index > 0 && !this.#takeRoom(entry.length)) this.#counts.forOneScheme += 1;
-      else this.#segments.append(entry, hashOf(key), sizeOf({ kind: ENTRY, encoding }, entry.length / UNIT));
+      else this.#segments.append(entry, { ...hashOf(key), units: entry.length / UNIT, blob });
     }
     return true;
   }

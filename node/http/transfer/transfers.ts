@@ -9,6 +9,7 @@ import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Transfers } from '../../../protocol/core/ports/transfers.ts';
 import { publishReport } from '../../platform/thread-report.ts';
+import type { BlobPlace } from '../../storage/blobs/chunk-file.ts';
 import { fingerprintOf, type TransferCertificate } from './certificate.ts';
 import type { TransferAddress } from './connection.ts';
 import type { ServerOptions } from './server.ts';
@@ -34,11 +35,8 @@ const RESTART_MS = 500;
 const FILLED_MS = 50;
 const CONNECTIONS_MAX = 4;
 
-export interface TransferOptions {
+export interface TransferOptions extends BlobPlace {
   readonly certificate: TransferCertificate;
-  /** Directory and key of the blob store. */
-  readonly directory: string;
-  readonly encryptionKey: Uint8Array;
   /** Address of the transfer port. If undefined, this PoP only fetches. */
   readonly listen: TransferAddress | undefined;
 }

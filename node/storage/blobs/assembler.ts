@@ -30,6 +30,7 @@ let assemblers = 0;
 
 /** The parts of the store that an assembler uses. */
 export interface AssemblerHost extends Omit<WriterHost, 'cipher'> {
+  readonly disk: number;
   /** Returns the cipher for a salt, or for a new random salt. Undefined if the blob is not encrypted. */
   readonly cipherOf: ((salt?: Buffer) => ChunkCipher) | undefined;
   /** Called once, when the assembler has finished or was aborted. */
@@ -105,7 +106,7 @@ export class ChunkAssembler implements BlobAssembler {
     } catch (error) {
       host.space.release(counted);
       await rm(host.path, { force: true }).catch(() => undefined);
-      throw diskError(error, 'opening a partial blob');
+      throw host.failed(diskError(error, 'opening a partial blob'));
     }
   }
 
@@ -117,7 +118,15 @@ export class ChunkAssembler implements BlobAssembler {
     const { hash: content, size, chunks } = this.#manifest;
     const hash = chunks[index];
     if (hash === undefined) throw new PresageError('INTERNAL', `the blob has no chunk ${index}`);
-    return { content, size, index, hash, encrypted: this.#cipher !== undefined, assembler: this.#number };
+    return {
+      content,
+      size,
+      index,
+      hash,
+      encrypted: this.#cipher !== undefined,
+      disk: this.#host.disk,
+      assembler: this.#number,
+    };
   }
 
   written(index: number): void {
@@ -217,7 +226,7 @@ export class ChunkAssembler implements BlobAssembler {
     } catch (error) {
       await rm(this.#host.path, { force: true }).catch(() => undefined);
       this.#host.space.release(this.#reserved);
-      throw diskError(error, 'finishing a blob');
+      throw this.#host.failed(diskError(error, 'finishing a blob'));
     } finally {
       this.#followed.release();
       await this.#host.closed(false);

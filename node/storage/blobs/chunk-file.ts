@@ -1,4 +1,5 @@
 import { type FileHandle, open } from 'node:fs/promises';
+import { BlobTable, type BlobTableMemory } from '../../../protocol/core/blob-table.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES, type ChunkRequest, chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
@@ -6,12 +7,15 @@ import { Extent } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile } from '../../platform/open-file.ts';
 import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher, SALT_BYTES } from './cipher.ts';
-import { BlobFiles, diskError, readExactly, readInto, writeExactly } from './files.ts';
+import { BlobFiles, diskError, isMissing, readExactly, readInto, writeExactly } from './files.ts';
 import { type BlobName, chunkPosition, HEADER_BYTES, SALT_AT, storedLength } from './format.ts';
 
-/** The directory of the blobs, and the key that encrypts those of private sites. */
+/** What another thread needs to find and read blobs. */
 export interface BlobPlace {
-  readonly directory: string;
+  /** The directory of the blobs on each disk. */
+  readonly directories: readonly string[];
+  readonly table: BlobTableMemory;
+  /** Encrypts the blobs of private sites. */
   readonly encryptionKey: Uint8Array;
 }
 
@@ -41,33 +45,37 @@ export class ChunkFile {
 
   /** Opens a complete blob. Throws `CONTENT_MISSING` or `STORE_IO`. */
   static async openWhole(place: BlobPlace, hash: BlobHash): Promise<ChunkFile> {
-    const files = new BlobFiles(place.directory);
+    const file = new BlobTable(place.table).get(hash);
+    if (!file) throw new PresageError('CONTENT_MISSING', undefined, { hash });
+    const openAs = (encrypted: boolean): Promise<ChunkFile> => {
+      const name = { hash, size: file.size, encrypted };
+      return ChunkFile.#open(place, new BlobFiles(place.directories[file.disk]!).path(name), name, true);
+    };
     try {
-      const name = await files.find(hash);
-      if (!name) throw new PresageError('CONTENT_MISSING', undefined, { hash });
-      return await ChunkFile.#open(place, files.path(name), name, true);
+      return await openAs(file.encrypted).catch((error) =>
+        isMissing(error) ? openAs(true) : Promise.reject(error),
+      );
     } catch (error) {
-      const wasEvicted = (error as NodeJS.ErrnoException).code === 'ENOENT';
-      if (wasEvicted) throw new PresageError('CONTENT_MISSING', undefined, { hash }, error);
+      if (isMissing(error)) throw new PresageError('CONTENT_MISSING', undefined, { hash }, error);
       throw diskError(error, 'opening a blob');
     }
   }
 
   /** Opens a partial blob. Throws `STORE_IO`. */
   static async openPartial(
-    place: BlobPlace,
-    { content: hash, size, encrypted }: ChunkRequest,
+    place: Omit<BlobPlace, 'table'>,
+    { content: hash, size, encrypted, disk }: ChunkRequest,
   ): Promise<ChunkFile> {
     const name = { hash, size, encrypted };
     try {
-      return await ChunkFile.#open(place, new BlobFiles(place.directory).partial(name), name, false);
+      return await ChunkFile.#open(place, new BlobFiles(place.directories[disk]!).partial(name), name, false);
     } catch (error) {
       throw diskError(error, 'opening a partial blob');
     }
   }
 
   static async #open(
-    { encryptionKey }: BlobPlace,
+    { encryptionKey }: Pick<BlobPlace, 'encryptionKey'>,
     path: string,
     { size, encrypted }: BlobName,
     isWhole: boolean,

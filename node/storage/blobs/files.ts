@@ -1,5 +1,5 @@
 import { constants } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
@@ -14,6 +14,8 @@ import {
 
 /** Maximum number of damaged files kept for inspection. */
 const QUARANTINE_MAX = 16;
+/** Number of names that a listing reads at a time. */
+const LISTED_AT_ONCE = 1_024;
 const SHARD = /^[0-9a-f]{2}$/;
 
 /** Converts a file system error to `STORE_FULL` if space ran out, or else to `STORE_IO`. */
@@ -24,6 +26,8 @@ export function diskError(error: unknown, what: string): PresageError {
   return new PresageError(full ? 'STORE_FULL' : 'STORE_IO', `${what}: ${String(error)}`, { code }, error);
 }
 
+export const isMissing = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ENOENT';
+
 /**
  * Runs `create`, which makes the file `path`, and first restores its folders if that needs them. An operator may delete
  * any folder of the store while the PoP runs, as is usual with the cache of nginx.
@@ -32,7 +36,7 @@ export async function withFolder<T>(path: string, create: () => Promise<T>): Pro
   try {
     return await create();
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    if (!isMissing(error)) throw error;
     await mkdir(dirname(path), { recursive: true, mode: 0o700 });
     return create();
   }
@@ -46,7 +50,7 @@ const namesIn = (folder: string): Promise<string[]> =>
   });
 
 /**
- * The directory of the blobs. File names alone are enough to rebuild the index.
+ * The directory of the blobs on one disk.
  * - `<first two digits>/<hash>.<size in base 36>`: complete blobs, with the suffix `.sealed` if encrypted
  * - `temp/`: blobs that are being streamed in
  * - `partial/`: blobs that are being assembled from chunks
@@ -75,29 +79,22 @@ export class BlobFiles {
     return join(this.#root, 'partial', fileName(name));
   }
 
-  /** The file of a complete blob, if there is one. */
-  async find(hash: BlobHash): Promise<BlobName | undefined> {
-    const names = await namesIn(join(this.#root, hash.slice(0, 2)));
-    return names.flatMap((name) => (name.startsWith(hash) ? (parseName(name) ?? []) : [])).at(-1);
+  /** Lists the complete blobs in batches. Ignores files with other names. */
+  async *list(): AsyncGenerator<readonly BlobName[]> {
+    const batch: BlobName[] = [];
+    for (const shard of (await namesIn(this.#root)).filter((name) => SHARD.test(name)))
+      for await (const { name } of await opendir(join(this.#root, shard), { bufferSize: LISTED_AT_ONCE })) {
+        const blob = parseName(name);
+        if (blob?.hash.startsWith(shard) && batch.push(blob) === LISTED_AT_ONCE) yield batch.splice(0);
+      }
+    yield batch;
   }
 
-  /** Lists all complete blobs. Ignores files with other names. */
-  async list(): Promise<BlobName[]> {
-    const found: BlobName[] = [];
-    const shards = (await readdir(this.#root)).filter((name) => SHARD.test(name));
-    await Promise.all(
-      shards.map(async (shard) => {
-        for (const name of await readdir(join(this.#root, shard))) {
-          const entry = parseName(name);
-          if (entry?.hash.startsWith(shard)) found.push(entry);
-        }
-      }),
+  exists(name: BlobName): Promise<boolean> {
+    return stat(this.path(name)).then(
+      () => true,
+      () => false,
     );
-    // A crash while a blob was being encrypted leaves it in both forms.
-    const encrypted = new Set(found.filter((name) => name.encrypted).map(({ hash }) => hash));
-    const plain = found.filter((name) => !name.encrypted && encrypted.has(name.hash));
-    await Promise.all(plain.map((name) => this.remove(name)));
-    return plain.length === 0 ? found : found.filter((name) => name.encrypted || !encrypted.has(name.hash));
   }
 
   /** Empties `temp/` and deletes partial blobs older than `maxAgeMs`. Returns the disk usage of the remaining ones. */
@@ -136,10 +133,15 @@ export class BlobFiles {
     }
   }
 
-  async remove(name: BlobName): Promise<void> {
-    await unlink(this.path(name)).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOENT') throw diskError(error, 'removing a blob');
-    });
+  /** Returns whether the file was there. */
+  async remove(name: BlobName): Promise<boolean> {
+    try {
+      await unlink(this.path(name));
+      return true;
+    } catch (error) {
+      if (isMissing(error)) return false;
+      throw diskError(error, 'removing a blob');
+    }
   }
 
   /** Deletes all partial files of a blob except `kept`. */

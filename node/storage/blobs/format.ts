@@ -38,6 +38,12 @@ export interface BlobName {
   readonly size: number;
   readonly encrypted: boolean;
 }
+
+/** A complete blob. Its reader corrects `encrypted` when it opens the file; see `BlobFile`. */
+export interface StoredBlob extends BlobName {
+  readonly disk: number;
+  encrypted: boolean;
+}
 type Shape = Pick<BlobName, 'size' | 'encrypted'>;
 
 const overhead = (encrypted: boolean): number => (encrypted ? TAG_BYTES : 0);

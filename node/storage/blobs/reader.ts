@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache';
+import type { BlobTable } from '../../../protocol/core/blob-table.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES, chunkHashOf, PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
@@ -6,14 +7,14 @@ import type { Extent, Piece } from '../../../protocol/core/ports/extents.ts';
 import { type OpenFile, stampOf } from '../../platform/open-file.ts';
 import { isCached } from '../../platform/page-cache.ts';
 import { ChunkCipher } from './cipher.ts';
-import { type BlobFiles, diskError, frameOf } from './files.ts';
+import { type BlobFiles, diskError, frameOf, isMissing } from './files.ts';
 import {
   type BlobFrame,
-  type BlobName,
   chunkCount,
   chunkPosition,
   fileBytes,
   HEADER_BYTES,
+  type StoredBlob,
   storedLength,
   tablePosition,
 } from './format.ts';
@@ -23,17 +24,19 @@ import { VerifiedFiles } from './verified-files.ts';
 
 /** Maximum number of chunk hashes cached for all blobs, 64 hex digits each. */
 const MANIFEST_CHUNKS_MAX = 65_536;
+/** Maximum number of recently used blobs, of which the reader knows what it has verified. */
+const NAMES_MAX = 32_768;
 /** Maximum length of an extent, bytes. Asking the kernel about the pages of a longer one would delay other clients. */
 const EXTENT_BYTES_MAX = 8 * CHUNK_BYTES;
 
 export interface ReaderHost {
-  readonly files: BlobFiles;
+  readonly table: BlobTable;
+  /** By disk. */
+  readonly files: readonly BlobFiles[];
   readonly memory: MemoryTier;
   readonly encryptionKey: Uint8Array;
-  /** Whether this is still the file of its blob. */
-  isListed(name: BlobName): boolean;
-  /** Removes a damaged or missing blob from the store. */
-  lose(name: BlobName, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Promise<void>;
+  /** Called if the present file of a blob is damaged, missing or unreadable. */
+  failed(name: StoredBlob, error: PresageError): Promise<void>;
 }
 
 /**
@@ -43,12 +46,17 @@ export interface ReaderHost {
 export class BlobReader {
   readonly #host: ReaderHost;
   readonly #files: VerifiedFiles;
+  readonly #names = new LRUCache<BlobHash, StoredBlob>({
+    maxSize: NAMES_MAX,
+    sizeCalculation: () => 1,
+    dispose: (name) => this.#files.forget(name),
+  });
   readonly #frames = new LRUCache<BlobHash, BlobFrame>({
     maxSize: MANIFEST_CHUNKS_MAX,
     sizeCalculation: (frame) => frame.chunks.length + 1,
   });
   /** A blob above `PIECE_BYTES` is cached in memory on its second complete read. */
-  readonly #readOnce = new WeakSet<BlobName>();
+  readonly #readOnce = new WeakSet<StoredBlob>();
 
   constructor(host: ReaderHost) {
     this.#host = host;
@@ -59,8 +67,19 @@ export class BlobReader {
     });
   }
 
+  /** Returns the object that stands for the file of a blob in the other methods, if it is stored. */
+  nameOf(hash: BlobHash): StoredBlob | undefined {
+    const file = this.#host.table.get(hash);
+    const known = this.#names.get(hash);
+    if (known?.disk === file?.disk) return known;
+    const name = file && { hash, ...file };
+    this.forget(hash);
+    if (name) this.#names.set(hash, name);
+    return name;
+  }
+
   /** Takes over a file that has just got its name, and trusts it unless it was changed after `mtimeMs`. Never rejects. */
-  async written(name: BlobName, frame: BlobFrame, mtimeMs: number): Promise<void> {
+  async written(name: StoredBlob, frame: BlobFrame, mtimeMs: number): Promise<void> {
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
     if (!file) return;
@@ -70,7 +89,7 @@ export class BlobReader {
   }
 
   /** See `Blobs.extent`. */
-  extent(name: BlobName, start: number, end: number): Extent | undefined {
+  extent(name: StoredBlob, start: number, end: number): Extent | undefined {
     if (start >= end || end - start > EXTENT_BYTES_MAX) return undefined;
     const extent = this.#files.extent(name, start, end);
     const { memory } = this.#host;
@@ -84,7 +103,7 @@ export class BlobReader {
   }
 
   /** Yields a part of a blob. Without `allowsExtents`, all pieces are bytes. */
-  async *read(name: BlobName, start: number, end: number, allowsExtents: boolean): AsyncGenerator<Piece> {
+  async *read(name: StoredBlob, start: number, end: number, allowsExtents: boolean): AsyncGenerator<Piece> {
     const { memory } = this.#host;
     const last = Math.min(end, name.size);
     const held = memory.get(name.hash);
@@ -116,7 +135,7 @@ export class BlobReader {
     }
   }
 
-  async chunkHashes(name: BlobName): Promise<readonly BlobHash[]> {
+  async chunkHashes(name: StoredBlob): Promise<readonly BlobHash[]> {
     const known = this.#frames.get(name.hash);
     if (known) return known.chunks;
     const file = await this.#hold(name);
@@ -130,16 +149,22 @@ export class BlobReader {
   }
 
   /** Forgets a file that is being deleted or replaced. */
-  forget(name: BlobName): void {
-    this.#frames.delete(name.hash);
-    this.#files.forget(name);
+  forget(hash: BlobHash): void {
+    this.#frames.delete(hash);
+    this.#names.delete(hash);
   }
 
   close(): void {
+    this.#names.clear();
     this.#files.close();
   }
 
-  #mayKeep(name: BlobName, isWhole: boolean): boolean {
+  /** Whether this is still the file of its blob. */
+  #isListed(name: StoredBlob): boolean {
+    return this.#names.peek(name.hash) === name;
+  }
+
+  #mayKeep(name: StoredBlob, isWhole: boolean): boolean {
     if (name.size <= PIECE_BYTES) return true;
     if (!isWhole || !this.#host.memory.accepts(name.size)) return false;
     const isRepeated = this.#readOnce.has(name);
@@ -147,16 +172,16 @@ export class BlobReader {
     return isRepeated;
   }
 
-  #cache(name: BlobName, chunks: readonly Buffer[]): void {
-    const { memory, isListed } = this.#host;
-    if (!isListed(name)) return;
+  #cache(name: StoredBlob, chunks: readonly Buffer[]): void {
+    const { memory } = this.#host;
+    if (!this.#isListed(name)) return;
     const bytes = (chunks.length === 1 && chunks[0]) || Buffer.concat(chunks);
     if (name.size <= PIECE_BYTES) memory.offer(name.hash, bytes);
     else memory.add(name.hash, bytes);
   }
 
   /** Reads and verifies a chunk. Throws `CONTENT_MISMATCH` or `STORE_IO`. */
-  async #chunk(file: OpenFile, name: BlobName, index: number): Promise<Buffer> {
+  async #chunk(file: OpenFile, name: StoredBlob, index: number): Promise<Buffer> {
     const { hash } = name;
     try {
       const [{ chunks, salt }, stored] = await this.#stored(file, name, index);
@@ -168,7 +193,7 @@ export class BlobReader {
     }
   }
 
-  async #stored(file: OpenFile, name: BlobName, index: number): Promise<[BlobFrame, Buffer]> {
+  async #stored(file: OpenFile, name: StoredBlob, index: number): Promise<[BlobFrame, Buffer]> {
     if (name.size > PIECE_BYTES) {
       const frame = await this.#frame(file, name);
       return [
@@ -182,43 +207,50 @@ export class BlobReader {
     return [frame, all.subarray(HEADER_BYTES, tablePosition(name))];
   }
 
-  async #frame(file: OpenFile, name: BlobName): Promise<BlobFrame> {
+  async #frame(file: OpenFile, name: StoredBlob): Promise<BlobFrame> {
     const known = this.#frames.get(name.hash);
     // A reader may still have the plain file open that was encrypted a moment ago.
     if (known && (known.salt !== undefined) === name.encrypted) return known;
     const header = await this.#bytes(file, name, 0, HEADER_BYTES);
     const table = await this.#bytes(file, name, tablePosition(name), fileBytes(name) - tablePosition(name));
     const frame = frameOf(header, table, name);
-    if (this.#host.isListed(name)) this.#frames.set(name.hash, frame);
+    if (this.#isListed(name)) this.#frames.set(name.hash, frame);
     return frame;
   }
 
-  async #bytes(file: OpenFile, name: BlobName, position: number, length: number): Promise<Buffer> {
+  async #bytes(file: OpenFile, name: StoredBlob, position: number, length: number): Promise<Buffer> {
     this.#files.beforeRead(name, file, position, length);
     const bytes = await readAt(file.fd, position, length);
     if (bytes.length < length) throw new PresageError('CONTENT_MISMATCH', 'a blob file is truncated');
     return bytes;
   }
 
-  async #hold(name: BlobName): Promise<OpenFile> {
+  async #hold(name: StoredBlob): Promise<OpenFile> {
+    const wasEncrypted = name.encrypted;
     try {
       return await this.#files.hold(name);
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw diskError(error, 'opening a blob');
-      await this.#host.lose(name, 'CONTENT_MISSING');
-      throw new PresageError('CONTENT_MISSING', `blob ${name.hash} has no file`, { hash: name.hash }, error);
+      if (!isMissing(error)) throw await this.#failed(name, error);
+      const { hash, disk } = name;
+      if (wasEncrypted || !(await this.#host.files[disk]!.exists({ ...name, encrypted: true })))
+        throw await this.#failed(
+          name,
+          new PresageError('CONTENT_MISSING', `blob ${hash} has no file`, { hash }, error),
+        );
+      name.encrypted = true;
+      return this.#hold(name);
     }
   }
 
-  #release(name: BlobName, file: OpenFile): void {
+  #release(name: StoredBlob, file: OpenFile): void {
     // The blob may have been deleted while its file was being opened.
-    if (!this.#host.isListed(name)) this.#files.forget(name);
+    if (!this.#isListed(name)) this.#files.forget(name);
     file.release();
   }
 
-  async #failed(name: BlobName, error: unknown): Promise<PresageError> {
+  async #failed(name: StoredBlob, error: unknown): Promise<PresageError> {
     const failure = diskError(error, 'reading a blob');
-    if (failure.code === 'CONTENT_MISMATCH') await this.#host.lose(name, failure.code);
+    if (this.#isListed(name)) await this.#host.failed(name, failure);
     return failure;
   }
 }

@@ -6,14 +6,14 @@ const EVICTIONS_MAX = 4;
 /** Evicts blobs to free `bytes`. May free less, or nothing. */
 export type FreeSpace = (bytes: number) => Promise<void>;
 
-/** Tracks disk usage against the budget. Writers reserve space before they write. */
+/** Tracks the unfinished blobs of a disk against its budget. Writers reserve space before they write. */
 export class BlobSpace {
   readonly #budget: number;
   readonly #freeSpace: FreeSpace | undefined;
   readonly #usedElsewhere: () => number;
   #used = 0;
 
-  /** `usedElsewhere`: bytes of the budget that are used for other things than blobs. */
+  /** `usedElsewhere`: bytes of the budget that complete blobs and entries take. */
   constructor(budget: number, freeSpace: FreeSpace | undefined, usedElsewhere: () => number = () => 0) {
     this.#budget = budget;
     this.#freeSpace = freeSpace;

@@ -31,6 +31,8 @@ export interface WriterHost {
   readonly path: string;
   /** Commits a complete file, or discards it if the blob is already stored. Takes over the reserved bytes. */
   commit(frame: BlobFrame, path: string, reserved: number, sealed: FileStamp): Promise<void>;
+  /** Counts an error against the disk, and returns it. */
+  failed(error: PresageError): PresageError;
   /** Undefined if the blob is not encrypted. */
   readonly cipher: ChunkCipher | undefined;
 }
@@ -111,7 +113,7 @@ export class Spool implements BlobWriter {
       return manifest;
     } catch (error) {
       await this.#discard();
-      throw diskError(error, 'storing a blob');
+      throw this.#failure ?? this.#host.failed(diskError(error, 'storing a blob'));
     }
   }
 
@@ -141,7 +143,7 @@ export class Spool implements BlobWriter {
         this.#room = undefined;
       }
     } catch (error) {
-      this.#failure ??= diskError(error, 'writing a blob');
+      this.#failure ??= this.#host.failed(diskError(error, 'writing a blob'));
     }
     this.#room?.reject(this.#failure);
     this.#room = undefined;

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { rm } from 'node:fs/promises';
+import type { BlobTable } from '../../../protocol/core/blob-table.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import {
@@ -10,31 +11,32 @@ import {
   type Follower,
   type Manifest,
   type StoreOptions,
-  type Tier,
 } from '../../../protocol/core/ports/blobs.ts';
 import { bytesOf, type Extent, type FileStamp, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
+import type { DiskSet } from '../disks/disk-set.ts';
 import { checkManifest, FINISHED } from './assembler.ts';
 import { ChunkCipher } from './cipher.ts';
 import { BlobFiles, diskError } from './files.ts';
-import { type BlobFrame, type BlobName, fileBytes } from './format.ts';
+import { type BlobFrame, fileBytes, type StoredBlob } from './format.ts';
 import { MemoryTier } from './memory-tier.ts';
 import { BlobPartials } from './partials.ts';
 import { BlobReader, piecesOf } from './reader.ts';
-import { BlobSpace, type FreeSpace } from './space.ts';
+import { BlobSpace } from './space.ts';
 import { Spool } from './spool.ts';
 
 /** Age at which an unused partial blob is deleted at startup. */
 const PARTIAL_AGE_MS = 24 * 60 * 60 * 1000;
 
 export interface BlobOptions {
-  /** Directory of the blobs, created if necessary. The lock of the data directory keeps other processes out. */
-  readonly directory: string;
-  /** Bytes on disk, headers and unfinished blobs included. */
-  readonly budgetBytes: number;
+  readonly disks: DiskSet;
+  /** Directory of the blobs on each disk, created if necessary. */
+  readonly directories: readonly string[];
+  /** An empty table that measures files by `fileBytes`. */
+  readonly table: BlobTable;
   /** Bytes of the memory tier. */
   readonly memoryBytes: number;
   /** Maximum size of a blob. Writing a larger one throws `CONTENT_TOO_LARGE`. */
@@ -48,44 +50,55 @@ export interface BlobDependencies {
   readonly metrics: Metrics;
   readonly random: Random;
   /** Called before a write fails for lack of space, so that the owner may delete blobs. */
-  readonly freeSpace?: FreeSpace;
-  /** Bytes of the budget that are used for other things than blobs. */
-  readonly usedElsewhere?: () => number;
+  readonly freeSpace?: (bytes: number, disk: number) => Promise<void>;
+  /** Bytes of a disk's budget that are used for other things than blobs. */
+  readonly usedElsewhere?: (disk: number) => number;
   /** Returns the utility by which blobs are evicted from memory. By default, all are equal. */
   readonly utilityOf?: (hash: BlobHash) => number;
-  /** Called after a damaged or missing blob was removed from the index. */
+  /** Called after a damaged or missing blob was removed from the table. */
   readonly lost?: (hash: BlobHash) => void;
 }
 
 /**
- * Opens the blob store. Blobs are stored by hash and verified chunk by chunk when they come from the disk. The
- * index is rebuilt from a listing of the directory.
+ * Opens the blob store. Blobs are stored by hash and verified chunk by chunk when they come from the disk.
  *
  * @example
- * const blobs = await openBlobs({ directory, budgetBytes: 10e9, memoryBytes: 256e6, maxObjectBytes: 1e9 }, deps);
+ * const blobs = await openBlobs({ disks, directories, table, memoryBytes: 256e6, maxObjectBytes: 1e9 }, deps);
  * const hash = await blobs.put(bytes);
  * for await (const piece of blobs.read(hash)) response.write(piece);
  */
 export async function openBlobs(options: BlobOptions, deps: BlobDependencies): Promise<Blobs> {
   await preparePageCache();
-  try {
-    const files = await BlobFiles.open(options.directory);
-    const partials = await files.sweep(Date.now(), PARTIAL_AGE_MS);
-    return new FileBlobs(options, deps, files, await files.list(), partials);
-  } catch (error) {
-    throw diskError(error, `opening the blob store in ${options.directory}`);
-  }
+  const folders = options.directories.map(async (directory): Promise<Folder> => {
+    try {
+      const files = await BlobFiles.open(directory);
+      return { files, partials: await files.sweep(Date.now(), PARTIAL_AGE_MS) };
+    } catch (error) {
+      throw diskError(error, `opening the blob store in ${directory}`);
+    }
+  });
+  return new FileBlobs(options, deps, await Promise.all(folders));
+}
+
+/** A directory as it was found at the start. */
+interface Folder {
+  readonly files: BlobFiles;
+  readonly partials: Map<BlobHash, number>;
+}
+
+interface BlobDisk {
+  readonly files: BlobFiles;
+  readonly space: BlobSpace;
+  readonly partials: BlobPartials;
 }
 
 class FileBlobs implements Blobs {
+  readonly table: BlobTable;
   readonly #options: BlobOptions;
   readonly #deps: BlobDependencies;
-  readonly #files: BlobFiles;
-  readonly #space: BlobSpace;
-  readonly #index = new Map<BlobHash, BlobName>();
+  readonly #disks: readonly BlobDisk[];
   readonly #memory: MemoryTier;
   readonly #reader: BlobReader;
-  readonly #partials: BlobPartials;
   readonly #encryptionKey: Uint8Array;
   /** The last queued file operation of each blob. Operations on one blob run in order. */
   readonly #operations = new Map<BlobHash, Promise<void>>();
@@ -93,40 +106,36 @@ class FileBlobs implements Blobs {
   readonly #committing = new Set<BlobHash>();
   #closed = false;
 
-  constructor(
-    options: BlobOptions,
-    deps: BlobDependencies,
-    files: BlobFiles,
-    found: readonly BlobName[],
-    partials: Map<BlobHash, number>,
-  ) {
+  constructor(options: BlobOptions, deps: BlobDependencies, folders: readonly Folder[]) {
     this.#options = options;
     this.#deps = deps;
-    this.#files = files;
+    this.table = options.table;
     this.#encryptionKey = options.encryptionKey ?? randomBytes(32);
-    this.#space = new BlobSpace(options.budgetBytes, (bytes) => this.#freeSpace(bytes), deps.usedElsewhere);
+    this.#disks = folders.map(({ files, partials }, disk) => {
+      const space = new BlobSpace(
+        options.disks.budgets[disk]!,
+        (bytes) => this.#freeSpace(bytes, disk),
+        () => this.table.bytesOn(disk) + (deps.usedElsewhere?.(disk) ?? 0),
+      );
+      return { files, space, partials: new BlobPartials(files, space, partials) };
+    });
     this.#memory = new MemoryTier(options.memoryBytes, deps.random, deps.utilityOf);
     this.#reader = new BlobReader({
-      files,
+      table: this.table,
+      files: folders.map(({ files }) => files),
       memory: this.#memory,
       encryptionKey: this.#encryptionKey,
-      isListed: (name) => this.#index.get(name.hash) === name && !this.#closed,
-      lose: (name, code) => this.#lose(name, code),
+      failed: (name, error) => this.#failed(name, error),
     });
-    for (const name of found) {
-      this.#index.set(name.hash, name);
-      this.#space.add(fileBytes(name));
-    }
-    this.#partials = new BlobPartials(files, this.#space, partials);
     this.#report();
   }
 
   has(hash: BlobHash): boolean {
-    return this.#index.has(hash);
+    return this.table.get(hash) !== undefined;
   }
 
   size(hash: BlobHash): number | undefined {
-    return this.#index.get(hash)?.size;
+    return this.table.get(hash)?.size;
   }
 
   peek(hash: BlobHash): Uint8Array | undefined {
@@ -138,14 +147,14 @@ class FileBlobs implements Blobs {
   }
 
   pieces(hash: BlobHash, start?: number, end?: number): AsyncIterable<Piece> {
-    const entry = this.#index.get(hash);
+    const entry = this.#reader.nameOf(hash);
     return entry
       ? this.#reader.read(entry, start ?? 0, end ?? entry.size, true)
       : this.#read(hash, true, start, end);
   }
 
   extent(hash: BlobHash, start = 0, end = Number.POSITIVE_INFINITY): Extent | undefined {
-    const entry = this.#index.get(hash);
+    const entry = this.#reader.nameOf(hash);
     return entry && this.#reader.extent(entry, start, Math.min(end, entry.size));
   }
 
@@ -156,10 +165,14 @@ class FileBlobs implements Blobs {
     end = Number.POSITIVE_INFINITY,
   ): AsyncGenerator<Piece> {
     let at = start;
-    while (at < end && !this.#index.has(hash)) {
+    while (at < end && !this.has(hash)) {
       const index = Math.floor(at / CHUNK_BYTES);
       const base = index * CHUNK_BYTES;
-      const chunk = await this.#partials.chunk(hash, index, allowsExtents);
+      const chunk = await this.#disks[this.#options.disks.choose(hash)]!.partials.chunk(
+        hash,
+        index,
+        allowsExtents,
+      );
       if (!chunk) break;
       if (chunk instanceof Uint8Array) yield* piecesOf(chunk, base, at, end);
       else
@@ -190,32 +203,40 @@ class FileBlobs implements Blobs {
   }
 
   create(options?: StoreOptions, follower?: Follower): BlobWriter {
+    return this.#spool(options, follower);
+  }
+
+  #spool(options?: StoreOptions, follower?: Follower, on?: number): BlobWriter {
     this.#assertOpen();
     const { uint32 } = this.#deps.random;
-    const path = this.#files.temp(`${uint32().toString(36)}-${uint32().toString(36)}`);
+    const name = `${uint32().toString(36)}-${uint32().toString(36)}`;
+    const disk = on ?? this.#options.disks.choose(name);
+    const path = this.#disks[disk]!.files.temp(name);
     const cipher = options?.encrypted ? new ChunkCipher(this.#encryptionKey) : undefined;
-    return new Spool({ ...this.#host(), path, cipher }, follower);
+    return new Spool({ ...this.#host(disk), path, cipher }, follower);
   }
 
   async resume(manifest: Manifest, options?: StoreOptions): Promise<BlobAssembler> {
     this.#assertOpen();
     checkManifest(manifest, this.#options.maxObjectBytes);
-    if (this.#index.has(manifest.hash)) {
+    if (this.has(manifest.hash)) {
       if (options?.encrypted) await this.encrypt(manifest.hash);
       return FINISHED;
     }
     const cipherOf = options?.encrypted
       ? (salt?: Buffer) => new ChunkCipher(this.#encryptionKey, salt)
       : undefined;
-    const assembler = await this.#partials.open(manifest, { ...this.#host(), cipherOf });
+    const disk = this.#options.disks.choose(manifest.hash);
+    const assembler = await this.#disks[disk]!.partials.open(manifest, { ...this.#host(disk), cipherOf });
     if (!options?.encrypted) return assembler;
     // The assembler may be shared with a caller that started it without encryption.
     return { ...assembler, finish: () => assembler.finish().then(() => this.encrypt(manifest.hash)) };
   }
 
   async encrypt(hash: BlobHash): Promise<void> {
-    if (this.#entry(hash).encrypted) return;
-    const writer = this.create({ encrypted: true });
+    const { encrypted, disk } = this.#entry(hash);
+    if (encrypted) return;
+    const writer = this.#spool({ encrypted: true }, undefined, disk);
     try {
       for await (const piece of this.read(hash)) await writer.write(piece);
       await writer.finish();
@@ -228,94 +249,151 @@ class FileBlobs implements Blobs {
   async delete(hash: BlobHash): Promise<void> {
     // The write counts as the later operation, because its caller is about to refer to the blob.
     if (this.#committing.has(hash)) return;
-    const entry = this.#forget(hash);
-    if (!entry) return;
-    await this.#serialized(hash, () => this.#files.remove(entry));
-    this.#space.release(fileBytes(entry));
+    const name = this.#forget(hash);
+    if (!name) return;
+    const { files, space } = this.#disks[name.disk]!;
+    const bytes = fileBytes(name);
+    space.add(bytes);
+    await this.#serialized(hash, async () => {
+      if (!(await files.remove(name))) await files.remove({ ...name, encrypted: true });
+    }).finally(() => space.release(bytes));
     this.#report();
   }
 
   usage() {
     return {
-      contents: this.#index.size,
-      diskBytes: this.#space.used,
+      contents: this.table.count,
+      diskBytes: this.#options.disks.working.reduce((sum, disk) => sum + this.bytesOn(disk), 0),
       memoryBytes: this.#memory.usedBytes,
     };
   }
 
-  *list(): Generator<{ hash: BlobHash; size: number; tier: Tier }> {
-    for (const [hash, { size }] of this.#index)
-      yield { hash, size, tier: this.#memory.get(hash) ? 'memory' : 'disk' };
+  bytesOn(disk: number): number {
+    return this.table.bytesOn(disk) + this.#disks[disk]!.space.used;
+  }
+
+  async *strays(): AsyncGenerator<readonly BlobHash[]> {
+    for (const disk of this.#options.disks.working)
+      for await (const names of this.#disks[disk]!.files.list()) {
+        const strays: BlobHash[] = [];
+        for (const name of names) {
+          const known = this.table.get(name.hash);
+          if (this.#closed) return;
+          if (known?.disk === disk && known.encrypted === name.encrypted) continue;
+          await this.#serialized(name.hash, () => this.#found({ ...name, disk }));
+          if (!known) strays.push(name.hash);
+        }
+        this.#report();
+        yield strays;
+      }
+  }
+
+  /** Handles a file that the table lacks. A crash can leave a blob in both forms, or on two disks. */
+  async #found(name: StoredBlob): Promise<void> {
+    const { files } = this.#disks[name.disk]!;
+    if (!(await files.exists(name))) return;
+    const known = this.table.get(name.hash);
+    if (known?.disk === name.disk && known.encrypted === name.encrypted) return;
+    const other = known && { ...known, hash: name.hash };
+    const hasOther = other && (await this.#disks[other.disk]!.files.exists(other));
+    // The blob may have been deleted meanwhile.
+    if (other && (!this.has(name.hash) || (hasOther && (other.encrypted || !name.encrypted))))
+      await files.remove(name);
+    else await this.#replace(hasOther ? other : undefined, name);
   }
 
   async close(): Promise<void> {
     this.#closed = true;
-    await this.#partials.close();
+    for (const { partials } of this.#disks) await partials.close();
     await Promise.all(this.#operations.values());
     this.#reader.close();
   }
 
-  #host() {
+  #host(disk: number) {
     return {
-      space: this.#space,
+      disk,
+      space: this.#disks[disk]!.space,
+      failed: (error: PresageError) => {
+        this.#options.disks.report(disk, error);
+        return error;
+      },
       maxObjectBytes: this.#options.maxObjectBytes,
       commit: (frame: BlobFrame, from: string, reserved: number, sealed: FileStamp) =>
         this.#serialized(frame.hash, () => {
           this.#committing.add(frame.hash);
-          return this.#commit(frame, from, reserved, sealed).finally(() =>
+          return this.#commit(frame, disk, from, reserved, sealed).finally(() =>
             this.#committing.delete(frame.hash),
           );
         }),
     };
   }
 
-  async #commit(frame: BlobFrame, from: string, reserved: number, sealed: FileStamp): Promise<void> {
+  async #commit(
+    frame: BlobFrame,
+    disk: number,
+    from: string,
+    reserved: number,
+    sealed: FileStamp,
+  ): Promise<void> {
+    const { files, space } = this.#disks[disk]!;
     const { hash, size } = frame;
-    const name = { hash, size, encrypted: frame.salt !== undefined };
-    const before = this.#index.get(hash);
+    const name = { hash, size, disk, encrypted: frame.salt !== undefined };
+    const before = this.has(hash) ? await this.#present(this.#entry(hash)) : undefined;
     if (before && (before.encrypted || !name.encrypted)) {
       await rm(from, { force: true });
-      this.#space.release(reserved);
+      space.release(reserved);
       return;
     }
-    await this.#files.commit(from, name);
-    this.#index.set(hash, name);
-    if (before) this.#reader.forget(before);
-    await this.#reader.written(name, frame, sealed.mtimeMs);
-    if (before) {
-      await this.#files.remove(before);
-      this.#space.release(fileBytes(before));
-    }
+    await files.commit(from, name);
+    const replaced = this.#replace(before, name);
+    space.release(reserved);
+    await this.#reader.written(this.#entry(hash), frame, sealed.mtimeMs);
+    await replaced;
     this.#report();
   }
 
-  /** Deletes idle partial blobs first, and evicts complete ones only if that is not enough. */
-  async #freeSpace(bytes: number): Promise<void> {
-    const before = this.#space.used;
-    const lacking = () => bytes - (before - this.#space.used);
-    await this.#partials.freeSpace(lacking);
-    if (lacking() > 0) await this.#deps.freeSpace?.(lacking());
+  /** Returns the file that is really there. The table does not know of one that was deleted by another program. */
+  async #present(name: StoredBlob): Promise<StoredBlob | undefined> {
+    for (const form of [name, { ...name, encrypted: true }])
+      if (await this.#disks[name.disk]!.files.exists(form)) return form;
+    return undefined;
   }
 
-  /** Removes a blob from the index immediately. A damaged file is quarantined. */
-  async #lose(entry: BlobName, code: 'CONTENT_MISMATCH' | 'CONTENT_MISSING'): Promise<void> {
-    const { hash } = entry;
-    if (this.#index.get(hash) !== entry) return;
+  /** Makes a file that of its blob at once, or throws `STORE_FULL`. An old one that stays is found by `strays`. */
+  #replace(old: StoredBlob | undefined, name: StoredBlob): Promise<unknown> | undefined {
+    this.table.set(name.hash, name);
+    this.#reader.forget(name.hash);
+    return old && this.#disks[old.disk]!.files.remove(old).catch(() => undefined);
+  }
+
+  /** Deletes idle partial blobs first, and evicts complete ones only if that is not enough. */
+  async #freeSpace(bytes: number, disk: number): Promise<void> {
+    const before = this.bytesOn(disk);
+    const lacking = () => bytes - (before - this.bytesOn(disk));
+    await this.#disks[disk]!.partials.freeSpace(lacking);
+    if (lacking() > 0) await this.#deps.freeSpace?.(lacking(), disk);
+  }
+
+  /** Removes a blob from the table immediately, unless its disk may recover. A damaged file is quarantined. */
+  async #failed(name: StoredBlob, error: PresageError): Promise<void> {
+    const { hash, disk } = name;
+    if (error.code.startsWith('STORE_') && !this.#options.disks.report(disk, error)) return;
+    const code = error.code === 'CONTENT_MISMATCH' ? error.code : 'CONTENT_MISSING';
     this.#forget(hash);
-    this.#space.release(fileBytes(entry));
     this.#deps.metrics.count('blobs_lost_total', { code });
     this.#deps.log.warn('blob is damaged or missing', { hash, code });
     this.#report();
     this.#deps.lost?.(hash);
-    if (code === 'CONTENT_MISMATCH') await this.#serialized(hash, () => this.#files.quarantine(entry));
+    if (code === 'CONTENT_MISMATCH')
+      await this.#serialized(hash, () => this.#disks[disk]!.files.quarantine(name));
   }
 
-  #forget(hash: BlobHash): BlobName | undefined {
-    const entry = this.#index.get(hash);
-    this.#index.delete(hash);
+  #forget(hash: BlobHash): StoredBlob | undefined {
+    const file = this.table.get(hash);
+    this.table.forget(this.table.rowOf(hash));
     this.#memory.delete(hash);
-    if (entry) this.#reader.forget(entry);
-    return entry;
+    this.#reader.forget(hash);
+    return file && { hash, ...file };
   }
 
   #serialized(hash: BlobHash, work: () => Promise<void>): Promise<void> {
@@ -328,8 +406,8 @@ class FileBlobs implements Blobs {
     return turn;
   }
 
-  #entry(hash: BlobHash): BlobName {
-    const entry = this.#index.get(hash);
+  #entry(hash: BlobHash): StoredBlob {
+    const entry = this.#reader.nameOf(hash);
     if (!entry) throw new PresageError('CONTENT_MISSING', undefined, { hash });
     return entry;
   }
@@ -339,8 +417,8 @@ class FileBlobs implements Blobs {
   }
 
   #report(): void {
-    this.#deps.metrics.gauge('blobs_contents', this.#index.size);
-    this.#deps.metrics.gauge('blobs_disk_bytes', this.#space.used);
+    this.#deps.metrics.gauge('blobs_contents', this.table.count);
+    this.#deps.metrics.gauge('blobs_disk_bytes', this.usage().diskBytes);
     this.#deps.metrics.gauge('blobs_memory_bytes', this.#memory.usedBytes);
   }
 }

@@ -5,7 +5,7 @@ import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts'
 import { OpenFile, openFilesMax, stampOf } from '../../platform/open-file.ts';
 import { isCached, openIfCached } from '../../platform/page-cache.ts';
 import type { BlobFiles } from './files.ts';
-import { type BlobName, HEADER_BYTES } from './format.ts';
+import { HEADER_BYTES, type StoredBlob } from './format.ts';
 
 /** Maximum number of files that stay open for their next reader, and their share of the process's limit. */
 const KEPT = { max: 4_096, share: 1 / 8 };
@@ -25,33 +25,33 @@ interface Verified {
 /** Reads and verifies the bytes at a position in the file of a blob. */
 export type LoadBytes = (
   file: OpenFile,
-  name: BlobName,
+  name: StoredBlob,
   position: number,
   length: number,
 ) => Promise<Uint8Array>;
 
 /** Opens the files of blobs, and knows which of their chunks in the page cache need not be hashed again. */
 export class VerifiedFiles {
-  readonly #paths: BlobFiles;
+  readonly #paths: readonly BlobFiles[];
   readonly #load: LoadBytes;
   readonly #keptMax = Math.min(KEPT.max, Math.floor(KEPT.share * openFilesMax()));
-  readonly #verified = new WeakMap<BlobName, Verified>();
+  readonly #verified = new WeakMap<StoredBlob, Verified>();
   /** The open file of a blob, for as long as anybody holds it. */
-  readonly #open = new Map<BlobName, OpenFile>();
+  readonly #open = new Map<StoredBlob, OpenFile>();
   /** The files that this class holds, oldest first. */
   readonly #kept = new Set<OpenFile>();
 
-  constructor(paths: BlobFiles, load: LoadBytes) {
+  constructor(paths: readonly BlobFiles[], load: LoadBytes) {
     this.#paths = paths;
     this.#load = load;
   }
 
   /** Returns the file of a blob, which the caller must release. Throws the system's error. */
-  async hold(name: BlobName): Promise<OpenFile> {
+  async hold(name: StoredBlob): Promise<OpenFile> {
     const known = this.#current(name);
     known?.hold();
     if (known) return known;
-    const path = this.#paths.path(name);
+    const path = this.#paths[name.disk]!.path(name);
     const fd = openIfCached(path) ?? (await promisify(open)(path, 'r'));
     if (!this.#open.has(name)) return this.#adopt(name, fd);
     closeSync(fd);
@@ -59,7 +59,7 @@ export class VerifiedFiles {
   }
 
   /** Returns a part of a blob, if it is verified and needs no disk. The caller must hold its file at once. */
-  extent(name: BlobName, start: number, end: number): Extent | undefined {
+  extent(name: StoredBlob, start: number, end: number): Extent | undefined {
     const verified = this.#verified.get(name);
     if (!verified || performance.now() > verified.until) return undefined;
     for (let index = Math.floor(start / CHUNK_BYTES); index * CHUNK_BYTES < end; index++)
@@ -72,7 +72,7 @@ export class VerifiedFiles {
   }
 
   /** Call it before a read. One from the disk may bring back other chunks too, which must then be verified again. */
-  beforeRead(name: BlobName, file: OpenFile, position: number, length: number): void {
+  beforeRead(name: StoredBlob, file: OpenFile, position: number, length: number): void {
     const isTrusted = this.#verified.get(name)?.chunks.includes(true);
     if (!isTrusted || isCached(file.fd, position, length)) return;
     file.markUnverified();
@@ -81,7 +81,7 @@ export class VerifiedFiles {
   }
 
   /** Records that a chunk was just found right. Returns whether it can now be sent as an extent. */
-  verified(name: BlobName, file: OpenFile, index: number): boolean {
+  verified(name: StoredBlob, file: OpenFile, index: number): boolean {
     const known = this.#verified.get(name);
     if (!known || name.encrypted || this.#open.get(name) !== file || file.isUnverified) return false;
     if (!isCached(file.fd, HEADER_BYTES + index * CHUNK_BYTES, 1)) return false;
@@ -92,7 +92,7 @@ export class VerifiedFiles {
   }
 
   /** Forgets what is known about a blob. Its readers keep their file. */
-  forget(name: BlobName): void {
+  forget(name: StoredBlob): void {
     const file = this.#open.get(name);
     this.#verified.delete(name);
     this.#open.delete(name);
@@ -104,15 +104,15 @@ export class VerifiedFiles {
   }
 
   /** Returns the open file of a blob, unless its bytes have to be verified again. */
-  #current(name: BlobName): OpenFile | undefined {
+  #current(name: StoredBlob): OpenFile | undefined {
     const file = this.#open.get(name);
     if (!file || (!file.isUnverified && file.state() === 'same')) return file;
     this.forget(name);
     return undefined;
   }
 
-  #reopen(name: BlobName): OpenFile | undefined {
-    const fd = openIfCached(this.#paths.path(name));
+  #reopen(name: StoredBlob): OpenFile | undefined {
+    const fd = openIfCached(this.#paths[name.disk]!.path(name));
     if (fd === undefined) return undefined;
     const file = this.#adopt(name, fd);
     this.#keep(file);
@@ -120,7 +120,7 @@ export class VerifiedFiles {
     return file;
   }
 
-  #adopt(name: BlobName, fd: number): OpenFile {
+  #adopt(name: StoredBlob, fd: number): OpenFile {
     const stamp = stampOf(fd);
     const known = this.#verified.get(name)?.stamp;
     if (!known || known.ctimeMs !== stamp.ctimeMs || known.size !== stamp.size) this.#begin(name, stamp);
@@ -139,7 +139,7 @@ export class VerifiedFiles {
     return file;
   }
 
-  #begin(name: BlobName, stamp: FileStamp): Verified {
+  #begin(name: StoredBlob, stamp: FileStamp): Verified {
     const verified = { stamp, until: performance.now() + VERIFIED_MS, chunks: [] };
     this.#verified.set(name, verified);
     return verified;

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { type EntryKey, tagOf } from '../../../protocol/core/ports/entries.ts';
+import { type EntryKey, prefixOfTag, tagOf } from '../../../protocol/core/ports/entries.ts';
 
 /**
  * An entry of a segment file, padded with zeros to a multiple of `UNIT` bytes. Numbers are little endian:
@@ -7,7 +7,7 @@ import { type EntryKey, tagOf } from '../../../protocol/core/ports/entries.ts';
  *     0  CRC-32 of all that follows, without the padding
  *     4  magic number, u16
  *     6  kind, u8: 1 entry, 2 deletion
- *     7  encoding, u8: 1 compressed, 2 encrypted, 4 marked
+ *     7  encoding, u8: 1 compressed, 2 encrypted, 4 the body is a blob
  *     8  length of the record, u32
  *    12  length of the body, u32
  *    16  key: 16 bytes for the resource, 8 for the variant
@@ -19,19 +19,26 @@ const KEY_BYTES = 24;
 const MAGIC = 0x5350;
 const NO_VARIANT = '0'.repeat(16);
 
-/** Entries start at multiples of this, so that 32 bits address 256 GiB. */
+/** Entries start at multiples of this. */
 export const UNIT = 64;
+
+/** A position has 5 bits for the disk, 28 for the number of the segment, from 1 on, and 20 for the unit in it. */
+export const SEGMENT_UNITS = 2 ** 20;
+const DISK_UNITS = 2 ** 48;
+
+export const positionAt = (disk: number, segment: number, unit: number): number =>
+  disk * DISK_UNITS + segment * SEGMENT_UNITS + unit;
+export const diskAt = (position: number): number => Math.floor(position / DISK_UNITS);
+export const segmentAt = (position: number): number => Math.floor((position % DISK_UNITS) / SEGMENT_UNITS);
+export const unitAt = (position: number): number => position % SEGMENT_UNITS;
 
 export const ENTRY = 1;
 export const DELETION = 2;
 
-/** Bits of the encoding: how the body is stored, and whether the entry is marked (`EntryOptions`). */
+/** Bits of the encoding: how the body is stored. */
 export const COMPRESSED = 1;
 export const ENCRYPTED = 2;
-export const MARKED = 4;
-
-/** Flag of marked entries in a 16-bit size. The other bits are the length in units; a deletion has size 0. */
-const MARKED_SIZE = 0x8000;
+export const IN_BLOB = 4;
 
 /** Hash of a key in the table. `tag` has 32 bits of the resource; `mark` has 16 more, mixed with the variant. */
 export interface KeyHash {
@@ -51,6 +58,10 @@ export function hashOf(key: EntryKey): KeyHash {
   const variant = key.length > 32 ? Number.parseInt(key.slice(32, 36), 16) : 0;
   return { tag: tagOf(key), mark: Number.parseInt(key.slice(8, 12), 16) ^ variant };
 }
+
+/** Returns a key with this hash. That is all that a deletion needs. */
+export const keyWith = ({ tag, mark }: KeyHash): EntryKey =>
+  prefixOfTag(tag) + mark.toString(16).padStart(4, '0');
 
 export function isSameHash(key: EntryKey, { tag, mark }: KeyHash): boolean {
   const hash = hashOf(key);
@@ -104,13 +115,5 @@ export function keyAt(bytes: Buffer, at: number): EntryKey {
   const key = bytes.toString('hex', at + KEY_AT, at + KEY_AT + KEY_BYTES);
   return key.endsWith(NO_VARIANT) ? key.slice(0, 32) : key;
 }
-
-export function sizeOf({ kind, encoding }: Pick<StoredEntry, 'kind' | 'encoding'>, units: number): number {
-  if (kind === DELETION) return 0;
-  return encoding & MARKED ? units | MARKED_SIZE : units;
-}
-
-export const unitsOfSize = (size: number): number => size & (MARKED_SIZE - 1);
-export const isMarkedSize = (size: number): boolean => (size & MARKED_SIZE) !== 0;
 
 const unitsOf = (bytes: number): number => Math.ceil(bytes / UNIT);

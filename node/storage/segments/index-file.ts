@@ -1,23 +1,50 @@
 import { crc32 } from 'node:zlib';
+import type { BlobPrint } from '../../../protocol/core/blob-table.ts';
 import type { DiskFile } from '../../../protocol/core/ports/disk.ts';
-import type { KeyHash } from './format.ts';
+import { type KeyHash, SEGMENT_UNITS } from './format.ts';
 
-/** Location of an entry or a deletion (`size` 0) in its segment. */
+/** Location of an entry or a deletion in its segment. */
 export interface IndexRow extends KeyHash {
   /** Units from the start of the segment. */
   readonly unit: number;
-  readonly size: number;
+  /** 0 for a deletion. */
+  readonly units: number;
+  readonly blob?: BlobPrint | undefined;
 }
 
-/** A row: tag, then unit, then size and mark in 16 bits each. */
-const ROW_WORDS = 3;
+export interface RowFormat<Row> {
+  readonly words: number;
+  read(words: Uint32Array, at: number): Row;
+}
+
+/**
+ * The words of a row: the tag; the unit in 20 bits, below the upper bits of the blob's size; the mark, the units and
+ * `HAS_BLOB` in 16, 15 and 1 bits; the print of the blob in three words.
+ */
+const ROW_WORDS = 6;
+const HAS_BLOB = 1 << 31;
 const ROW_BYTES = 4 * ROW_WORDS;
 /** Number of rows per checksum. Loading one block into the table takes about a millisecond. */
 const BLOCK_ROWS = 4_096;
 const CRC_BYTES = 4;
-const BLOCK_BYTES = CRC_BYTES + BLOCK_ROWS * ROW_BYTES;
 /** The header has the CRC-32 of the row count, then the row count. */
 const HEADER_BYTES = 8;
+
+export const INDEX_ROW: RowFormat<IndexRow> = {
+  words: ROW_WORDS,
+  read(words, at) {
+    const place = words[at + 1]!;
+    const shape = words[at + 2]!;
+    const size = Math.floor(place / SEGMENT_UNITS) * 2 ** 32 + words[at + 5]!;
+    return {
+      tag: words[at]!,
+      mark: shape & 0xffff,
+      unit: place % SEGMENT_UNITS,
+      units: (shape & ~HAS_BLOB) >>> 16,
+      blob: shape & HAS_BLOB ? { high: words[at + 3]!, low: words[at + 4]!, size } : undefined,
+    };
+  },
+};
 
 /** The rows of one segment, in the order of its entries. */
 export class IndexRows {
@@ -29,16 +56,16 @@ export class IndexRows {
     return HEADER_BYTES + Math.ceil(this.length / BLOCK_ROWS) * CRC_BYTES + this.length * ROW_BYTES;
   }
 
-  push({ tag, mark, unit, size }: IndexRow): void {
+  push({ tag, mark, unit, units, blob }: IndexRow): void {
     const at = ROW_WORDS * this.length;
     if (at === this.#words.length) {
       const larger = new Uint32Array(2 * at);
       larger.set(this.#words);
       this.#words = larger;
     }
-    this.#words[at] = tag;
-    this.#words[at + 1] = unit;
-    this.#words[at + 2] = size * 0x1_0000 + mark;
+    const { high = 0, low = 0, size = 0 } = blob ?? {};
+    const place = Math.floor(size / 2 ** 32) * SEGMENT_UNITS + unit;
+    this.#words.set([tag, place, (blob ? HAS_BLOB : 0) | (units << 16) | mark, high, low, size], at);
     this.length += 1;
   }
 
@@ -60,7 +87,7 @@ export class IndexRows {
     for (let i = 0; i < count; i += 1) {
       const from = (isReversed ? count - 1 - i : i) * BLOCK_ROWS;
       const to = Math.min(this.length, from + BLOCK_ROWS);
-      const rows = rowsOf(this.#words.subarray(ROW_WORDS * from, ROW_WORDS * to));
+      const rows = rowsOf(this.#words.subarray(ROW_WORDS * from, ROW_WORDS * to), INDEX_ROW);
       yield isReversed ? rows.reverse() : rows;
     }
   }
@@ -70,10 +97,11 @@ export class IndexRows {
  * Reads an index file in blocks, the last rows first if `isReversed`. Returns false if the file is damaged or
  * incomplete; the rows yielded until then are valid.
  */
-export async function* readIndex(
+export async function* readIndex<Row>(
   file: DiskFile,
+  format: RowFormat<Row>,
   isReversed: boolean,
-): AsyncGenerator<readonly IndexRow[], boolean> {
+): AsyncGenerator<readonly Row[], boolean> {
   const header = Buffer.alloc(HEADER_BYTES);
   await file.read(header, 0);
   const length = header.readUInt32LE(4);
@@ -82,22 +110,21 @@ export async function* readIndex(
   for (let i = 0; i < count; i += 1) {
     const block = isReversed ? count - 1 - i : i;
     const rows = Math.min(BLOCK_ROWS, length - block * BLOCK_ROWS);
-    const bytes = Buffer.alloc(CRC_BYTES + rows * ROW_BYTES);
-    const read = await file.read(bytes, HEADER_BYTES + block * BLOCK_BYTES);
+    const bytes = Buffer.alloc(CRC_BYTES + 4 * rows * format.words);
+    const read = await file.read(bytes, HEADER_BYTES + block * (CRC_BYTES + 4 * BLOCK_ROWS * format.words));
     if (read < bytes.length || crc32(bytes.subarray(CRC_BYTES)) !== bytes.readUInt32LE()) return false;
-    const found = rowsOf(new Uint32Array(bytes.buffer, bytes.byteOffset + CRC_BYTES, rows * ROW_WORDS));
+    const found = rowsOf(
+      new Uint32Array(bytes.buffer, bytes.byteOffset + CRC_BYTES, rows * format.words),
+      format,
+    );
     yield isReversed ? found.reverse() : found;
   }
   return true;
 }
 
-function rowsOf(words: Uint32Array): IndexRow[] {
-  const word = (at: number) => words[at]!;
-  const rows: IndexRow[] = [];
-  for (let at = 0; at < words.length; at += ROW_WORDS) {
-    const last = word(at + 2);
-    rows.push({ tag: word(at), unit: word(at + 1), size: last >>> 16, mark: last & 0xffff });
-  }
+function rowsOf<Row>(words: Uint32Array, format: RowFormat<Row>): Row[] {
+  const rows: Row[] = [];
+  for (let at = 0; at < words.length; at += format.words) rows.push(format.read(words, at));
   return rows;
 }
 

@@ -1,26 +1,21 @@
 import { coded, type PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
-import type { Disk } from '../../../protocol/core/ports/disk.ts';
-import type { EntryLocation } from '../../../protocol/core/ports/entries.ts';
 import type { Log } from '../../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
-import { type KeyHash, UNIT } from './format.ts';
-import { Segment } from './segment.ts';
+import { positionAt, SEGMENT_UNITS, segmentAt, UNIT, unitAt } from './format.ts';
+import type { IndexRow } from './index-file.ts';
+import { SEGMENT_FILE, Segment, type SegmentHome } from './segment.ts';
 
-/** A position has 12 bits for the segment, from 1 on, and 20 for the unit in it. */
-const POSITION_UNITS = 2 ** 20;
-const SEGMENT_NUMBERS = 4_095;
-/** Number of segments above which the cleaner removes the oldest, even within the budget. */
-const SEGMENTS_MAX = 4_000;
-/** Number of segments at or above which only the cleaner may add entries. */
-const SEGMENTS_LIMIT = 4_090;
 /** Longest segment, bytes. */
-export const SEGMENT_BYTES_MAX = POSITION_UNITS * UNIT;
+export const SEGMENT_BYTES_MAX = SEGMENT_UNITS * UNIT;
 /** Time after which a written entry survives a power failure, and after which a failed write is repeated, ms. */
 const SYNC_MS = 1_000;
 
-export interface SegmentLogOptions {
-  readonly disk: Disk;
+export interface SegmentLogOptions extends SegmentHome {
+  /** Number of the disk. */
+  readonly number: number;
+  /** Called for each write that fails. */
+  readonly failed?: (error: PresageError) => void;
   readonly clock: Clock;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -30,7 +25,7 @@ export interface SegmentLogOptions {
 export class SegmentLog {
   readonly #options: SegmentLogOptions;
   readonly #segmentUnits: number;
-  /** Segments by the upper 12 bits of their positions, oldest first. */
+  /** Segments by their numbers, oldest first. */
   readonly #segments: Map<number, Segment>;
   /** Bytes of all segments except the head. */
   #closedBytes = 0;
@@ -47,7 +42,7 @@ export class SegmentLog {
   private constructor(options: SegmentLogOptions, segmentBytes: number, segments: readonly Segment[]) {
     this.#options = options;
     this.#segmentUnits = Math.floor(Math.min(SEGMENT_BYTES_MAX, segmentBytes) / UNIT);
-    this.#segments = new Map(segments.map((segment) => [slotOf(segment), segment]));
+    this.#segments = new Map(segments.map((segment) => [segment.number, segment]));
     this.#head = this.#begin((segments.at(-1)?.number ?? 0) + 1);
     this.#unfinished = [this.#head];
   }
@@ -55,16 +50,12 @@ export class SegmentLog {
   /** `segmentBytes`: length at which a segment is full. */
   static async open(options: SegmentLogOptions, segmentBytes: number): Promise<SegmentLog> {
     const files = await options.disk.files();
-    const names = [...files.keys()].sort();
-    const found = names.filter((name) => name.endsWith('.log')).map(numberOf);
-    const next = (found.at(-1) ?? 0) + 1;
-    // Earlier versions left segments behind whose positions a newer one has taken.
-    const numbers = found.filter((number) => next - number < SEGMENT_NUMBERS);
-    // This also removes an index without its log, which a later segment of that number would take for its own.
+    const names = [...files.keys()].filter((name) => SEGMENT_FILE.test(name)).sort();
+    const numbers = new Set(names.filter((name) => name.endsWith('.log')).map(numberOf));
+    // A later segment would take an index without a log for its own.
     for (const name of names)
-      if (/^\d+\.(?:log|index)$/.test(name) && !numbers.includes(numberOf(name)))
-        await options.disk.remove(name).catch(() => undefined);
-    const segments = await Promise.all(numbers.map((number) => Segment.open(number, options.disk, files)));
+      if (!numbers.has(numberOf(name))) await options.disk.remove(name).catch(() => undefined);
+    const segments = await Promise.all([...numbers].map((number) => Segment.open(number, options, files)));
     return new SegmentLog(options, segmentBytes, segments);
   }
 
@@ -87,23 +78,16 @@ export class SegmentLog {
     return oldest && !this.#unfinished.includes(oldest) ? oldest : undefined;
   }
 
-  /** Whether segment numbers are about to run out. */
-  get isCrowded(): boolean {
-    return this.#span > SEGMENTS_MAX;
+  get number(): number {
+    return this.#options.number;
   }
 
-  /** Whether further entries could make the head take the positions of the oldest segment. */
-  get isExhausted(): boolean {
-    return this.#span >= SEGMENTS_LIMIT;
+  positionOf(segment: Segment, unit: number): number {
+    return positionAt(this.number, segment.number, unit);
   }
 
-  get #span(): number {
-    const [oldest = this.#head] = this.#segments.values();
-    return this.#head.number - oldest.number + 1;
-  }
-
-  /** Appends an encoded entry and returns its position. `size` is 0 for a deletion. */
-  append(entry: Buffer, hash: KeyHash, size: number): number {
+  /** Appends an encoded entry and returns its position. */
+  append(entry: Buffer, row: Omit<IndexRow, 'unit'>): number {
     const { units, unwrittenBytes } = this.#head;
     const isFull = units > 0 && units + entry.length / UNIT > this.#segmentUnits;
     // Only the first entry of a batch pays for the system call.
@@ -111,25 +95,18 @@ export class SegmentLog {
       this.#head = this.#begin(this.#head.number + 1);
       this.#unfinished.push(this.#head);
     }
-    return positionOf(this.#head, this.#head.append(entry, hash, size));
-  }
-
-  locate(position: number, units: number): EntryLocation | undefined {
-    const segment = this.#segments.get(Math.floor(position / POSITION_UNITS));
-    return segment && { segment: segment.number, unit: position % POSITION_UNITS, units };
+    return this.positionOf(this.#head, this.#head.append(entry, row));
   }
 
   /** Like `read`, if the bytes are in the page cache. */
   readNow(position: number, units: number): Buffer | undefined {
-    return this.#segments
-      .get(Math.floor(position / POSITION_UNITS))
-      ?.readNow(position % POSITION_UNITS, units);
+    return this.#segments.get(segmentAt(position))?.readNow(unitAt(position), units);
   }
 
   /** Reads `units` at a position. Returns fewer bytes if the segment was deleted or truncated. */
   async read(position: number, units: number): Promise<Buffer> {
-    const segment = this.#segments.get(Math.floor(position / POSITION_UNITS));
-    return segment ? segment.read(position % POSITION_UNITS, units) : Buffer.alloc(0);
+    const segment = this.#segments.get(segmentAt(position));
+    return segment ? segment.read(unitAt(position), units) : Buffer.alloc(0);
   }
 
   /**
@@ -153,9 +130,15 @@ export class SegmentLog {
   }
 
   async remove(segment: Segment): Promise<void> {
-    this.#segments.delete(slotOf(segment));
-    this.#closedBytes -= segment.bytes;
+    this.#segments.delete(segment.number);
+    this.recount();
     await segment.remove();
+  }
+
+  /** Adds up the segments again. One grows when its missing index is restored. */
+  recount(head = this.#head): void {
+    this.#closedBytes = -head.bytes;
+    for (const { bytes } of this.#segments.values()) this.#closedBytes += bytes;
   }
 
   async close(): Promise<void> {
@@ -167,10 +150,9 @@ export class SegmentLog {
   }
 
   #begin(number: number): Segment {
-    const segment = Segment.create(number, this.#options.disk);
-    this.#closedBytes = 0;
-    for (const { bytes } of this.#segments.values()) this.#closedBytes += bytes;
-    this.#segments.set(slotOf(segment), segment);
+    const segment = Segment.create(number, this.#options);
+    this.#segments.set(segment.number, segment);
+    this.recount(segment);
     return segment;
   }
 
@@ -192,6 +174,7 @@ export class SegmentLog {
       this.#failure = failure;
       // The sync timer retries the write.
       this.#scheduleSync(false);
+      this.#options.failed?.(failure);
       throw failure;
     }
     if (this.#failure) this.#options.log.info('the store can be written again');
@@ -218,5 +201,3 @@ export class SegmentLog {
 }
 
 const numberOf = (name: string): number => Number.parseInt(name, 10);
-const slotOf = ({ number }: Segment): number => (number % SEGMENT_NUMBERS) + 1;
-export const positionOf = (segment: Segment, unit: number): number => slotOf(segment) * POSITION_UNITS + unit;

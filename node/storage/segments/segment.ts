@@ -1,7 +1,9 @@
+import { type BlobPrint, printOf } from '../../../protocol/core/blob-table.ts';
 import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import type { Disk, DiskFile } from '../../../protocol/core/ports/disk.ts';
-import { decodeEntry, hashOf, type KeyHash, sizeOf, statedUnits, UNIT, unitsOfSize } from './format.ts';
-import { type IndexRow, IndexRows, readIndex } from './index-file.ts';
+import type { EntryPolicy } from '../../../protocol/core/ports/entries.ts';
+import { DELETION, decodeEntry, hashOf, IN_BLOB, type StoredEntry, statedUnits, UNIT } from './format.ts';
+import { INDEX_ROW, type IndexRow, IndexRows, readIndex } from './index-file.ts';
 
 /** Units that are read in one piece: 1 MiB, more than the longest entry. */
 const WINDOW_UNITS = 16_384;
@@ -12,7 +14,21 @@ const GAP_UNITS = 512;
 
 /** Names of a segment's files. The index lists the entries of the log. */
 export const logName = (number: number): string => `${String(number).padStart(10, '0')}.log`;
-const indexName = (number: number): string => `${String(number).padStart(10, '0')}.index`;
+export const indexName = (number: number): string => `${String(number).padStart(10, '0')}.rows`;
+export const SEGMENT_FILE = /^\d{10}\.[a-z]+$/;
+
+/** The folder of a segment, and how to read a record if the index is missing. */
+export interface SegmentHome extends Pick<EntryPolicy, 'blobOf'> {
+  readonly disk: Disk;
+}
+
+export function printIn(
+  entry: StoredEntry | undefined,
+  blobOf: SegmentHome['blobOf'],
+): BlobPrint | undefined {
+  const blob = entry && entry.encoding & IN_BLOB ? blobOf(entry.record) : undefined;
+  return blob && printOf(blob.content, blob.size);
+}
 
 /** An entry as it is on disk. */
 export interface SegmentEntry {
@@ -26,6 +42,7 @@ export class Segment {
   /** Length, including entries that are not written yet. */
   units = 0;
   readonly #disk: Disk;
+  readonly #blobOf: SegmentHome['blobOf'];
   /** Length of the index file, bytes. */
   #indexBytes = 0;
   #file: DiskFile | undefined;
@@ -37,24 +54,25 @@ export class Segment {
   #readers = 0;
   #isRemoved = false;
 
-  private constructor(number: number, disk: Disk) {
+  private constructor(number: number, { disk, blobOf }: SegmentHome) {
+    this.#blobOf = blobOf;
     this.number = number;
     this.#disk = disk;
   }
 
   /** A new segment. Its file is created by the first `write`. */
-  static create(number: number, disk: Disk): Segment {
-    const segment = new Segment(number, disk);
+  static create(number: number, home: SegmentHome): Segment {
+    const segment = new Segment(number, home);
     segment.#rows = new IndexRows();
     return segment;
   }
 
   /** Opens a segment of an earlier process. `files`: names and lengths of all files. */
-  static async open(number: number, disk: Disk, files: ReadonlyMap<string, number>): Promise<Segment> {
-    const segment = new Segment(number, disk);
+  static async open(number: number, home: SegmentHome, files: ReadonlyMap<string, number>): Promise<Segment> {
+    const segment = new Segment(number, home);
     segment.units = Math.ceil((files.get(logName(number)) ?? 0) / UNIT);
     segment.#indexBytes = files.get(indexName(number)) ?? 0;
-    segment.#file = await disk.open(logName(number));
+    segment.#file = await home.disk.open(logName(number));
     return segment;
   }
 
@@ -68,10 +86,10 @@ export class Segment {
     return this.#file?.isDeleted?.() ?? false;
   }
 
-  /** Returns the unit at which the entry starts. `size` is 0 for a deletion. */
-  append(entry: Buffer, hash: KeyHash, size: number): number {
+  /** Returns the unit at which the entry starts. */
+  append(entry: Buffer, { tag, mark, units, blob }: Omit<IndexRow, 'unit'>): number {
     const unit = this.units;
-    this.#rows?.push({ ...hash, unit, size });
+    this.#rows?.push({ tag, mark, unit, units, blob });
     this.#unwritten.set(unit, entry);
     this.unwrittenBytes += entry.length;
     this.units += entry.length / UNIT;
@@ -141,7 +159,7 @@ export class Segment {
     const file = await this.#disk.open(indexName(this.number)).catch(() => undefined);
     if (!file) return false;
     try {
-      return yield* readIndex(file, isReversed);
+      return yield* readIndex(file, INDEX_ROW, isReversed);
     } finally {
       await file.close();
     }
@@ -155,7 +173,12 @@ export class Segment {
       let at = 0;
       for (let entry = decodeEntry(window); entry; entry = decodeEntry(window, at)) {
         const units = statedUnits(window, at);
-        rows.push({ ...hashOf(entry.key), unit: start + at / UNIT, size: sizeOf(entry, units) });
+        rows.push({
+          ...hashOf(entry.key),
+          unit: start + at / UNIT,
+          units: entry.kind === DELETION ? 0 : units,
+          blob: printIn(entry, this.#blobOf),
+        });
         at += units * UNIT;
       }
       if (at === 0) break;
@@ -167,22 +190,25 @@ export class Segment {
 
   /** The entries whose rows are wanted, in batches that are read in one piece. */
   async *entries(isWanted: (row: IndexRow) => boolean): AsyncGenerator<readonly SegmentEntry[]> {
-    for await (const rows of this.rows()) {
-      let batch: IndexRow[] = [];
-      let end = 0;
-      for (const row of rows) {
-        if (row.size === 0 || !isWanted(row)) continue;
-        const next = row.unit + unitsOfSize(row.size);
-        const isFar = next - (batch[0]?.unit ?? row.unit) > WINDOW_UNITS || row.unit - end > GAP_UNITS;
-        if (batch.length > 0 && (isFar || batch.length === WINDOW_ENTRIES)) {
-          yield await this.#readBatch(batch, end);
-          batch = [];
-        }
-        batch.push(row);
-        end = next;
+    for await (const rows of this.rows())
+      yield* this.entriesOf(rows.filter((row) => row.units > 0 && isWanted(row)));
+  }
+
+  /** Like `entries`, for rows in ascending order. */
+  async *entriesOf(rows: readonly IndexRow[]): AsyncGenerator<readonly SegmentEntry[]> {
+    let batch: IndexRow[] = [];
+    let end = 0;
+    for (const row of rows) {
+      const next = row.unit + row.units;
+      const isFar = next - (batch[0]?.unit ?? row.unit) > WINDOW_UNITS || row.unit - end > GAP_UNITS;
+      if (batch.length > 0 && (isFar || batch.length === WINDOW_ENTRIES)) {
+        yield await this.#readBatch(batch, end);
+        batch = [];
       }
-      if (batch.length > 0) yield await this.#readBatch(batch, end);
+      batch.push(row);
+      end = next;
     }
+    if (batch.length > 0) yield await this.#readBatch(batch, end);
   }
 
   async #readBatch(rows: readonly IndexRow[], end: number): Promise<SegmentEntry[]> {
@@ -192,7 +218,7 @@ export class Segment {
     const bytes = await this.read(start, end - start);
     return rows.map((row, index) => {
       const at = (row.unit - start) * UNIT;
-      return { row, bytes: unwritten[index] ?? bytes.subarray(at, at + unitsOfSize(row.size) * UNIT) };
+      return { row, bytes: unwritten[index] ?? bytes.subarray(at, at + row.units * UNIT) };
     });
   }
 

@@ -1,11 +1,14 @@
-import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import { printOf } from '../../../protocol/core/blob-table.ts';
+import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import type { BlobHash, Key16 } from '../../../protocol/core/ids.ts';
+import type { Disk } from '../../../protocol/core/ports/disk.ts';
 import {
   type Entries,
   type Entry,
   type EntryKey,
   type EntryLocation,
   type EntryOptions,
+  type EntryPolicy,
   type EntrySummary,
   MAX_BODY_BYTES,
   MAX_RECORD_BYTES,
@@ -14,53 +17,67 @@ import {
   type ScanOptions,
   tagOf,
 } from '../../../protocol/core/ports/entries.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
+import type { World } from '../../../protocol/core/ports/world.ts';
+import type { DiskSet } from '../disks/disk-set.ts';
 import { BodyCodec } from './body.ts';
-import { Cleaner, type CleanerOptions } from './cleaner.ts';
+import { restoreCounts, saveCounts } from './counts-file.ts';
+import {
+  byUtility,
+  EVICTED_SHARE,
+  Evictor,
+  type EvictorHost,
+  SAMPLE,
+  SEGMENTS_PER_BUDGET,
+} from './evictor.ts';
 import {
   DELETION,
   decodeEntry,
+  diskAt,
   ENCRYPTED,
   ENTRY,
   encodeEntry,
   hashOf,
-  isMarkedSize,
+  IN_BLOB,
   isSameHash,
+  type KeyHash,
   keyAt,
-  MARKED,
-  sizeOf,
+  keyWith,
+  SEGMENT_UNITS,
+  segmentAt,
   UNIT,
-  unitsOfSize,
+  unitAt,
 } from './format.ts';
+import { KeyHashSet } from './hash-set.ts';
 import type { IndexRow } from './index-file.ts';
-import { positionOf, SEGMENT_BYTES_MAX, SegmentLog, type SegmentLogOptions } from './log.ts';
-import type { Segment, SegmentEntry } from './segment.ts';
+import { SEGMENT_BYTES_MAX, SegmentLog } from './log.ts';
+import type { SegmentEntry } from './segment.ts';
 import { type EntryPlace, EntryTable } from './table.ts';
 
 // The segment log stores small responses, and the records of large ones, whose bodies are in `../blobs/`. One file per
 // response, as in nginx, would cost an inode, a disk block and several system calls for each.
 //
 // A 2 KiB response is appended to the newest segment, and a hash table in memory notes its position. A new version is
-// appended too, which leaves the old bytes dead. When space runs short, the cleaner moves the entries with high utility
-// from the oldest segment to the end of the log, and deletes that segment. It thus both evicts and compacts.
+// appended too, which leaves the old bytes dead. A large response is a row of the same table, which points to its blob.
+// `evictor.ts` frees the space of both.
 //
 // - The oldest segment is always removed first, so a deletion record outlives every entry that it deletes.
 // - Log and table change in the same order. A restart rebuilds the table, and the newest row of each key wins.
+// - Each disk has its own log. An entry that moves to another disk leaves a deletion, so logs need no common order.
 // - Each entry has a checksum. A damaged one is dropped when it is read.
 // - Writes are synced in batches, so a power failure can lose about the last second.
 
 /** Minimum size of a segment, bytes. */
 const SEGMENT_BYTES_MIN = 128 * 1024;
-/** The cleaner keeps two segments free, so fewer and larger ones would waste more of the budget. */
-const SEGMENTS_PER_BUDGET = 64;
 /** Maximum time that a look-up waits for the table to load, ms. */
 const LOAD_WAIT_MS = 1_000;
 /** Maximum attempts to read entries that keep moving. */
 const READS_MAX = 4;
-/** Slots that are searched for deletions at a time: about a millisecond. */
-const SWEEP_SLOTS = 1_000_000;
-/** Largest number of units in a segment. */
-const SEGMENT_UNITS = SEGMENT_BYTES_MAX / UNIT;
+/** Rows of a failed disk that are removed at a time: a few milliseconds. */
+const SWEEP_ROWS = 4_096;
+/** Interval at which the counts are saved, real ms. */
+const SAVE_MS = 3_600_000;
 /** Maximum size of the deletions that are buffered while the disk fails, bytes. */
 const DELETIONS_WAITING_MAX = 8 * 1024 * 1024;
 const EMPTY = new Uint8Array();
@@ -69,10 +86,14 @@ const EMPTY = new Uint8Array();
 export const segmentBytesFor = (budgetBytes: number): number =>
   Math.min(SEGMENT_BYTES_MAX, Math.max(SEGMENT_BYTES_MIN, Math.floor(budgetBytes / SEGMENTS_PER_BUDGET)));
 
-export interface SegmentStoreOptions extends SegmentLogOptions, CleanerOptions {
+export interface SegmentStoreOptions extends Pick<World, 'clock' | 'random' | 'log' | 'metrics'> {
+  readonly disks: DiskSet;
+  /** The folder of the segments on each disk. */
+  readonly folders: readonly Disk[];
+  readonly policy: EntryPolicy;
   /** Key under which bodies are encrypted. */
   readonly secret: Uint8Array;
-  /** Maximum number of entries. Decides how much memory the table takes. */
+  /** Maximum number of entries. */
   readonly capacity: number;
 }
 
@@ -85,25 +106,56 @@ interface FoundEntry extends Entry {
 export class SegmentStore implements Entries {
   readonly loaded: Promise<void>;
   readonly #options: SegmentStoreOptions;
-  readonly #log: SegmentLog;
+  readonly #logs: readonly SegmentLog[];
+  readonly #evictors: readonly Evictor[];
   readonly #table: EntryTable;
   readonly #codec: BodyCodec;
-  readonly #cleaner: Cleaner;
-  #isLoading = true;
+  readonly #limit: Limit;
+  /** While the table loads: the keys that have changed since the start, so that their rows on disk are outdated. */
+  #changed: KeyHashSet | undefined = new KeyHashSet();
+  /** Resolves when the counts are neither being restored nor saved. */
+  #counting: Promise<void>;
+  #cancelSave: (() => void) | undefined;
   #isClosed = false;
 
-  private constructor(options: SegmentStoreOptions, log: SegmentLog) {
+  private constructor(options: SegmentStoreOptions, logs: readonly SegmentLog[]) {
+    const { capacity, policy, random, disks, metrics } = options;
     this.#options = options;
-    this.#log = log;
-    this.#table = new EntryTable(options.capacity);
+    this.#logs = logs;
+    this.#table = new EntryTable(capacity, policy.blobs, policy.now());
     this.#codec = new BodyCodec(options.secret);
-    this.#cleaner = new Cleaner(options, log, this.#table);
-    this.loaded = this.#load(log.segments.filter(({ units }) => units > 0).reverse());
+    this.#limit = declareLimit(metrics, 'storage.objects', { max: capacity, used: () => this.count });
+    const host: EvictorHost = {
+      random,
+      policy,
+      table: this.#table,
+      read: (place) => this.#read(place).catch(() => undefined),
+      evict: (place, needsDeletion) => this.#remove(place, 'evicted', needsDeletion),
+    };
+    this.#evictors = logs.map((log) => new Evictor(host, log, disks.budgets[log.number]!));
+    disks.onFailure = (disk) => void this.#abandon(disk);
+    this.loaded = this.#load();
+    this.#counting = this.loaded.then(() => this.#resume());
   }
 
   /** Opens the store without waiting for the table, which loads in the background, newest entries first. */
   static async open(options: SegmentStoreOptions): Promise<SegmentStore> {
-    return new SegmentStore(options, await SegmentLog.open(options, segmentBytesFor(options.budgetBytes)));
+    const { folders, disks, policy } = options;
+    const logs = folders.map((disk, number) =>
+      SegmentLog.open(
+        { ...options, disk, number, blobOf: policy.blobOf, failed: (error) => disks.report(number, error) },
+        segmentBytesFor(disks.budgets[number]!),
+      ),
+    );
+    return new SegmentStore(options, await Promise.all(logs));
+  }
+
+  get #isLoading(): boolean {
+    return this.#changed !== undefined;
+  }
+
+  get #working(): SegmentLog[] {
+    return this.#options.disks.working.map((disk) => this.#logs[disk]!);
   }
 
   get count(): number {
@@ -115,11 +167,11 @@ export class SegmentStore implements Entries {
   }
 
   get bytes(): number {
-    return this.#log.bytes;
+    return this.#working.reduce((sum, { bytes }) => sum + bytes, 0);
   }
 
-  get headroom(): number {
-    return Math.min(this.#log.segmentBytes, Math.floor(this.#options.budgetBytes / SEGMENTS_PER_BUDGET));
+  reservedOn(disk: number): number {
+    return this.#logs[disk]!.bytes + this.#evictors[disk]!.headroom;
   }
 
   countOf(key16: Key16): number {
@@ -127,11 +179,17 @@ export class SegmentStore implements Entries {
   }
 
   random(): EntrySummary | undefined {
-    return this.#table.sample(1, this.#options.random, true)[0]?.summary;
+    const place = this.#table.random(this.#options.random);
+    return place && this.#table.summaryOf(place, this.#options.policy.now());
   }
 
-  evictBelow(utility: number): Promise<boolean> {
-    return this.#isLoading ? Promise.resolve(false) : this.#cleaner.evictBelow(utility);
+  hasBlob(key: EntryKey, content: BlobHash): boolean {
+    const blob = this.#table.placeOf(hashOf(key))?.blob;
+    return !!blob && blob === this.#options.policy.blobs.rowOf(content);
+  }
+
+  async free(bytes: number, disk: number): Promise<void> {
+    if (!this.#isLoading) await this.#evictors[disk]!.free(bytes);
   }
 
   async get(key16: Key16): Promise<readonly Entry[]> {
@@ -140,7 +198,7 @@ export class SegmentStore implements Entries {
     for (let reads = 1; ; reads += 1) {
       const places = this.#table.withTag(tag);
       const found = await Promise.all(places.map((place) => this.#read(place)));
-      // The cleaner may have moved entries while they were read.
+      // The evictor may have moved entries while they were read.
       const isCurrent = places.every((place) => this.#table.find(place) === place.position);
       if (isCurrent || reads === READS_MAX)
         return found.flatMap((entry) => (entry?.key.startsWith(key16) ? [entry] : []));
@@ -151,7 +209,7 @@ export class SegmentStore implements Entries {
     if (this.#isLoading) return undefined;
     const entries: Entry[] = [];
     for (const place of this.#table.withTag(tagOf(key16))) {
-      const bytes = this.#log.readNow(place.position, place.units);
+      const bytes = this.#logOf(place).readNow(place.position, place.units);
       if (!bytes) return undefined;
       const entry = this.#decode(bytes, place);
       if (entry?.key.startsWith(key16)) entries.push(entry);
@@ -160,9 +218,9 @@ export class SegmentStore implements Entries {
   }
 
   locate(key: EntryKey): EntryLocation | undefined {
-    const { tag, mark } = hashOf(key);
-    const place = this.#table.withTag(tag).find((other) => other.mark === mark);
-    return place && this.#log.locate(place.position, place.units);
+    const place = this.#table.placeOf(hashOf(key));
+    if (!place || diskAt(place.position) > 0) return undefined;
+    return { segment: segmentAt(place.position), unit: unitAt(place.position), units: place.units };
   }
 
   isCurrent(entry: Entry): boolean {
@@ -173,46 +231,62 @@ export class SegmentStore implements Entries {
     key: EntryKey,
     record: Uint8Array,
     body: Uint8Array,
-    { isEncrypted = false, isMarked = false }: EntryOptions = {},
+    { isEncrypted = false, blob }: EntryOptions = {},
   ): Promise<void> {
     if (record.length > MAX_RECORD_BYTES || body.length > MAX_BODY_BYTES)
       throw new PresageError('CONTENT_TOO_LARGE', 'a response does not fit into a segment');
-    this.#log.refuseIfFailed();
-    if (this.#log.isExhausted) {
-      if (!this.#isLoading) this.#cleaner.start();
-      throw new PresageError('STORE_FULL', 'small responses are not stored until old segments are cleaned');
-    }
-    const { encoding, bytes } = this.#codec.encode(body, isEncrypted);
-    if (this.#table.isFull && this.#table.find(hashOf(key)) === 0) this.#cleaner.evictFromTable();
-    this.#append({ kind: ENTRY, encoding: encoding | (isMarked ? MARKED : 0), key, record, body: bytes });
-    if (!this.#isLoading) this.#cleaner.start();
-    await this.#log.flush();
-    await this.#cleaner.room();
+    const { disks, policy } = this.#options;
+    const hash = hashOf(key);
+    const disk = (blob && policy.blobs.get(blob.content)?.disk) ?? disks.choose(key);
+    const log = this.#logs[disk]!;
+    if (!disks.working.includes(disk)) throw new PresageError('STORE_IO', 'the disk of a body has failed');
+    log.refuseIfFailed();
+    const stored = this.#codec.encode(body, isEncrypted);
+    const encoding = stored.encoding | (blob ? IN_BLOB : 0);
+    const bytes = encodeEntry({ kind: ENTRY, encoding, key, record, body: stored.bytes });
+    const row = { ...hash, units: bytes.length / UNIT, blob: blob && printOf(blob.content, blob.size) };
+    // No `await` until the table has the row, so that log and table change in the same order.
+    const blobRow = row.blob ? policy.blobs.refer(row.blob, disk) : 0;
+    const before = this.#table.placeOf(hash);
+    if (!before && this.#table.isFull) this.#freeRows();
+    const position = log.append(bytes, row);
+    this.#changed?.add(hash);
+    if (before) {
+      this.#table.update(before, position, row.units, blobRow);
+      void this.#releaseBlob(before);
+      if (this.#logOf(before) !== log) this.#deleteSoon(this.#logOf(before), hash);
+    } else this.#table.use(this.#table.add(hash, position, row.units, blobRow), policy.now());
+    if (!this.#isLoading) void this.#evictors[disk]!.run();
+    await log.flush();
+    await this.#evictors[disk]!.room();
   }
 
-  /** Always appends a deletion: a segment that is being cleaned may contain the entry even if the table does not. */
+  /** Appends a deletion to every log: a segment that is being cleaned may contain the entry even if the table does not. */
   async delete(key: EntryKey): Promise<void> {
-    this.#log.refuseIfFailed(DELETIONS_WAITING_MAX);
-    this.#table.remove(hashOf(key));
-    this.#append({ kind: DELETION, encoding: 0, key, record: EMPTY, body: EMPTY });
-    await this.#log.flush(true);
+    const logs = this.#working;
+    const hash = hashOf(key);
+    const place = this.#table.placeOf(hash);
+    for (const log of logs) log.refuseIfFailed(DELETIONS_WAITING_MAX);
+    for (const log of logs) appendDeletion(log, hash);
+    this.#changed?.add(hash);
+    if (place) this.#table.remove(place);
+    await Promise.all([place && this.#releaseBlob(place), ...logs.map((log) => log.flush(true))]);
   }
 
   use(key: EntryKey): void {
-    this.#table.use(hashOf(key));
+    this.#table.use(this.#table.rowOf(hashOf(key)), this.#options.policy.now());
   }
 
-  async *scan({ isMarked = false, after = 0 }: ScanOptions = {}): AsyncGenerator<ScannedBatch> {
+  async *scan({ after = 0 }: ScanOptions = {}): AsyncGenerator<ScannedBatch> {
     await this.loaded;
-    for (const segment of this.#log.segments) {
-      if (scanPlace(segment, SEGMENT_UNITS) <= after) continue;
-      const isWanted = (row: IndexRow) =>
-        this.#isIn(segment, row) &&
-        scanPlace(segment, row.unit) > after &&
-        (!isMarked || isMarkedSize(row.size)) &&
-        !this.#isClosed;
-      for await (const batch of segment.entries(isWanted)) yield this.#scanned(segment, batch);
-    }
+    for (const log of this.#working)
+      for (const segment of log.segments) {
+        const start = log.positionOf(segment, 0);
+        if (start + SEGMENT_UNITS <= after) continue;
+        const isWanted = (row: IndexRow) =>
+          start + row.unit > after && this.#table.find(row) === start + row.unit && !this.#isClosed;
+        for await (const batch of segment.entries(isWanted)) yield this.#scanned(start, batch);
+      }
   }
 
   async *deleteWhere(
@@ -220,64 +294,138 @@ export class SegmentStore implements Entries {
     drop: (key: EntryKey) => Promise<void>,
   ): AsyncGenerator<number> {
     await this.loaded;
-    // The cleaner moves entries to the head, so segments that begin meanwhile are read too.
-    const next = (after: number) => this.#log.segments.find(({ number }) => number > after);
+    for (const log of this.#working) yield* this.#deleteIn(log, matches, drop);
+    await Promise.all(this.#working.map((log) => log.flush(true)));
+  }
+
+  async *#deleteIn(
+    log: SegmentLog,
+    ...[matches, drop]: Parameters<Entries['deleteWhere']>
+  ): AsyncGenerator<number> {
+    // The evictor moves entries to the head, so segments that begin meanwhile are read too.
+    const next = (after: number) => log.segments.find(({ number }) => number > after);
     for (let segment = next(0); segment; segment = next(segment.number)) {
-      const current = segment;
+      const start = log.positionOf(segment, 0);
+      const isLive = (row: IndexRow) => this.#table.find(row) === start + row.unit;
       // An entry that has only left the table may be loaded again by the next start.
-      const mayBeServed = (row: IndexRow) => this.#isIn(current, row) || this.#table.find(row) === 0;
+      const mayBeServed = (row: IndexRow) => isLive(row) || this.#table.find(row) === 0;
       for await (const batch of segment.entries(mayBeServed)) {
         if (this.#isClosed) throw new PresageError('CANCELLED');
         const deletions = batch.flatMap(({ row, bytes }) => {
           const entry = mayBeServed(row) && decodeEntry(bytes);
           if (!entry || !matches(entry.record)) return [];
-          return this.#isIn(current, row) ? drop(entry.key) : this.delete(entry.key);
+          return isLive(row) ? drop(entry.key) : this.delete(entry.key);
         });
         await Promise.all(deletions);
         yield deletions.length;
       }
     }
-    await this.#log.flush(true);
   }
 
-  #scanned(segment: Segment, batch: readonly SegmentEntry[]): ScannedBatch {
+  /** `start` is the position of the segment. */
+  #scanned(start: number, batch: readonly SegmentEntry[]): ScannedBatch {
     const entries: ScannedEntry[] = [];
     const damaged: EntryKey[] = [];
     let length = 0;
     for (const { row, bytes } of batch) {
       length += bytes.length;
-      if (!this.#isIn(segment, row)) continue;
-      const place = { ...row, position: positionOf(segment, row.unit), units: unitsOfSize(row.size) };
+      const place = this.#table.placeOf(row);
+      if (place?.position !== start + row.unit) continue;
       const entry = this.#decode(bytes, place);
-      if (entry) entries.push({ ...entry, place: scanPlace(segment, row.unit) });
+      if (entry) entries.push({ ...entry, place: place.position });
       // The key of a damaged entry can be trusted if it matches the hash in the index.
       else if (isSameHash(keyAt(bytes, 0), row)) damaged.push(keyAt(bytes, 0));
     }
     return { entries, damaged, bytes: length };
   }
 
-  #isIn(segment: Segment, row: IndexRow): boolean {
-    return this.#table.find(row) === positionOf(segment, row.unit);
-  }
-
   async close(): Promise<void> {
+    const isWhole = !this.#isLoading;
     this.#isClosed = true;
-    await this.loaded;
-    await this.#cleaner.stop();
-    await this.#log.close();
+    await this.#counting;
+    this.#cancelSave?.();
+    await Promise.all(this.#evictors.map((evictor) => evictor.stop()));
+    await Promise.all(this.#working.map((log) => log.close()));
+    if (isWhole) await this.#withCounts(saveCounts);
   }
 
-  /** Appends an entry and updates the table synchronously, so that both change in the same order. */
-  #append(entry: Parameters<typeof encodeEntry>[0]): void {
-    const bytes = encodeEntry(entry);
-    const hash = hashOf(entry.key);
-    const size = sizeOf(entry, bytes.length / UNIT);
-    const position = this.#log.append(bytes, hash, size);
-    if (size > 0) this.#table.set(hash, position, size, 0);
+  #logOf({ position }: EntryPlace): SegmentLog {
+    return this.#logs[diskAt(position)]!;
+  }
+
+  /** Evicts from a full table. Rows are short then, and bytes are not, so what counts is the utility of a whole entry. */
+  #freeRows(): void {
+    const { policy, random } = this.#options;
+    const sample = Array.from({ length: SAMPLE }, () => {
+      const place = this.#table.random(random)!;
+      const summary = this.#table.summaryOf(place, policy.now());
+      return { place, utility: policy.utilityOf(summary) * summary.bytes };
+    });
+    for (const { place } of sample.sort(byUtility).slice(0, EVICTED_SHARE * SAMPLE)) {
+      if (this.#table.rowOf(place) === 0) continue;
+      this.#limit.reject();
+      void this.#remove(place, 'evicted', true);
+    }
+  }
+
+  /** Removes a row that the owner has not deleted. See `EvictorHost.evict`. */
+  #remove(
+    place: EntryPlace,
+    reason: 'evicted' | 'damaged',
+    needsDeletion: boolean,
+  ): Promise<void> | undefined {
+    this.#table.remove(place);
+    this.#changed?.add(place);
+    if (needsDeletion) this.#deleteSoon(this.#logOf(place), place);
+    this.#options.policy.removed(place, reason);
+    return this.#releaseBlob(place);
+  }
+
+  /** Keeps an entry from coming back at the next start. Nobody waits for that: a full disk must be able to evict. */
+  #deleteSoon(log: SegmentLog, hash: KeyHash): void {
+    if (!this.#options.disks.working.includes(log.number)) return;
+    appendDeletion(log, hash);
+    log.flush().catch(() => undefined);
+  }
+
+  /** Reports the blob of a former row if no other has it. Only the record has the whole hash, which names the file. */
+  #releaseBlob(place: EntryPlace): Promise<void> | undefined {
+    const { blobs, blobOf, unused } = this.#options.policy;
+    if (place.blob === 0 || !blobs.release(place.blob)) return undefined;
+    const report = (bytes?: Buffer): void => {
+      const record = bytes && decodeEntry(bytes)?.record;
+      const content = record && blobOf(record)?.content;
+      if (!content && blobs.referencesAt(place.blob) === 0) blobs.forget(place.blob);
+      unused(content);
+    };
+    return this.#logOf(place)
+      .read(place.position, place.units)
+      .then(report, () => report());
+  }
+
+  /** Forgets the entries of a disk that has failed. */
+  async #abandon(disk: number): Promise<void> {
+    const { clock, policy } = this.#options;
+    const stopped = this.#evictors[disk]!.stop();
+    await this.loaded;
+    for (const places of this.#table.batches(SWEEP_ROWS)) {
+      if (this.#isClosed) break;
+      for (const place of places) {
+        if (policy.blobs.fileAt(place.blob)?.disk === disk) policy.blobs.forget(place.blob);
+        if (diskAt(place.position) === disk) void this.#remove(place, 'damaged', false);
+      }
+      await sleep(clock, 0);
+    }
+    await stopped;
+    await this.#logs[disk]!.close().catch(() => undefined);
   }
 
   async #read(place: EntryPlace): Promise<FoundEntry | undefined> {
-    const bytes = await this.#log.read(place.position, place.units);
+    const log = this.#logOf(place);
+    const bytes = await log.read(place.position, place.units).catch((error: unknown) => {
+      if (this.#options.disks.report(log.number, coded(error, 'STORE_IO'))) return Buffer.alloc(0);
+      throw error;
+    });
     return this.#decode(bytes, place);
   }
 
@@ -292,34 +440,72 @@ export class SegmentStore implements Entries {
       return { key, record, body: this.#codec.decode(encoding, body), isEncrypted, position };
     } catch (error) {
       if (this.#table.find(place) !== position) return undefined;
-      this.#table.remove(place);
-      this.#options.policy.removed(place, 'damaged');
+      void this.#remove(place, 'damaged', false);
       this.#options.metrics.count('errors_total', { code: codeOf(error) });
       this.#options.log.warn('a stored response is damaged; it is fetched again when it is requested');
       return undefined;
     }
   }
 
-  /** Loads the table from the newest row to the oldest. Only the first row of each key counts. */
-  async #load(segments: readonly Segment[]): Promise<void> {
-    const { clock, log } = this.#options;
-    const pause = () => sleep(clock, 0);
+  async #load(): Promise<void> {
+    await Promise.all(this.#logs.map((log) => this.#loadLog(log)));
+    this.#changed = undefined;
+  }
+
+  /** Loads a log from the newest row to the oldest. Only the first row of each key counts. */
+  async #loadLog(log: SegmentLog): Promise<void> {
+    const deleted = new KeyHashSet();
     try {
-      for (const segment of segments) {
+      for (const segment of log.segments.filter(({ units }) => units > 0).reverse()) {
         for await (const rows of segment.rows(true))
-          for (const row of rows) this.#table.addOlder(row, positionOf(segment, row.unit), row.size);
+          for (const row of rows) this.#loadRow(log, row, log.positionOf(segment, row.unit), deleted);
         // After a crash, the index is still missing. On a disk that cannot be written, it stays in memory.
         await segment.finish().catch(() => undefined);
         if (this.#table.isFull || this.#isClosed) break;
       }
     } catch (error) {
       // Stop here, because older segments may contain entries that the unreadable one deletes.
-      log.error('segment cannot be read; older segments are ignored', { error });
+      this.#options.log.error('segment cannot be read; older segments are ignored', { error });
     }
-    for (let slot: number | undefined = 0; slot !== undefined; await pause())
-      slot = this.#table.forgetDeletions(slot, SWEEP_SLOTS);
-    this.#isLoading = false;
-    if (!this.#isClosed) this.#cleaner.start();
+    log.recount();
+  }
+
+  #loadRow(log: SegmentLog, row: IndexRow, position: number, deleted: KeyHashSet): void {
+    if (row.units === 0) deleted.add(row);
+    if (deleted.has(row)) return;
+    const known = this.#table.placeOf(row);
+    if (known && this.#logOf(known) === log) return;
+    const isOutdated = this.#changed?.has(row);
+    if (!known && !isOutdated && !this.#table.isFull) {
+      const blob = row.blob ? this.#options.policy.blobs.refer(row.blob, log.number) : 0;
+      this.#table.add(row, position, row.units, blob);
+      return;
+    }
+    deleted.add(row);
+    if (known || isOutdated) this.#deleteSoon(log, row);
+    // A crash has left the key on two disks, and nothing tells which entry is the newer one.
+    if (known && !isOutdated) void this.#remove(known, 'damaged', true);
+  }
+
+  /** Starts the work that needs the whole table. */
+  async #resume(): Promise<void> {
+    await this.#withCounts((folder, table) => restoreCounts(folder, table, this.#options.policy.now()));
+    if (this.#isClosed) return;
+    // The operator may have lowered the budget.
+    for (const evictor of this.#evictors) void evictor.run();
+    this.#saveLater();
+  }
+
+  #saveLater(): void {
+    this.#cancelSave = this.#options.clock.after(SAVE_MS, () => {
+      this.#counting = this.#withCounts(saveCounts).then(() => this.#saveLater());
+    });
+  }
+
+  /** Counts only guide evictions, so a failure is ignored. */
+  async #withCounts(use: (folder: Disk, table: EntryTable) => Promise<void>): Promise<void> {
+    const { folders, disks } = this.#options;
+    if (this.count > 0) await use(folders[disks.working[0]!]!, this.#table).catch(() => undefined);
   }
 
   async #waitForTable(): Promise<void> {
@@ -329,5 +515,11 @@ export class SegmentStore implements Entries {
   }
 }
 
-/** Returns the scan cursor of an entry. Unlike positions in the table, it never wraps around. */
-const scanPlace = ({ number }: Segment, unit: number): number => number * SEGMENT_UNITS + unit;
+function appendDeletion(log: SegmentLog, { tag, mark }: KeyHash): void {
+  const key = keyWith({ tag, mark });
+  log.append(encodeEntry({ kind: DELETION, encoding: 0, key, record: EMPTY, body: EMPTY }), {
+    tag,
+    mark,
+    units: 0,
+  });
+}

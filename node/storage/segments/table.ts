@@ -1,231 +1,232 @@
-import { PresageError } from '../../../protocol/core/errors.ts';
+import { type BlobTable, DISKS_MAX } from '../../../protocol/core/blob-table.ts';
 import type { EntrySummary } from '../../../protocol/core/ports/entries.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
-import { isMarkedSize, type KeyHash, UNIT, unitsOfSize } from './format.ts';
+import { SharedRows } from '../../../protocol/core/shared-rows.ts';
+import { idleMsOf, usesOf, withUse } from '../../../protocol/placement/use-count.ts';
+import { diskAt, type KeyHash, UNIT } from './format.ts';
 
-/** Maximum load factor. Above it, linear probing becomes slow. */
-const LOAD = 0.8;
-/** Extra slots for entries that arrive while old ones are being evicted. */
-const SPARE_SLOTS = 8_192;
-const USES_MAX = 255;
-/** Maximum number of slots that are searched per entry of a sample, in case the table is nearly empty. */
-const SEARCHED_SLOTS = 8_192;
-/** Slots are counted in blocks of 2 to this power, so that a sample skips the empty parts of the table. */
-const BLOCK_BITS = 7;
+/** The columns of a row, beside its tag. `SHAPE` has the mark and the length, and `BLOB` a row of the `BlobTable`. */
+const [SHAPE, POSITION_HIGH, POSITION_LOW, BLOB, COUNT, COLUMNS] = [0, 1, 2, 3, 4, 5];
+/** Share of all rows below which those of a group are searched for, since random draws would seldom find one. */
+const RARE_SHARE = 1 / 128;
+/** Rows that such a search collects for each that it returns. Neighbors are often slices of one file. */
+const SEARCHED_PER_ROW = 16;
 
-/** Reads one field of a slot. Slot numbers are always in range. */
-const at = (field: Uint32Array | Uint16Array | Uint8Array, slot: number): number => field[slot]!;
+/** Time since the last use that is assumed without a count, demand ms. With none, all would seem to be in demand. */
+const UNKNOWN_IDLE_MS = 6 * 3_600_000;
 
-/** Location of an entry in the log. */
+/** A row as it was at one moment. */
 export interface EntryPlace extends KeyHash {
+  readonly row: number;
   readonly position: number;
   readonly units: number;
+  /** 0 if the entry contains its body. */
+  readonly blob: number;
 }
 
-/**
- * Hash table that finds entries by 48 bits of their key, with 13 bytes per slot. Linear probing starts at the slot that
- * the tag selects, so the variants of a resource are neighbors. Positions are never 0.
- */
-export class EntryTable {
-  readonly capacity: number;
-  readonly #slots: number;
-  readonly #tags: Uint32Array;
-  readonly #marks: Uint16Array;
-  /** 0 in an empty slot. */
-  readonly #positions: Uint32Array;
-  /** 0 for a deletion (tombstone). */
-  readonly #sizes: Uint16Array;
-  readonly #uses: Uint8Array;
-  /** Used slots of each block. */
-  readonly #usedInBlock: Uint8Array;
-  /** Used slots, including those of deletions. */
-  #used = 0;
-  #deletions = 0;
-  #units = 0;
-  /** Whether deletions leave tombstones, so that `addOlder` does not restore deleted entries. */
-  #keepsDeletions = true;
+export type EntryKind = 'small' | 'large';
 
-  constructor(capacity: number) {
-    this.capacity = capacity;
-    this.#slots = Math.ceil(capacity / LOAD) + SPARE_SLOTS;
-    this.#tags = new Uint32Array(this.#slots);
-    this.#marks = new Uint16Array(this.#slots);
-    this.#positions = new Uint32Array(this.#slots);
-    this.#sizes = new Uint16Array(this.#slots);
-    this.#uses = new Uint8Array(this.#slots);
-    this.#usedInBlock = new Uint8Array((this.#slots >>> BLOCK_BITS) + 1);
+/** The rows of one kind on one disk form a group. Free rows are in group 0. */
+const groupOf = (disk: number, kind: EntryKind): number => 2 * disk + (kind === 'small' ? 1 : 2);
+
+/** The rows of the entries, as every thread can read them. They are found by 48 bits of their key. */
+export class EntryRows {
+  protected readonly rows: SharedRows;
+
+  constructor(from: number | SharedArrayBuffer) {
+    this.rows = new SharedRows(COLUMNS, from);
   }
 
-  get count(): number {
-    return this.#used - this.#deletions;
+  /** Returns the variants of a resource, and rarely another resource. */
+  withTag(tag: number): EntryPlace[] {
+    const found: EntryPlace[] = [];
+    for (let row = this.rows.find(tag); row !== 0; row = this.rows.find(tag, row))
+      found.push(this.placeAt(row));
+    return found;
   }
 
-  /** Size of all entries in the log, without replaced and deleted ones. */
-  get bytes(): number {
-    return this.#units * UNIT;
-  }
-
-  get isFull(): boolean {
-    return this.#used >= this.capacity;
+  /** Returns 0 if there is no such entry. */
+  rowOf({ tag, mark }: KeyHash): number {
+    let row = this.rows.find(tag);
+    while (row !== 0 && (this.rows.get(row, SHAPE) & 0xffff) !== mark) row = this.rows.find(tag, row);
+    return row;
   }
 
   /** Position of an entry, or 0. */
   find(hash: KeyHash): number {
-    const slot = this.#slotOf(hash);
-    return slot < 0 || this.#sizes[slot] === 0 ? 0 : at(this.#positions, slot);
+    return this.#positionAt(this.rowOf(hash));
   }
 
-  withTag(tag: number): EntryPlace[] {
-    const found: EntryPlace[] = [];
-    for (let slot = this.#home(tag); this.#positions[slot] !== 0; slot = this.#next(slot)) {
-      const size = at(this.#sizes, slot);
-      if (this.#tags[slot] === tag && size > 0)
-        found.push({
-          tag,
-          mark: at(this.#marks, slot),
-          position: at(this.#positions, slot),
-          units: unitsOfSize(size),
-        });
+  placeOf(hash: KeyHash): EntryPlace | undefined {
+    const row = this.rowOf(hash);
+    return row === 0 ? undefined : this.placeAt(row);
+  }
+
+  /** Counts a use. If two threads do so in the same instant, one of the two may go uncounted. */
+  use(row: number, now: number): void {
+    if (row !== 0) this.rows.set(row, COUNT, withUse(this.rows.get(row, COUNT), now));
+  }
+
+  protected placeAt(row: number): EntryPlace {
+    const shape = this.rows.get(row, SHAPE);
+    return {
+      row,
+      tag: this.rows.hashOf(row),
+      mark: shape & 0xffff,
+      position: this.#positionAt(row),
+      units: shape >>> 16,
+      blob: this.rows.get(row, BLOB),
+    };
+  }
+
+  #positionAt(row: number): number {
+    return this.rows.get(row, POSITION_HIGH) * 2 ** 32 + this.rows.get(row, POSITION_LOW);
+  }
+}
+
+/** The table of all entries, small and large, on all disks. Only the main thread has it. */
+export class EntryTable extends EntryRows {
+  readonly #blobs: BlobTable;
+  readonly #groups: Buffer;
+  readonly #groupSizes = new Uint32Array(2 * DISKS_MAX + 1);
+  /** The row at which the last search for each group has ended. */
+  readonly #hands = new Uint32Array(2 * DISKS_MAX + 1);
+  readonly #units = new Float64Array(DISKS_MAX);
+  /** Stands in for a count that no earlier run has saved. */
+  readonly #unknownCount: number;
+
+  constructor(capacity: number, blobs: BlobTable, now: number) {
+    super(capacity);
+    this.#blobs = blobs;
+    this.#groups = Buffer.alloc(capacity + 1);
+    this.#unknownCount = withUse(0, now - UNKNOWN_IDLE_MS);
+  }
+
+  get capacity(): number {
+    return this.rows.capacity;
+  }
+
+  get count(): number {
+    return this.rows.count;
+  }
+
+  get isFull(): boolean {
+    return this.count >= this.capacity;
+  }
+
+  /** Size of the entries in the log of a disk, without replaced and deleted ones. */
+  bytesOn(disk: number): number {
+    return this.#units[disk]! * UNIT;
+  }
+
+  /** Adds the row of a new hash to a table that is not full. */
+  add({ tag, mark }: KeyHash, position: number, units: number, blob: number): number {
+    this.rows.fence();
+    const row = this.rows.add(tag);
+    this.rows.set(row, COUNT, 0);
+    this.#fill(row, mark, position, units, blob);
+    this.rows.fence();
+    return row;
+  }
+
+  /** Points a row to another entry. It keeps its count. */
+  update(place: EntryPlace, position: number, units = place.units, blob = place.blob): void {
+    this.rows.fence();
+    this.#clear(place);
+    this.#fill(place.row, place.mark, position, units, blob);
+    this.rows.fence();
+  }
+
+  remove(place: EntryPlace): void {
+    this.rows.fence();
+    this.#clear(place);
+    this.rows.remove(place.row);
+    this.rows.fence();
+  }
+
+  summaryOf({ row, tag, units, blob }: EntryPlace, now: number): EntrySummary {
+    const count = this.countAt(row);
+    const bytes = units * UNIT + (this.#blobs.fileAt(blob)?.size ?? 0);
+    return { tag, bytes, uses: usesOf(count, now), idleMs: idleMsOf(count, now) };
+  }
+
+  countAt(row: number): number {
+    return this.rows.get(row, COUNT) || this.#unknownCount;
+  }
+
+  /** Takes the count of an earlier run, and adds the use that the entry may have had since the start. */
+  restoreCount(hash: KeyHash, count: number, now: number): void {
+    const row = this.rowOf(hash);
+    if (row !== 0) this.rows.set(row, COUNT, this.rows.get(row, COUNT) ? withUse(count, now) : count);
+  }
+
+  /** Yields all rows, at most `size` at a time. Those that are added meanwhile may be missing. */
+  *batches(size: number): Generator<readonly EntryPlace[]> {
+    for (let row = 1; row <= this.rows.highest; ) {
+      const batch: EntryPlace[] = [];
+      for (; row <= this.rows.highest && batch.length < size; row += 1)
+        if (this.#groups[row] !== 0) batch.push(this.placeAt(row));
+      yield batch;
     }
-    return found;
   }
 
-  summary(hash: KeyHash): EntrySummary | undefined {
-    const slot = this.#slotOf(hash);
-    return slot < 0 ? undefined : this.#summaryAt(slot);
-  }
-
-  /** Adds an entry, or replaces the one with the same hash. */
-  set(hash: KeyHash, position: number, size: number, uses: number): void {
-    let slot = this.#home(hash.tag);
-    while (this.#positions[slot] !== 0 && !this.#is(slot, hash)) slot = this.#next(slot);
-    // A search ends at an empty slot, so one must remain.
-    if (this.#positions[slot] === 0 && this.#used === this.#slots - 1)
-      throw new PresageError('STORE_FULL', 'there are too many stored responses: raise storage.objects');
-    if (this.#positions[slot] === 0) this.#countUsed(slot, 1);
-    else this.#release(slot);
-    this.#units += unitsOfSize(size);
-    this.#tags[slot] = hash.tag;
-    this.#marks[slot] = hash.mark;
-    this.#positions[slot] = position;
-    this.#sizes[slot] = size;
-    this.#uses[slot] = uses;
-    if (size === 0) this.#deletions += 1;
-  }
-
-  /** Adds an entry or a deletion (size 0) from the disk, unless a later one is known or the table is full. */
-  addOlder(hash: KeyHash, position: number, size: number): void {
-    if (!this.isFull && this.#slotOf(hash) < 0) this.set(hash, position, size, 0);
-  }
-
-  /** Removes an entry, also one that `addOlder` has not added yet. */
-  remove(hash: KeyHash): void {
-    if (this.#keepsDeletions) this.set(hash, 1, 0, 0);
-    else {
-      const slot = this.#slotOf(hash);
-      if (slot >= 0) this.#empty(slot);
+  /** Returns a random row of the whole table. */
+  random(random: Random): EntryPlace | undefined {
+    let left = Math.floor(random.float() * this.count);
+    for (let group = 1; group < this.#groupSizes.length; group += 1) {
+      left -= this.#groupSizes[group]!;
+      if (left < 0) return this.#sample(group, 1, random)[0];
     }
+    return undefined;
   }
 
-  /**
-   * Stops keeping tombstones, and clears those in the `count` slots starting at `from`. Returns the slot at which to
-   * continue, or undefined if no tombstone is left.
-   */
-  forgetDeletions(from: number, count: number): number | undefined {
-    this.#keepsDeletions = false;
-    const end = Math.min(this.#slots, from + count);
-    for (let slot = from; slot < end && this.#deletions > 0; slot += 1)
-      while (this.#positions[slot] !== 0 && this.#sizes[slot] === 0) this.#empty(slot);
-    // A removal between two calls can shift a tombstone into the cleared range, so another round may be needed.
-    if (this.#deletions === 0) return undefined;
-    return end === this.#slots ? 0 : end;
+  /** Returns up to `count` different random rows of a kind on a disk. A few large files may have half of its bytes. */
+  sample(disk: number, kind: EntryKind, count: number, random: Random): EntryPlace[] {
+    return this.#sample(groupOf(disk, kind), count, random);
   }
 
-  use(hash: KeyHash): void {
-    const slot = this.#slotOf(hash);
-    if (slot >= 0) this.#uses[slot] = Math.min(USES_MAX, at(this.#uses, slot) + 1);
-  }
-
-  /** Up to `count` random entries, with repetitions. Marked ones are only included on request. */
-  sample(
-    count: number,
-    random: Random,
-    includesMarked = false,
-  ): { readonly hash: KeyHash; readonly summary: EntrySummary }[] {
-    const sample: { hash: KeyHash; summary: EntrySummary }[] = [];
-    const wanted = Math.min(count, this.count);
-    const randomSlot = () => Math.floor(random.float() * this.#slots);
-    let slot = randomSlot();
-    for (let left = count * SEARCHED_SLOTS; left > 0 && sample.length < wanted; left -= 1) {
-      slot = this.#nextInUsedBlock(slot);
-      const size = at(this.#sizes, slot);
-      if (this.#positions[slot] === 0 || size === 0 || (isMarkedSize(size) && !includesMarked)) continue;
-      const hash = { tag: at(this.#tags, slot), mark: at(this.#marks, slot) };
-      sample.push({ hash, summary: this.#summaryAt(slot) });
-      slot = randomSlot();
+  #sample(group: number, count: number, random: Random): EntryPlace[] {
+    const { highest } = this.rows;
+    const size = this.#groupSizes[group]!;
+    if (size <= count) return this.#search(group, size).map((row) => this.placeAt(row));
+    const found =
+      size < RARE_SHARE * highest && this.#search(group, Math.min(size, SEARCHED_PER_ROW * count));
+    const rows = new Set<number>();
+    for (let drawn = 0; drawn < count; ) {
+      const draw = random.float();
+      const row = found ? found[Math.floor(draw * found.length)]! : 1 + Math.floor(draw * highest);
+      if (this.#groups[row] !== group) continue;
+      rows.add(row);
+      drawn += 1;
     }
-    return sample;
+    return [...rows].map((row) => this.placeAt(row));
   }
 
-  #summaryAt(slot: number): EntrySummary {
-    const bytes = unitsOfSize(at(this.#sizes, slot)) * UNIT;
-    return { tag: at(this.#tags, slot), bytes, uses: at(this.#uses, slot) };
+  /** Returns the next rows of a group, going round the table like the hand of a clock. */
+  #search(group: number, count: number): number[] {
+    const groups = this.#groups.subarray(0, this.rows.highest + 1);
+    return Array.from({ length: count }, () => {
+      const next = groups.indexOf(group, this.#hands[group]! + 1);
+      this.#hands[group] = next < 0 ? groups.indexOf(group) : next;
+      return this.#hands[group];
+    });
   }
 
-  #is(slot: number, { tag, mark }: KeyHash): boolean {
-    return this.#tags[slot] === tag && this.#marks[slot] === mark;
+  #fill(row: number, mark: number, position: number, units: number, blob: number): void {
+    const disk = diskAt(position);
+    const group = groupOf(disk, blob === 0 ? 'small' : 'large');
+    this.rows.set(row, SHAPE, (units << 16) | mark);
+    this.rows.set(row, POSITION_HIGH, Math.floor(position / 2 ** 32));
+    this.rows.set(row, POSITION_LOW, position >>> 0);
+    this.rows.set(row, BLOB, blob);
+    this.#groups[row] = group;
+    this.#groupSizes[group]! += 1;
+    this.#units[disk]! += units;
   }
 
-  #slotOf(hash: KeyHash): number {
-    for (let slot = this.#home(hash.tag); this.#positions[slot] !== 0; slot = this.#next(slot))
-      if (this.#is(slot, hash)) return slot;
-    return -1;
-  }
-
-  #home(tag: number): number {
-    return Math.floor((tag / 2 ** 32) * this.#slots);
-  }
-
-  #next(slot: number): number {
-    return slot + 1 === this.#slots ? 0 : slot + 1;
-  }
-
-  /** The table must not be empty. */
-  #nextInUsedBlock(slot: number): number {
-    const next = this.#next(slot);
-    let block = next >>> BLOCK_BITS;
-    if (this.#usedInBlock[block] !== 0) return next;
-    while (this.#usedInBlock[block] === 0) block = block + 1 === this.#usedInBlock.length ? 0 : block + 1;
-    return block << BLOCK_BITS;
-  }
-
-  #countUsed(slot: number, change: 1 | -1): void {
-    this.#used += change;
-    this.#usedInBlock[slot >>> BLOCK_BITS]! += change;
-  }
-
-  /** Stops counting the entry or the deletion in a used slot. */
-  #release(slot: number): void {
-    const size = at(this.#sizes, slot);
-    if (size === 0) this.#deletions -= 1;
-    this.#units -= unitsOfSize(size);
-  }
-
-  /** Empties a slot and moves up later entries that would not be found behind the gap. */
-  #empty(gap: number): void {
-    this.#release(gap);
-    for (let slot = this.#next(gap); this.#positions[slot] !== 0; slot = this.#next(slot)) {
-      const home = this.#home(at(this.#tags, slot));
-      const isReachable = gap <= slot ? home > gap && home <= slot : home > gap || home <= slot;
-      if (isReachable) continue;
-      this.#tags[gap] = at(this.#tags, slot);
-      this.#marks[gap] = at(this.#marks, slot);
-      this.#positions[gap] = at(this.#positions, slot);
-      this.#sizes[gap] = at(this.#sizes, slot);
-      this.#uses[gap] = at(this.#uses, slot);
-      gap = slot;
-    }
-    this.#positions[gap] = 0;
-    this.#countUsed(gap, -1);
+  #clear({ row, position, units }: EntryPlace): void {
+    this.#groupSizes[this.#groups[row]!]! -= 1;
+    this.#groups[row] = 0;
+    this.#units[diskAt(position)]! -= units;
   }
 }

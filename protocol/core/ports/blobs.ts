@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import type { BlobTable } from '../blob-table.ts';
 import type { BlobHash } from '../ids.ts';
 import type { Extent, Piece } from './extents.ts';
 
@@ -29,6 +30,8 @@ export function blobHashOf(size: number, chunks: readonly BlobHash[]): BlobHash 
 
 /** Stores blobs by their hash (`blobHashOf`). A blob is listed only once it is complete and verified. */
 export interface Blobs {
+  /** The known blobs. After a start, the entries that refer to them fill it. */
+  readonly table: BlobTable;
   has(hash: BlobHash): boolean;
   /** Length in bytes of a stored blob. */
   size(hash: BlobHash): number | undefined;
@@ -56,7 +59,10 @@ export interface Blobs {
   /** Does nothing if a write of the same blob is just finishing. */
   delete(hash: BlobHash): Promise<void>;
   usage(): { readonly contents: number; readonly diskBytes: number; readonly memoryBytes: number };
-  list(): Iterable<{ readonly hash: BlobHash; readonly size: number; readonly tier: Tier }>;
+  /** Bytes on one disk, unfinished blobs included. */
+  bytesOn(disk: number): number;
+  /** Lists the disks in small steps. Each adds the blobs that the table lacks, as after a crash, and yields them. */
+  strays(): AsyncIterable<readonly BlobHash[]>;
   close(): Promise<void>;
 }
 
@@ -103,6 +109,8 @@ export interface ChunkRequest {
   readonly hash: BlobHash;
   /** Whether the blob is encrypted on disk. */
   readonly encrypted: boolean;
+  /** Number of the disk that has the partial blob. */
+  readonly disk: number;
   /** Id of the assembler. A later assembler may use a different file with the same name. */
   readonly assembler: number;
 }

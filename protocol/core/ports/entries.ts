@@ -1,4 +1,5 @@
-import type { Key16 } from '../ids.ts';
+import type { BlobTable } from '../blob-table.ts';
+import type { BlobHash, Key16 } from '../ids.ts';
 
 /** Longest record and longest body, bytes. Longer bodies are stored as blobs. */
 export const MAX_RECORD_BYTES = 256 * 1024;
@@ -26,10 +27,17 @@ export interface Entry {
 export interface EntrySummary {
   /** See `tagOf`. */
   readonly tag: number;
-  /** Size on disk. */
+  /** Size on disk, with that of its blob. */
   readonly bytes: number;
-  /** Number of uses, at most 255. Halves whenever the entry survives an eviction. */
+  /** Its recent uses, and the demand time since the last one. See `use-count.ts`. */
   readonly uses: number;
+  readonly idleMs: number;
+}
+
+/** The body of a large entry. */
+export interface EntryBlob {
+  readonly content: BlobHash;
+  readonly size: number;
 }
 
 /** The number of the file that contains an entry, and its start and length in that file. */
@@ -44,36 +52,41 @@ export const SPARE = -1;
 
 /** Callbacks through which the owner of the entries controls eviction. */
 export interface EntryPolicy {
+  readonly blobs: BlobTable;
+  /** Demand ms. */
+  now(): number;
   /** Entries with a lower utility are evicted first. */
   utilityOf(entry: EntrySummary): number;
-  /** Whether an entry stays however short space is. Its utility must be infinite. */
-  isKept?(key: EntryKey): boolean;
+  /** The utility that a large entry has at least, for reasons that only its record tells. */
+  utilityOfRecord(entry: Entry): number;
+  /** Whether the entries with a tag stay however short space is. Their utility must be infinite. */
+  isKept(tag: number): boolean;
   /** Called after the store has removed an entry by itself: to free space, or because it is damaged. */
   removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
-  /** Bytes of the budget that are used for other things than entries. */
-  usedElsewhere(): number;
-  /** Frees some of the bytes used elsewhere if their utility is below `utility`. Returns false otherwise. */
-  evictElsewhere(utility: number): Promise<boolean>;
+  /** Reads the record of a large entry. Returns undefined if it is damaged. */
+  blobOf(record: Uint8Array): EntryBlob | undefined;
+  /** Called when the last entry of a blob has gone. The hash is unknown if that entry was damaged. */
+  unused(content: BlobHash | undefined): void;
+  /** Deletes the unused blobs of a disk, and returns their size. */
+  deleteUnused(disk: number): Promise<number>;
+  /** Bytes that blobs take on a disk, unfinished ones included. */
+  blobBytesOn(disk: number): number;
 }
 
 export interface EntryOptions {
   /** Encrypts the body on disk. */
   readonly isEncrypted?: boolean;
-  /**
-   * Marks an entry whose body is stored elsewhere. It is never evicted, and `scan` finds it without reading the others.
-   */
-  readonly isMarked?: boolean;
+  /** The stored blob that is the body. */
+  readonly blob?: EntryBlob | undefined;
 }
 
 export interface ScanOptions {
-  /** Only marked entries. */
-  readonly isMarked?: boolean;
   /** Resumes after the entry with this `place`. */
   readonly after?: number;
 }
 
 /**
- * Records with small bodies, found by a table of fixed size in memory. When space runs short, the store evicts entries
+ * Records with a small body or a blob, found by a table in memory. When space runs short, the store evicts entries
  * by itself. Changes of an entry take effect in the order of the calls.
  */
 export interface Entries {
@@ -83,8 +96,8 @@ export interface Entries {
   readonly capacity: number;
   /** Bytes on disk, including indexes and dead entries. */
   readonly bytes: number;
-  /** Bytes of the budget that must stay free, because an eviction copies entries before it deletes any. */
-  readonly headroom: number;
+  /** Bytes of a disk's budget that blobs must leave to the entries. */
+  reservedOn(disk: number): number;
   /** Resolves when the table is complete. */
   readonly loaded: Promise<void>;
   /** Number of entries that `get` has to read for a resource. At least 1 while the table is being loaded. */
@@ -105,9 +118,11 @@ export interface Entries {
   delete(key: EntryKey): Promise<void>;
   /** Counts a use of an entry. */
   use(key: EntryKey): void;
-  /** Frees space if enough of the stored bytes have a utility below `utility`. Returns false otherwise. */
-  evictBelow(utility: number): Promise<boolean>;
-  /** Yields all entries in batches, oldest first. Entries that change meanwhile may be repeated or skipped. */
+  /** Whether an entry exists and has this blob. */
+  hasBlob(key: EntryKey, content: BlobHash): boolean;
+  /** Evicts the least useful entries of a disk until `bytes` are free, as far as possible. */
+  free(bytes: number, disk: number): Promise<void>;
+  /** Yields all entries in batches, on each disk the oldest first. Entries that change meanwhile may be repeated or skipped. */
   scan(options?: ScanOptions): AsyncIterable<ScannedBatch>;
   /**
    * Deletes every entry whose record `matches`, through `drop` if it is in use, and yields the number of deletions step by step. Unlike `scan`, it skips no

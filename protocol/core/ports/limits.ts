@@ -37,6 +37,11 @@ export const LIMITS = {
     '32',
     'Stored variants of one URL. The least recently used one is evicted.',
   ),
+  'storage.objects': limit(
+    'count',
+    '`storage.objects`',
+    'Stored responses and slices. The least useful ones are evicted, even if the disk has room.',
+  ),
   'connection.head': limit(
     'ms',
     '10 s',

@@ -7,7 +7,7 @@ import {
   type ResourceKey,
   type SiteId,
 } from '../../core/ids.ts';
-import { type Entries, prefixOfTag, tagOf } from '../../core/ports/entries.ts';
+import { type Entries, prefixOfTag } from '../../core/ports/entries.ts';
 import type { Random } from '../../core/ports/random.ts';
 import {
   type FetchedResponse,
@@ -25,7 +25,6 @@ import { Stems } from '../../purge/invalidation/stems.ts';
 import { isShadowKey } from '../../sites/shadow-rules.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
 import type { Trust } from '../provenance/trust.ts';
-import { type BlobReference, BlobReferences } from './blob-references.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
 import { HeldReplica, plainReplica } from './held-replica.ts';
 import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
@@ -67,7 +66,7 @@ export interface CatalogueOptions {
   readonly budgetBytes: number;
   /** Memory for loaded replicas. */
   readonly memoryBytes: number;
-  readonly entries: Pick<Entries, 'capacity' | 'countOf' | 'random'>;
+  readonly entries: Pick<Entries, 'capacity' | 'countOf' | 'hasBlob' | 'random'>;
   /** Whether purges are reconciled with the peers. */
   readonly reconciled: () => boolean;
   /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
@@ -82,12 +81,6 @@ export interface CatalogueOptions {
 
 /** Number of known versions below which every response is announced to the peers. */
 const ANNOUNCED_VERSIONS = 16_384;
-/**
- * Shares of all entries and of the disk space that the records of large replicas may take. The entry store cannot evict
- * these records, and a client can create any number of them for one blob.
- */
-const LARGE_ENTRIES_SHARE = 0.9;
-const LARGE_METADATA_SHARE = 0.25;
 /** Number of hashed prefixes that ends a step of a sweep, about 2 ms. */
 const SWEEP_HASHES = 400;
 /** Maximum number of slices of a file that are looked up at once, about 30 ms. */
@@ -110,7 +103,6 @@ export class Catalogue {
   readonly #purges: PurgeSet;
   readonly inventory = new Inventory();
   readonly stems = new Stems();
-  readonly references = new BlobReferences();
   /** Decides which replicas are evicted first and which resources are replicated to this PoP. */
   readonly utility: ReplicaUtility;
   readonly kept: KeptReplicas;
@@ -233,7 +225,7 @@ export class Catalogue {
     const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;
     const draft = new Draft();
     const id = variantId(key16, variantHash(variant));
-    if (!this.#freeSpace(response, id, now, draft)) return draft;
+    if (!body && size > this.#options.budgetBytes) return draft;
     const version = this.#isUnannounced({ key, body, source }, id)
       ? this.#options.clock.next(now.real)
       : this.#note(id, { content, size, validator: validatorOf(headers) }, now, draft).stamp;
@@ -283,7 +275,7 @@ export class Catalogue {
         return draft;
       }
     }
-    if (!this.#freeSpace(replica, id, now, draft)) return draft;
+    if (!replica.body && replica.size > this.#options.budgetBytes) return draft;
     if (this.isTrusted(replica) && !this.#isUnannounced(replica, id))
       this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
@@ -313,7 +305,7 @@ export class Catalogue {
     const existing = this.inventory.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
     if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
       return undefined;
-    if (!existing.body && this.references.get(id)?.content !== existing.content) return undefined;
+    if (!existing.body && !this.#options.entries.hasBlob(id, existing.content)) return undefined;
     if ((existing.configHash ?? '') !== ticket.configHash || !this.#isRenewable(existing, replica))
       return undefined;
     // A 304 proves neither the body nor the old fields, so the replica still depends on its sources.
@@ -505,31 +497,22 @@ export class Catalogue {
     return this.inventory.find(held.id) ?? held;
   }
 
-  /** Returns the least valuable replica in a random sample of those that have a blob and are not kept. */
-  leastBlob(demandNow: number): { readonly replica: BlobReference; readonly utility: number } | undefined {
-    const replica = this.references.leastUtility(
-      this.#options.random,
-      (one) => this.utility.of(one, demandNow),
-      ({ id }) => this.kept.has(id),
-    );
-    return replica && { replica, utility: this.utility.of(replica, demandNow) };
-  }
-
+  /** Returns 0 unless a replica of the blob is in memory. */
   utilityOfBlob(content: BlobHash, demandNow: number): number {
-    const key16 = this.references.resourceOf(content);
-    return key16 ? this.utility.of({ key16 }, demandNow) : 0;
+    const [held] = this.inventory.withBlob(content);
+    return held ? this.utility.of({ key16: held.key16 }, demandNow) : 0;
   }
 
-  evict(replica: BlobReference, demandNow: number): CatalogueChange {
-    const draft = new Draft();
-    this.#evict(replica, demandNow, draft);
-    return draft;
+  /** Returns a site that has a blob, as far as the replicas in memory tell. */
+  siteOfBlob(content: BlobHash): SiteId | undefined {
+    const [held] = this.inventory.withBlob(content);
+    return held?.site;
   }
 
-  /** Drops all replicas of a damaged or missing blob. */
+  /** Drops the replicas in memory whose blob is gone. The others are dropped when they are read. */
   lost(content: BlobHash): CatalogueChange {
     const draft = new Draft();
-    for (const { id } of this.references.to(content)) this.#delete(id, draft);
+    for (const { id } of [...this.inventory.withBlob(content)]) this.#delete(id, draft);
     return draft;
   }
 
@@ -586,7 +569,7 @@ export class Catalogue {
   /** The caller has checked the replica against all purges and writes. */
   #put(held: HeldReplica, demandNow: number, draft: Draft): void {
     held.checkedAt = this.#purges.ordinal;
-    const previous = this.#release(held.id, draft);
+    const previous = this.#release(held.id);
     // Requests in progress may keep using the old replica object, unless its blob has changed.
     if (previous) previous.dropped = previous.content !== held.content;
     const surplus = this.inventory.surplusVariant(held.key16);
@@ -594,7 +577,6 @@ export class Catalogue {
     held.outdated = isOutdated(held, this.versions.get(held.id));
     this.#load(held, demandNow);
     this.utility.stored(held, demandNow);
-    draft.reclaim(held.content);
     draft.replica = held;
     draft.writes.push({ table: 'replicas', key: held.id, value: held });
     if (!this.versions.get(held.id)) return;
@@ -604,62 +586,21 @@ export class Catalogue {
 
   #load(held: HeldReplica, demandNow: number, utility = Number.POSITIVE_INFINITY): void {
     if (this.#freeMemory(demandNow, utility)) this.inventory.add(held);
-    if (!held.body) this.references.add(held);
     if (!held.handle.slice) this.stems.add(held.key);
   }
 
-  /** Releases the memory and the blob of a variant. Returns its replica if it was loaded. */
-  #release(id: VariantId, draft: Draft): HeldReplica | undefined {
-    const unused = this.references.remove(id);
-    if (unused) draft.unused.push(unused);
+  /** Releases the memory of a variant. Returns its replica if it was loaded. */
+  #release(id: VariantId): HeldReplica | undefined {
     this.onChange(key16OfVariant(id));
     return this.inventory.remove(id);
   }
 
   #delete(id: VariantId, draft: Draft): void {
-    const held = this.#release(id, draft);
+    const held = this.#release(id);
     if (held) held.dropped = true;
     draft.writes.push({ table: 'replicas', key: id, value: undefined });
     if (this.versions.get(id)) draft.addAnnouncement(id);
     else this.log.exclude(id);
-  }
-
-  /** Evicts blobs until the blob of a response fits. Returns false if it exceeds the whole budget. */
-  #freeSpace(
-    { content, size, body }: Pick<Replica, 'content' | 'size' | 'body'>,
-    id: VariantId,
-    now: Moment,
-    draft: Draft,
-  ): boolean {
-    if (body) return true;
-    if (size > this.#options.budgetBytes) return false;
-    while (!this.#fits(id, content, size)) {
-      const least = this.leastBlob(now.demand);
-      if (!least) break;
-      this.#evict(least.replica, now.demand, draft);
-    }
-    return true;
-  }
-
-  /**
-   * Whether a large replica can be stored without evicting another one. Entries do not count, or a store that is full of
-   * them would evict every blob. Both have competed by utility in `ReplicaStore.freeSpace`, before the blob was
-   * written.
-   */
-  #fits(id: VariantId, content: BlobHash, size: number): boolean {
-    const { budgetBytes, entries } = this.#options;
-    const { references } = this;
-    if (references.size >= LARGE_ENTRIES_SHARE * entries.capacity) return false;
-    if (references.metadataBytes > LARGE_METADATA_SHARE * budgetBytes) return false;
-    if (references.count(content) > 0) return true;
-    const previous = references.get(id);
-    const replaced = previous && references.count(previous.content) === 1 ? previous.size : 0;
-    return references.blobBytes - replaced + size <= budgetBytes;
-  }
-
-  #evict(victim: BlobReference, demandNow: number, draft: Draft): void {
-    this.utility.evicted(tagOf(victim.key16), demandNow);
-    this.#delete(victim.id, draft);
   }
 
   /** Unloads replicas until memory use is within its budget. They stay on disk. Returns false at one above `utility`. */

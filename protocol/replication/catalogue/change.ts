@@ -1,5 +1,4 @@
 import { compareStamps } from '../../core/hybrid-clock.ts';
-import type { BlobHash } from '../../core/ids.ts';
 import type { FetchedResponse, PurgeFence, Replica } from '../../core/replica.ts';
 import type { VariantId, Version } from './versions.ts';
 
@@ -28,29 +27,21 @@ export type CatalogueWrite =
   | { readonly table: 'replicas'; readonly key: VariantId; readonly value: Replica | undefined }
   | { readonly table: 'versions'; readonly key: VariantId; readonly value: Version | undefined };
 
-/** Effects of a change. The caller writes first and then announces. It may delete the `unused` blobs. */
+/** Effects of a change. The caller writes first and then announces. */
 export interface CatalogueChange {
   readonly replica?: Replica | undefined;
   readonly writes: readonly CatalogueWrite[];
   readonly announce: readonly VariantId[];
-  readonly unused: readonly BlobHash[];
 }
 
 /** A change under construction. */
 export class Draft implements CatalogueChange {
   readonly writes: CatalogueWrite[] = [];
   readonly announce: VariantId[] = [];
-  readonly unused: BlobHash[] = [];
   replica: Replica | undefined;
 
   addAnnouncement(id: VariantId): void {
     if (!this.announce.includes(id)) this.announce.push(id);
-  }
-
-  /** Keeps a blob that an earlier step of this change marked as unused. */
-  reclaim(content: BlobHash): void {
-    const at = this.unused.indexOf(content);
-    if (at >= 0) this.unused.splice(at, 1);
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Key16 } from '../../core/ids.ts';
+import type { BlobHash, Key16 } from '../../core/ids.ts';
 import type { Random } from '../../core/ports/random.ts';
 import { EvictableMap } from '../../placement/least-utility.ts';
 import type { HeldReplica } from './held-replica.ts';
@@ -21,6 +21,7 @@ export class Inventory {
   readonly #replicas = new EvictableMap<VariantId, HeldReplica>();
   /** Variants of each resource, oldest first. */
   readonly #variants = new Map<Key16, readonly HeldReplica[]>();
+  readonly #byBlob = new Map<BlobHash, Set<HeldReplica>>();
   #memoryBytes = 0;
 
   get memoryBytes(): number {
@@ -39,6 +40,10 @@ export class Inventory {
     return this.#replicas.get(id);
   }
 
+  withBlob(content: BlobHash): Iterable<HeldReplica> {
+    return this.#byBlob.get(content) ?? NONE;
+  }
+
   *[Symbol.iterator](): Iterator<HeldReplica> {
     for (const variants of this.#variants.values()) yield* variants;
   }
@@ -48,6 +53,11 @@ export class Inventory {
     this.#replicas.set(replica.id, replica);
     this.#variants.set(replica.key16, [...this.get(replica.key16), replica]);
     this.#memoryBytes += memoryOf(replica);
+    if (!replica.body)
+      this.#byBlob.set(
+        replica.content,
+        (this.#byBlob.get(replica.content) ?? new Set<HeldReplica>()).add(replica),
+      );
   }
 
   /** Returns the removed replica. */
@@ -58,6 +68,8 @@ export class Inventory {
     if (others.length > 0) this.#variants.set(replica.key16, others);
     else this.#variants.delete(replica.key16);
     this.#memoryBytes -= memoryOf(replica);
+    const sharing = replica.body ? undefined : this.#byBlob.get(replica.content);
+    if (sharing?.delete(replica) && sharing.size === 0) this.#byBlob.delete(replica.content);
     return replica;
   }
 

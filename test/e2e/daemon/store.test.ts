@@ -1,6 +1,7 @@
-import { rmSync, statSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
 import { http, scratch, startDaemon } from '../daemon.ts';
 import { bodyOf, startOrigin } from '../origin.ts';
 
@@ -10,7 +11,9 @@ const pathsOf = (name: string, count: number, bytes: number): string[] =>
 async function start(...flags: string[]) {
   const origin = await startOrigin();
   origin.sizeOf = (path) => Number(path.split('/')[1]);
-  const pop = await startDaemon(scratch(onTestFinished), ['--origin', origin.url, ...flags]);
+  const dataDir = scratch(onTestFinished);
+  const launch = () => startDaemon(dataDir, ['--origin', origin.url, ...flags]);
+  let pop = await launch();
   onTestFinished(async () => {
     await pop.stop('SIGKILL');
     await origin.close();
@@ -19,13 +22,20 @@ async function start(...flags: string[]) {
   const missesOf = async (paths: readonly string[]): Promise<string[]> => {
     const misses: string[] = [];
     for (const path of paths) {
-      const { body, headers } = await http({ url: `${pop.ready.http}${path}` });
+      const { body, headers } = await http({
+        url: `${pop.ready.http}${path}`,
+        headers: { host: 'www.test' },
+      });
       expect(body.equals(bodyOf(path, 1, origin.sizeOf(path))), path).toBe(true);
       if (!headers['cache-status']?.includes('; hit')) misses.push(path);
     }
     return misses;
   };
-  return { pop, missesOf };
+  const restart = async (): Promise<void> => {
+    expect(await pop.stop()).toBe(0);
+    pop = await launch();
+  };
+  return { pop, missesOf, restart, status: () => pop.rpc<Result<'status'>>('status') };
 }
 
 describe('The store of a running PoP', () => {
@@ -39,5 +49,28 @@ describe('The store of a running PoP', () => {
     await missesOf(all);
     await expect.poll(() => missesOf(all)).toEqual([]);
     expect(folders.map((folder) => statSync(folder).mode & 0o777)).toEqual([0o700, 0o700]);
+  });
+
+  it('loses only the files of a disk that fails, and empties it when it comes back', async () => {
+    const root = scratch(onTestFinished);
+    const [good, bad] = [join(root, 'good'), join(root, 'bad')];
+    for (const path of [good, bad]) mkdirSync(path);
+    const { missesOf, restart, status } = await start('--storage-disks', `${good}=200MiB,${bad}=100MiB`);
+    const failed = async () =>
+      (await status()).problems.flatMap(({ code, subject }) => (code === 'DISK_FAILED' ? subject : []));
+    const paths = [5_000, 100_000].flatMap((bytes) => pathsOf('old', 30, bytes));
+    await expect.poll(() => missesOf(paths)).toEqual([]);
+    renameSync(bad, `${bad}.away`);
+    writeFileSync(bad, '');
+    for (let round = 0; round < 20 && (await failed()).length === 0; round += 1)
+      await missesOf(pathsOf(`new-${round}`, 10, 100_000));
+    expect(await failed()).toEqual([bad]);
+    rmSync(bad);
+    renameSync(`${bad}.away`, bad);
+    await restart();
+    const { length: lost } = await missesOf(paths);
+    expect([lost > 0, lost < 40, await failed()]).toEqual([true, true, []]);
+    expect((await status()).storage.diskBudget).toBe(300 * 2 ** 20);
+    await expect.poll(() => missesOf(paths)).toEqual([]);
   });
 });

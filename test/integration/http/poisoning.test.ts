@@ -216,7 +216,7 @@ describe('Cache deception', () => {
         'account of',
       );
     expect(origin.seen).toHaveLength(2);
-    expect([...under.blobs.list()]).toEqual([]);
+    expect(under.blobs.usage().contents).toBe(0);
   });
 
   it('does not store the response to a request with Authorization by default', async () => {

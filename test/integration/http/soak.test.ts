@@ -6,6 +6,7 @@ import { Agent, request } from 'undici';
 import { expect, it } from 'vitest';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { blobsIn } from '../../support/blob-store.ts';
 import { startEdge } from '../../support/edge-under-test.ts';
 import { startOrigin } from './origin.ts';
 
@@ -119,7 +120,7 @@ it('never serves a wrong byte under concurrent origin failures, disk corruption,
       const key16 = key16Of(`127.0.0.1:${under.port}${path}` as ResourceKey, under.site.secret);
       if (chance(0.3)) under.index.purge(key16, chance(0.5));
       under.demand.push(20);
-      const unused = [...under.blobs.list()].filter(
+      const unused = (await blobsIn(under.directory)).filter(
         ({ hash }) => ![...under.index.replicas.values()].flat().some(({ content }) => content === hash),
       );
       for (const { hash } of unused) if (chance(0.2)) await under.blobs.delete(hash);

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
+import { blobsIn, openListedBlobs } from '../../support/blob-store.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 let directory: string;
@@ -42,12 +42,12 @@ describe('Blob store', () => {
           if (what === 'try') doubtful.add(hash);
         }
       }
-      const blobs = await openBlobs(
+      const blobs = await openListedBlobs(
         { directory, budgetBytes: 2 ** 30, memoryBytes: 0, maxObjectBytes: 2 ** 26 },
         { log: silentLog, metrics: new CountingMetrics(), random: seededRandom(99) },
       );
       const listed = new Set<string>();
-      for (const { hash } of blobs.list()) {
+      for (const { hash } of await blobsIn(directory)) {
         listed.add(hash);
         expect(manifestOf(await collect(blobs.read(hash))).hash).toBe(hash);
       }

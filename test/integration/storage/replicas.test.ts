@@ -13,7 +13,7 @@ const page = resource('a.example/page', ['news']);
 const image = resource('a.example/image', ['pictures']);
 
 const open = (directory: string): Promise<Pop> =>
-  openPop(0, { directory, network: standaloneNetwork, alone: true, metrics: recorder() });
+  openPop(0, { directory, network: standaloneNetwork, alone: true, isCold: true, metrics: recorder() });
 const textsOf = async (pop: Pop, key16: Key16) =>
   (await pop.replicas.load(key16)).map(({ body }) => Buffer.from(body ?? []).toString());
 
@@ -66,7 +66,11 @@ describe('ReplicaStore', () => {
       await before.close();
       const after = await open(directory);
       expect(await textsOf(after, image.key16)).toEqual(['picture']);
-      expect(await readdir(join(directory, 'responses'))).toEqual(['0000000002.index', '0000000002.log']);
+      expect(await readdir(join(directory, 'responses'))).toEqual([
+        '0000000002.log',
+        '0000000002.rows',
+        'counts',
+      ]);
       await after.close();
     });
   });
@@ -227,6 +231,7 @@ describe('ReplicaStore with large responses', () => {
         await pop.purge(tag('news'));
       },
       async ({ replicas, blobs }) => {
+        await replicas.scrubber.scrub({ readsBlobs: false });
         await replicas.deleteUnused(Number.POSITIVE_INFINITY);
         expect([blobs.usage().contents, replicas.usage().replicas]).toEqual([0, 0]);
       },

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { openDirectory } from '../../../node/storage/disk.ts';
+import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { usePolicy } from '../../support/entry-policy.ts';
@@ -21,14 +22,14 @@ export const bodyOf = (version: number): Buffer =>
 /** Opens a store that is too small for all resources, so that the cleaner runs constantly. */
 export async function openTestStore(directory: string): Promise<SegmentStore> {
   return SegmentStore.open({
-    disk: await openDirectory(directory),
+    folders: [await openDirectory(directory)],
     clock: systemClock,
     log: silentLog,
     metrics: new CountingMetrics(),
     secret: new Uint8Array(32),
     capacity: 10_000,
     random: { float: Math.random, uint32: () => Math.floor(Math.random() * 2 ** 32) },
-    budgetBytes: 6 * 2 ** 20,
+    disks: new DiskSet([6 * 2 ** 20]),
     policy: usePolicy,
   });
 }

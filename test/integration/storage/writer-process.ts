@@ -1,15 +1,15 @@
 import { createHash } from 'node:crypto';
 import { writeSync } from 'node:fs';
-import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { openListedBlobs } from '../../support/blob-store.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 
 /** Stores and deletes blobs until it is killed. Prints `put HASH` or `del HASH` after each completed operation. */
 const [directory = '', seedText = '1'] = process.argv.slice(2);
 const random = seededRandom(Number(seedText));
-const blobs = await openBlobs(
+const blobs = await openListedBlobs(
   { directory, budgetBytes: 2 ** 30, memoryBytes: 2 ** 20, maxObjectBytes: 2 ** 26 },
   { log: silentLog, metrics: new CountingMetrics(), random },
 );

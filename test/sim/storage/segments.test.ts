@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Entry, EntryKey } from '../../../protocol/core/ports/entries.ts';
@@ -52,14 +53,14 @@ class World {
     const conditions = () => ({ minMs: 0.5, maxMs: 5 });
     let store: SegmentStore | undefined;
     void SegmentStore.open({
-      disk: this.disk.open({ clock, random: this.random, conditions, refuses: () => this.refuses }),
+      folders: [this.disk.open({ clock, random: this.random, conditions, refuses: () => this.refuses })],
       clock,
       random: this.random,
       log: silentLog,
       metrics: new CountingMetrics(),
       secret: SECRET,
       capacity: 4_000,
-      budgetBytes: this.budgetBytes,
+      disks: new DiskSet([this.budgetBytes]),
       policy: usePolicy,
     }).then((opened) => {
       store = opened;

@@ -1,4 +1,5 @@
 import { checkManifest, FINISHED } from '../../../node/storage/blobs/assembler.ts';
+import { BlobTable } from '../../../protocol/core/blob-table.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import type { ChunkRequest } from '../../../protocol/core/ports/blobs.ts';
@@ -11,7 +12,6 @@ import {
   chunkHashOf,
   type Manifest,
   PIECE_BYTES,
-  type Tier,
 } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
@@ -43,8 +43,8 @@ export interface BlobWorld {
   readonly budgetBytes: number;
   readonly memoryBytes: number;
   readonly maxObjectBytes: number;
-  readonly freeSpace: (bytes: number) => Promise<void>;
-  readonly usedElsewhere?: () => number;
+  readonly freeSpace: (bytes: number, disk: number) => Promise<void>;
+  readonly usedElsewhere?: (disk: number) => number;
   readonly lost: (hash: BlobHash) => void;
   /** Whether the disk refuses writes now. */
   readonly refuses?: () => boolean;
@@ -109,6 +109,7 @@ export class VirtualBlobs {
 }
 
 export class OpenBlobs implements Blobs {
+  readonly table = new BlobTable(0);
   readonly #world: BlobWorld;
   readonly #contents: Map<BlobHash, Content>;
   readonly #partials: Map<BlobHash, Partial>;
@@ -134,11 +135,11 @@ export class OpenBlobs implements Blobs {
   }
 
   has(hash: BlobHash): boolean {
-    return this.#contents.has(hash);
+    return this.table.get(hash) !== undefined;
   }
 
   size(hash: BlobHash): number | undefined {
-    return this.#contents.get(hash)?.bytes.length;
+    return this.table.get(hash)?.size;
   }
 
   peek(hash: BlobHash): Uint8Array | undefined {
@@ -162,8 +163,7 @@ export class OpenBlobs implements Blobs {
       } else await new Promise<void>((resolve) => partial.waiting.push(resolve));
     }
     if (at >= end) return;
-    const content = this.#contents.get(hash);
-    if (!content) throw new PresageError('CONTENT_MISSING', hash);
+    const content = this.#contentOf(hash);
     for (const [index, chunk] of content.pieces.entries()) {
       const base = index * CHUNK_BYTES;
       if (base >= end || base + chunk.length <= at) continue;
@@ -193,8 +193,7 @@ export class OpenBlobs implements Blobs {
   }
 
   async chunkHashes(hash: BlobHash): Promise<readonly BlobHash[]> {
-    const content = this.#contents.get(hash);
-    if (!content) throw new PresageError('CONTENT_MISSING', hash);
+    const content = this.#contentOf(hash);
     return content.chunks;
   }
 
@@ -240,6 +239,7 @@ export class OpenBlobs implements Blobs {
         index,
         hash: chunks[index]!,
         encrypted: false,
+        disk: 0,
         assembler: 0,
       }),
       missing: () => chunks.flatMap((_, index) => (held.has(index) ? [] : [index])),
@@ -276,9 +276,24 @@ export class OpenBlobs implements Blobs {
     return { contents: this.#contents.size, diskBytes, memoryBytes };
   }
 
-  *list(): Iterable<{ hash: BlobHash; size: number; tier: Tier }> {
-    for (const [hash, { bytes }] of this.#contents)
-      yield { hash, size: bytes.length, tier: this.#memory.has(hash) ? 'memory' : 'disk' };
+  bytesOn(): number {
+    return this.usage().diskBytes;
+  }
+
+  async *strays(): AsyncIterable<readonly BlobHash[]> {
+    const strays = [...this.#contents].filter(([hash]) => !this.has(hash));
+    for (const [hash, { bytes }] of strays)
+      this.table.set(hash, { size: bytes.length, disk: 0, encrypted: false });
+    yield strays.map(([hash]) => hash);
+  }
+
+  /** After a crash, a record may outlast its blob. */
+  #contentOf(hash: BlobHash): Content {
+    const content = this.#contents.get(hash);
+    if (content) return content;
+    this.#remove(hash);
+    this.#world.lost(hash);
+    throw new PresageError('CONTENT_MISSING', hash);
   }
 
   async close(): Promise<void> {
@@ -296,6 +311,7 @@ export class OpenBlobs implements Blobs {
   }
 
   #remove(hash: BlobHash): void {
+    this.table.forget(this.table.rowOf(hash));
     this.#contents.delete(hash);
     this.#memory.delete(hash);
   }
@@ -305,17 +321,18 @@ export class OpenBlobs implements Blobs {
     const pieces = chunksOf(bytes);
     const chunks = pieces.map(sha256);
     const manifest = { hash: blobHashOf(bytes.length, chunks), size: bytes.length, chunks };
-    if (this.has(manifest.hash)) return manifest;
+    if (this.has(manifest.hash) && this.#contents.has(manifest.hash)) return manifest;
     await this.#disk(bytes.length);
     this.#contents.set(manifest.hash, { bytes, pieces, chunks });
+    this.table.set(manifest.hash, { size: bytes.length, disk: 0, encrypted: false });
     return manifest;
   }
 
   /** Reserves space for `bytes`, evicting if necessary, and waits for the duration of a write. */
   async #disk(bytes: number): Promise<void> {
     const { budgetBytes, freeSpace, usedElsewhere, refuses, clock, random, conditions } = this.#world;
-    const over = () => this.usage().diskBytes + (usedElsewhere?.() ?? 0) + bytes - budgetBytes;
-    if (over() > 0) await freeSpace(over());
+    const over = () => this.usage().diskBytes + (usedElsewhere?.(0) ?? 0) + bytes - budgetBytes;
+    if (over() > 0) await freeSpace(over(), 0);
     if (over() > 0 || refuses?.()) throw new PresageError('STORE_FULL');
     const { minMs, maxMs } = conditions();
     this.#reserved += bytes;

@@ -6,6 +6,7 @@ import { type OnClose, type Pop, startPop } from '../../../node/daemon/pop.ts';
 import { type ShutdownPhase, shutdown } from '../../../node/daemon/shutdown.ts';
 import type { Network } from '../../../node/p2p/network/network.ts';
 import { demandClock } from '../../../node/platform/clock.ts';
+import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import type { KnownPeers } from '../../../node/storage/known-peers.ts';
 import type { SignedCharter } from '../../../protocol/cluster/charter/document.ts';
 import { NO_CHARTER } from '../../../protocol/cluster/charter/terms.ts';
@@ -206,6 +207,7 @@ export class SimulatedPop {
       this.#world,
       {
         database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
+        disks: { paths: [config.dataDir], set: new DiskSet([config.storage.budget]), failures: new Map() },
         openBlobs: async (hooks) => {
           blobs = this.blobs.open({
             ...disk,

@@ -8,7 +8,7 @@ import type { Config } from '../../../node/config/config.ts';
 import { rawTable } from '../../../node/daemon/migrations/migration.ts';
 import { ChunkCipher } from '../../../node/storage/blobs/cipher.ts';
 import { openLevel } from '../../../node/storage/level.ts';
-import { blobPlace } from '../../../node/storage/storage.ts';
+import { encryptionKey as keyOf } from '../../../node/storage/storage.ts';
 import { type BlobHash, idBytes, key16Of, type PopId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { Database } from '../../../protocol/core/ports/database.ts';
 import { encode } from '../../../protocol/core/wire/codec.ts';
@@ -94,7 +94,7 @@ export class FirstRelease {
   }
 
   blob(body: Buffer, isEncrypted: boolean): string {
-    const { directory, encryptionKey } = blobPlace(this.#config, this.identity);
+    const [directory, encryptionKey] = [join(this.#config.dataDir, 'blobs'), keyOf(this.identity.privateKey)];
     const cipher = isEncrypted ? new ChunkCipher(encryptionKey) : undefined;
     const chunks = Array.from({ length: Math.ceil(body.length / CHUNK_BYTES) }, (_, index) =>
       body.subarray(index * CHUNK_BYTES, (index + 1) * CHUNK_BYTES),

@@ -16,16 +16,15 @@ import { formerPeers } from '../../../node/daemon/migrations/peers.ts';
 import { checkFormat, migrate } from '../../../node/daemon/migrations/upgrade.ts';
 import { HTTPS_VARIANT } from '../../../node/http/semantics/vary.ts';
 import { demandClock, systemClock } from '../../../node/platform/clock.ts';
-import { openDirectory } from '../../../node/storage/disk.ts';
 import { KnownPeers } from '../../../node/storage/known-peers.ts';
 import {
   ACCURACY,
   HISTORY,
   LEARNED,
   NEURAL_NETWORK,
-  openBlobFiles,
   openDatabase,
   openStore,
+  openStoreFiles,
   type Store,
 } from '../../../node/storage/storage.ts';
 import { verifyByPop } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -131,8 +130,7 @@ const withStore = <T>(config: Config, use: (store: Store) => Promise<T>): Promis
     const store = await openStore(config, identity, new Sites(identity.charter), true, database, {
       ...world,
       yieldTurn: () => setImmediate(),
-      openBlobs: openBlobFiles(config, identity, world),
-      openDisk: (name) => openDirectory(join(config.dataDir, name)),
+      ...(await openStoreFiles(config, identity, world)),
     });
     try {
       await store.replicas.loaded;

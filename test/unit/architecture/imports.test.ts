@@ -51,6 +51,7 @@ const FOLDERS = [
   'node/config',
   'node/platform',
   'node/cluster',
+  'node/storage/disks',
   'node/storage/blobs',
   'node/storage/segments',
   'node/storage/leveldb',

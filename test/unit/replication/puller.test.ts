@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { type Pull, Puller } from '../../../node/p2p/replication/puller.ts';
-import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
@@ -16,6 +15,7 @@ import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { audienceOf } from '../../support/audience.ts';
+import { openListedBlobs } from '../../support/blob-store.ts';
 import { MemoryIndex } from '../../support/memory-index.ts';
 import { SIGNATURE } from '../../support/signatures.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
@@ -70,7 +70,7 @@ let metrics: CountingMetrics;
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'presage-puller-'));
   [fetched, damaged, metrics] = [[], [], new CountingMetrics()];
-  blobs = await openBlobs(
+  blobs = await openListedBlobs(
     { directory, budgetBytes: 2 ** 30, memoryBytes: 0, maxObjectBytes: 2 ** 27, encryptionKey },
     { log: silentLog, metrics, random: seededRandom(1) },
   );

@@ -6,7 +6,6 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { OfferedContent } from '../../../node/p2p/replication/content-transfer.ts';
 import { serveReplicas } from '../../../node/p2p/replication/server.ts';
 import { ReplicaSigner } from '../../../node/p2p/replication/signer.ts';
-import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
 import { key16Of, type PopId, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
@@ -24,6 +23,7 @@ import {
 } from '../../../protocol/replication/messages.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { audienceOf } from '../../support/audience.ts';
+import { openListedBlobs } from '../../support/blob-store.ts';
 import { MemoryIndex } from '../../support/memory-index.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
 import { keyOf, popOf } from '../purge/invalidation/pops.ts';
@@ -69,7 +69,7 @@ const key16 = key16Of(KEY, site.secret);
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'presage-supplier-'));
   const metrics = new CountingMetrics();
-  blobs = await openBlobs(
+  blobs = await openListedBlobs(
     { directory, budgetBytes: 2 ** 30, memoryBytes: 0, maxObjectBytes: 2 ** 27 },
     { log: silentLog, metrics, random: seededRandom(1) },
   );

@@ -7,11 +7,12 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { diskError } from '../../../node/storage/blobs/files.ts';
 import { fileBytes, HEADER_BYTES } from '../../../node/storage/blobs/format.ts';
-import { type BlobDependencies, type BlobOptions, openBlobs } from '../../../node/storage/blobs/store.ts';
+import type { BlobDependencies } from '../../../node/storage/blobs/store.ts';
 import type { BlobHash } from '../../../protocol/core/ids.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
+import { type OneDisk, openListedBlobs } from '../../support/blob-store.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { writeChunk } from '../../support/write-chunk.ts';
 
@@ -31,8 +32,8 @@ describe('Blob store', () => {
     for (const blobs of opened) await blobs.close();
     await rm(directory, { recursive: true, force: true });
   });
-  const start = async (options: Partial<BlobOptions> = {}, deps: Partial<BlobDependencies> = {}) => {
-    const blobs = await openBlobs(
+  const start = async (options: Partial<OneDisk> = {}, deps: Partial<BlobDependencies> = {}) => {
+    const blobs = await openListedBlobs(
       { directory, budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27, ...options },
       { log: silentLog, metrics, random: seededRandom(seed++), ...deps },
     );
@@ -264,11 +265,11 @@ describe('Blob store', () => {
     expect(blobs.usage().contents).toBe(0);
   });
 
-  it('lists thousands of blobs when it opens', async () => {
+  it('finds thousands of stray blobs', async () => {
     await start();
     const names: string[] = [];
     for (let n = 0; n < 4_000; n++) {
-      const hash = `${n.toString(16).padStart(8, '0')}${'0'.repeat(56)}`.split('').reverse().join('');
+      const hash = randomBytes(32).toString('hex');
       names.push(join(directory, hash.slice(0, 2), `${hash}.a`));
     }
     for (const shard of new Set(names.map(dirname))) await mkdir(shard);

@@ -3,6 +3,7 @@ import { ActorSystem } from '../../../actors/kernel/system.ts';
 import type { CatalogueMessage } from '../../../actors/storage/catalogue.ts';
 import { createCatalogue } from '../../../actors/storage/catalogue.ts';
 import { ReplicaStore } from '../../../actors/storage/replicas.ts';
+import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { SegmentStore } from '../../../node/storage/segments/store.ts';
 import { LEARNED } from '../../../node/storage/storage.ts';
 import { HybridClock } from '../../../protocol/core/hybrid-clock.ts';
@@ -67,10 +68,10 @@ async function pair(aheadMs = 0) {
         openEntries: (policy) =>
           SegmentStore.open({
             ...world,
-            disk: new VirtualDisk().open(disk),
+            folders: [new VirtualDisk().open(disk)],
             secret: new Uint8Array(32),
             capacity: 1_000,
-            budgetBytes: 1 << 20,
+            disks: new DiskSet([1 << 20]),
             policy,
           }),
         learned: database.table(LEARNED),

@@ -4,10 +4,10 @@ import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { openBlobs } from '../../../node/storage/blobs/store.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { chunkOf, collect, manifestOf } from '../../contract/storage/blobs/contract.ts';
+import { openListedBlobs } from '../../support/blob-store.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
 import { writeChunk } from '../../support/write-chunk.ts';
 
@@ -28,7 +28,7 @@ describe('Blob encryption', () => {
     await rm(directory, { recursive: true, force: true });
   });
   const start = async (key = encryptionKey, memoryBytes = 2 ** 20) => {
-    const blobs = await openBlobs(
+    const blobs = await openListedBlobs(
       { directory, budgetBytes: 2 ** 30, memoryBytes, maxObjectBytes: 2 ** 27, encryptionKey: key },
       { log: silentLog, metrics: new CountingMetrics(), random: seededRandom(seed++) },
     );

@@ -1,11 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { beforeEach, describe, expect, it } from 'vitest';
+import { DiskSet } from '../../../node/storage/disks/disk-set.ts';
 import { logName } from '../../../node/storage/segments/segment.ts';
 import { SegmentStore, type SegmentStoreOptions } from '../../../node/storage/segments/store.ts';
+import { BlobTable } from '../../../protocol/core/blob-table.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
+import { chunkHashOf } from '../../../protocol/core/ports/blobs.ts';
 import type { Disk } from '../../../protocol/core/ports/disk.ts';
-import type { Entry } from '../../../protocol/core/ports/entries.ts';
+import type { Entry, EntryPolicy } from '../../../protocol/core/ports/entries.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { USE_HALF_LIFE_MS } from '../../../protocol/placement/use-count.ts';
 import { VirtualDisk } from '../../sim/world/disk.ts';
 import { usePolicy } from '../../support/entry-policy.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../support/step-clock.ts';
@@ -28,8 +33,8 @@ beforeEach(() => {
   refuses = false;
 });
 
-const openDisk = (): Disk =>
-  virtual.open({
+const openDisk = (disk = virtual): Disk =>
+  disk.open({
     clock: {
       after: (_delayMs, run) => {
         setImmediate(run);
@@ -41,16 +46,18 @@ const openDisk = (): Disk =>
     refuses: () => refuses,
   });
 
-async function open(options: Partial<SegmentStoreOptions> = {}): Promise<SegmentStore> {
+async function open(
+  options: Partial<SegmentStoreOptions & { disk: Disk; budgetBytes: number }> = {},
+): Promise<SegmentStore> {
   const store = await SegmentStore.open({
-    disk: options.disk ?? openDisk(),
+    folders: options.folders ?? [options.disk ?? openDisk()],
     clock,
     log: silentLog,
     metrics,
     random,
     secret: new Uint8Array(32),
     capacity: 10_000,
-    budgetBytes: 64 << 20,
+    disks: new DiskSet([options.budgetBytes ?? 64 << 20]),
     policy: usePolicy,
     ...options,
   });
@@ -156,13 +163,12 @@ describe('SegmentStore', () => {
     await store.close();
   });
 
-  it('frees the space of replaced entries before it evicts an entry or a blob', async () => {
+  it('frees the space of replaced entries before it evicts an entry', async () => {
     const budgetBytes = 2 << 20;
     const evicted: string[] = [];
     const policy = {
       ...usePolicy,
       removed: () => void evicted.push('entry'),
-      evictElsewhere: async () => evicted.push('blob') < 0,
     };
     const store = await open({ budgetBytes, policy });
     const keys = Array.from({ length: 40 }, () => randomBytes(16).toString('hex'));
@@ -170,28 +176,23 @@ describe('SegmentStore', () => {
     // Each refresh of a response with a short lifetime writes it again.
     for (let n = 0; n < 600; n += 1) await store.put(keys[n % 10]!, text('again'), randomBytes(10_000));
     expect(store.bytes).toBeLessThanOrEqual(budgetBytes);
-    expect(await store.evictBelow(0)).toBe(true);
+    const { bytes } = store;
+    await store.free(1, 0);
+    expect(store.bytes).toBeLessThan(bytes);
     expect([store.count, evicted]).toEqual([40, []]);
     await store.close();
   });
 
-  it.each([
-    { segments: 3_990, kept: ['record body'] },
-    { segments: 4_094, kept: ['record body'] },
-    { segments: 4_200, kept: [] },
-  ])('cleans a log of $segments segments within its budget', async ({ segments, kept }) => {
+  it('keeps the oldest entry of a log with thousands of segments', async () => {
     const before = await open();
     for (let n = 0; n < 3; n += 1) await before.put(PAGE, text('record'), text('body'));
     await before.close();
     const disk = openDisk();
-    for (let number = 2; number <= segments; number += 1) await disk.open(logName(number));
-    const logs = async () => [...(await disk.files()).keys()].filter((name) => name.endsWith('.log'));
+    for (let number = 2; number <= 4_200; number += 1) await disk.open(logName(number));
     const store = await open({ disk, budgetBytes: 8 << 20 });
-    await expect.poll(async () => (await logs()).length).toBeLessThanOrEqual(4_000);
     for (let n = 0; n < 40; n += 1) await store.put(IMAGE, text('again'), randomBytes(60_000));
-    expect(textsOf(await store.get(PAGE))).toEqual(kept);
+    expect(textsOf(await store.get(PAGE))).toEqual(['record body']);
     await store.close();
-    expect(await logs()).toHaveLength(4_000);
   });
 
   it('never has more entries than its table has room for', async () => {
@@ -256,38 +257,110 @@ describe('SegmentStore', () => {
     while (!(await scan.next()).done);
     await store.close();
     const names = [...(await openDisk().files()).keys()].sort();
-    expect(names.filter((name) => name.endsWith('.index'))).toEqual(
-      names.filter((name) => name.endsWith('.log')).map((name) => name.replace('.log', '.index')),
+    expect(names.filter((name) => name.endsWith('.rows'))).toEqual(
+      names.filter((name) => name.endsWith('.log')).map((name) => name.replace('.log', '.rows')),
     );
   });
 
-  it('finds marked entries without reading the others, and never evicts them', async () => {
-    const store = await open({ budgetBytes: 4 << 20 });
-    await store.put(PAGE, text('large'), new Uint8Array(), { isMarked: true });
-    for (let n = 0; n < 3_000; n += 1)
-      await store.put(randomBytes(16).toString('hex'), text('small'), randomBytes(3_000));
-    const found: Entry[] = [];
-    let read = 0;
-    for await (const { entries, bytes } of store.scan({ isMarked: true })) {
-      found.push(...entries);
-      read += bytes;
-    }
-    expect(textsOf(found)).toEqual(['large ']);
-    expect(read).toBeLessThan(1_000);
-    await store.close();
+  it('keeps the counts of its entries across a restart', async () => {
+    const first = await open();
+    await first.put(PAGE, text('page'), text('1'));
+    for (let n = 0; n < 7; n += 1) first.use(PAGE);
+    await first.put(PAGE, text('revalidated'), text('1'));
+    await first.close();
+    const second = await open({ policy: { ...usePolicy, now: () => USE_HALF_LIFE_MS } });
+    await expect.poll(() => second.random()).toMatchObject({ uses: 4, idleMs: USE_HALF_LIFE_MS });
+    await second.close();
   });
 
-  it('stops cleaning and turns to the owner if only marked entries are left', async () => {
-    const requested: number[] = [];
-    const evictElsewhere = async (utility: number) => {
-      requested.push(utility);
-      return false;
+  it('loads a full table from a log with many more deletions', async () => {
+    const first = await open({ capacity: 100 });
+    await first.put(PAGE, text('oldest'), text('1'));
+    await Promise.all(Array.from({ length: 500 }, () => first.delete(randomBytes(16).toString('hex'))));
+    await first.close();
+    expect((await open({ capacity: 100 })).countOf(PAGE)).toBe(1);
+  });
+});
+
+describe('SegmentStore with blobs', () => {
+  const newKey = () => randomBytes(16).toString('hex') as Key16;
+
+  /** Opens a store whose blobs exist only in their table. */
+  async function openWithBlobs(options: Parameters<typeof open>[0] = {}) {
+    const blobs = new BlobTable(1_000);
+    const policy: EntryPolicy = {
+      ...usePolicy,
+      blobs,
+      utilityOf: ({ uses }) => uses,
+      blobOf: (record) => JSON.parse(String(record)),
+      unused: (content) => blobs.forget(blobs.rowOf(content!)),
+      blobBytesOn: (disk) => blobs.bytesOn(disk),
     };
-    const store = await open({ budgetBytes: 1 << 20, policy: { ...usePolicy, evictElsewhere } });
-    for (let n = 0; n < 100; n += 1)
-      await store.put(randomBytes(16).toString('hex'), randomBytes(10_000), text(''), { isMarked: true });
+    const store = await open({ policy, ...options });
+    const put = (key: string, body: string, size: number, disk = 0) => {
+      const blob = { content: chunkHashOf(text(body)), size };
+      blobs.set(blob.content, { size, disk, encrypted: false });
+      return store.put(key, text(JSON.stringify(blob)), text(''), { blob });
+    };
+    return { store, blobs, policy, put };
+  }
+
+  it.each(['stop', 'crash'])(
+    'counts a shared blob once after a %s, and releases it with its last entry',
+    async (end) => {
+      const [size, budgetBytes] = [5 * 2 ** 30 + 1, 2 ** 40];
+      const first = await openWithBlobs({ budgetBytes });
+      for (const key of [PAGE, IMAGE, PAGE]) await first.put(key, 'same', size);
+      if (end === 'stop') await first.store.close();
+      const { store, blobs } = await openWithBlobs({ budgetBytes });
+      await store.delete(PAGE);
+      expect([blobs.count, blobs.bytesOn(0)]).toEqual([1, size]);
+      await store.delete(IMAGE);
+      expect([blobs.count, blobs.bytesOn(0)]).toEqual([0, 0]);
+    },
+  );
+
+  it.each(['small', 'large'])('lets popular %s entries displace the other kind', async (kind) => {
+    const budgetBytes = 8 << 20;
+    const { store, blobs, put } = await openWithBlobs({ budgetBytes });
+    const add = (key: Key16, isSmall: boolean) =>
+      isSmall ? store.put(key, text('small'), randomBytes(30_000)) : put(key, key, 30_000);
+    for (let n = 0; n < 300; n += 1) await add(newKey(), kind !== 'small');
+    const popular = Array.from({ length: 100 }, newKey);
+    for (const key of popular) await Promise.all([add(key, kind === 'small'), store.use(key)]);
     await store.close();
-    expect(requested).toContain(Number.POSITIVE_INFINITY);
+    expect(popular.filter((key) => store.countOf(key) === 0)).toEqual([]);
+    expect(store.bytes + blobs.bytesOn(0)).toBeLessThanOrEqual(budgetBytes);
+    expect((await openWithBlobs({ budgetBytes })).store.count).toBe(store.count);
+  });
+
+  it('evicts no kept entry, even if a sample has no other', async () => {
+    const { store, policy, put } = await openWithBlobs();
+    policy.isKept = (tag) => tag !== tagOf(PAGE);
+    await Promise.all([PAGE, ...Array.from({ length: 2_000 }, newKey)].map((key) => put(key, key, 10)));
+    await store.free(1_000, 0);
+    expect([store.countOf(PAGE), store.count]).toEqual([0, 2_000]);
+  });
+
+  it('evicts the records of one blob if they fill the budget', async () => {
+    const { store, put } = await openWithBlobs({ budgetBytes: 512 << 10 });
+    for (let n = 0; n < 80; n += 1)
+      await Promise.all(Array.from({ length: 50 }, () => put(newKey(), 'same', 70_000)));
+    await store.close();
+    expect(store.bytes).toBeLessThanOrEqual(512 << 10);
+  });
+
+  it('never brings back an entry whose successor was on a lost disk', async () => {
+    const { store, put } = await openWithBlobs({
+      folders: [openDisk(), openDisk(new VirtualDisk())],
+      disks: new DiskSet([2 ** 30, 2 ** 30]),
+    });
+    await put(IMAGE, 'image', 70_000, 0);
+    await put(PAGE, 'old', 70_000, 0);
+    await put(PAGE, 'new', 70_000, 1);
+    await store.close();
+    const { store: left } = await openWithBlobs();
+    expect([left.countOf(PAGE), left.countOf(IMAGE)]).toEqual([0, 1]);
   });
 });
 

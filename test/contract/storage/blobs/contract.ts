@@ -97,7 +97,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       const writer = await blobs.create();
       await writer.write(randomBytes(CHUNK_BYTES + 1));
       await writer.abort();
-      expect([...blobs.list()]).toEqual([]);
+      expect(blobs.usage().contents).toBe(0);
       expect(blobs.usage().diskBytes).toBe(0);
     });
 
@@ -139,7 +139,6 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       const hash = await blobs.put(bytes);
       for (let reads = 0; reads < 2; reads += 1) await collect(blobs.read(hash));
       expect(Buffer.from(blobs.peek(hash) ?? []).equals(bytes)).toBe(true);
-      expect([...blobs.list()]).toEqual([{ hash, size: bytes.length, tier: 'memory' }]);
       expect((await collect(blobs.read(hash))).equals(bytes)).toBe(true);
     });
 
@@ -215,7 +214,7 @@ export function blobsContract(name: string, prepare: () => Promise<BlobsUnderTes
       await write(first, 2, chunkOf(bytes, 2));
       await blobs.close();
       blobs = await under.open();
-      expect([...blobs.list()]).toEqual([]);
+      expect(blobs.usage().contents).toBe(0);
       const second = await blobs.resume(manifest);
       expect(second.missing()).toEqual([1, 3, 4]);
       for (const index of second.missing()) await write(second, index, chunkOf(bytes, index));

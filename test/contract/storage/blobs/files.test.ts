@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openBlobs } from '../../../../node/storage/blobs/store.ts';
 import type { Blobs, StoreOptions } from '../../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
+import { openListedBlobs } from '../../../support/blob-store.ts';
 import { CountingMetrics, silentLog } from '../../../support/step-clock.ts';
 import { writeChunk } from '../../../support/write-chunk.ts';
 import { blobsContract } from './contract.ts';
@@ -31,7 +31,7 @@ for (const encrypted of [false, true])
     let seed = 1;
     return {
       open: async () => {
-        const blobs = await openBlobs(
+        const blobs = await openListedBlobs(
           { directory, budgetBytes: 2 ** 30, memoryBytes: 2 ** 24, maxObjectBytes: 2 ** 27, encryptionKey },
           { log: silentLog, metrics: new CountingMetrics(), random: seededRandom(seed++) },
         );

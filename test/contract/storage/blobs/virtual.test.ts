@@ -1,6 +1,7 @@
 import { systemClock } from '../../../../node/platform/clock.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
 import { type OpenBlobs, VirtualBlobs } from '../../../sim/world/blobs.ts';
+import { listed } from '../../../support/blob-store.ts';
 import { blobsContract } from './contract.ts';
 
 blobsContract('the simulated disk', async () => {
@@ -19,7 +20,7 @@ blobsContract('the simulated disk', async () => {
         freeSpace: async () => undefined,
         lost: () => undefined,
       });
-      return opened;
+      return listed(opened);
     },
     write: async (chunk, bytes) => opened?.write(chunk, bytes),
     clean: async () => undefined,

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import { createCertificate, type TransferCertificate } from '../../../../node/http/transfer/certificate.ts';
 import { HttpsTransfers, type TransferDeps } from '../../../../node/http/transfer/transfers.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
-import { openBlobs } from '../../../../node/storage/blobs/store.ts';
 import type { BlobHash, PopId } from '../../../../protocol/core/ids.ts';
 import { type Blobs, CHUNK_BYTES, type Manifest } from '../../../../protocol/core/ports/blobs.ts';
 import { seededRandom } from '../../../../protocol/core/ports/random.ts';
+import { openListedBlobs } from '../../../support/blob-store.ts';
 import { silentLog } from '../../../support/step-clock.ts';
 import { popOf } from '../../../unit/purge/invalidation/pops.ts';
 import { type Recorder, recorder } from '../../p2p/network/cluster.ts';
@@ -34,12 +34,18 @@ export async function openTransferPop(
   const certificate = await createCertificate(`pop${number}`);
   const metrics = recorder();
   const deps = { log: silentLog, metrics };
-  const blobs = await openBlobs(
+  const blobs = await openListedBlobs(
     { directory, encryptionKey, budgetBytes: 2 ** 32, memoryBytes: 0, maxObjectBytes: 2 ** 31 },
     { ...deps, random: seededRandom(number) },
   );
   const transfers = await HttpsTransfers.start(
-    { directory, encryptionKey, certificate, listen: { host: '127.0.0.1', port: 0 } },
+    {
+      directories: [directory],
+      table: blobs.table.memory,
+      encryptionKey,
+      certificate,
+      listen: { host: '127.0.0.1', port: 0 },
+    },
     { ...deps, clock: systemClock, roundTripMs: () => undefined, ...more },
   );
   return {

@@ -12,6 +12,7 @@ import { ReplicaStore } from '../../../../actors/storage/replicas.ts';
 import { systemClock } from '../../../../node/platform/clock.ts';
 import { openBlobs } from '../../../../node/storage/blobs/store.ts';
 import { openDirectory } from '../../../../node/storage/disk.ts';
+import { DiskSet } from '../../../../node/storage/disks/disk-set.ts';
 import { openLevel } from '../../../../node/storage/level.ts';
 import { SegmentStore } from '../../../../node/storage/segments/store.ts';
 import { LEARNED } from '../../../../node/storage/storage.ts';
@@ -35,6 +36,7 @@ import type { Acknowledged } from '../../../../protocol/purge/notices/acknowledg
 import { noticeSigner } from '../../../../protocol/purge/notices/notice.ts';
 import { Trust } from '../../../../protocol/replication/provenance/trust.ts';
 import { TextRecords } from '../../../../protocol/routing/text-record.ts';
+import { onOneDisk } from '../../../support/blob-store.ts';
 import { MAILBOX } from '../../../support/mailbox.ts';
 import { keyOf, popOf, SITE, secretOf } from '../../../unit/purge/invalidation/pops.ts';
 import { systemRandom, testLog } from '../../p2p/network/cluster.ts';
@@ -57,6 +59,8 @@ export interface PopOptions {
   readonly budgetBytes?: number;
   /** The part of the budget that is for replicas. Default: all of it. */
   readonly contentBytes?: number;
+  /** Whether replicas with a blob stay on disk until they are requested, as in the daemon. */
+  readonly isCold?: boolean;
   /** Called with purges that have just taken effect. */
   readonly applied?: (purges: readonly IssuedPurge[]) => void;
 }
@@ -94,21 +98,21 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const demand = { speed: 1, now: () => clock.now(), at: (real: number) => real };
   const database = await openLevel(join(directory, 'db'), { log, metrics });
   let replicas: ReplicaStore | undefined;
-  const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes);
+  const freeSpace = async (bytes: number) => replicas?.freeSpace(bytes, 0);
   const blobs = await openBlobs(
-    {
+    onOneDisk({
       directory: join(directory, 'blobs'),
       budgetBytes: options.budgetBytes ?? 10_000_000,
       memoryBytes: 1_000_000,
       maxObjectBytes: 1_000_000,
-    },
+    }),
     {
       log,
       metrics,
       random: systemRandom,
       freeSpace,
       lost: (hash) => void replicas?.lost(hash),
-      usedElsewhere: () => replicas?.entryBytes ?? 0,
+      usedElsewhere: () => replicas?.entryBytesOn(0) ?? 0,
     },
   );
   const hybrid = new HybridClock(self);
@@ -158,14 +162,14 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
       trust,
       openEntries: async (policy) =>
         SegmentStore.open({
-          disk: await openDirectory(join(directory, 'responses')),
+          folders: [await openDirectory(join(directory, 'responses'))],
           clock,
           random: systemRandom,
           log,
           metrics,
           secret: new Uint8Array(32),
           capacity: 10_000,
-          budgetBytes: 10_000_000,
+          disks: new DiskSet([options.budgetBytes ?? 10_000_000]),
           policy,
         }),
       learned: database.table(LEARNED),
@@ -175,6 +179,9 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   );
   replicas = index;
   await index.loaded;
+
+  if (!options.isCold)
+    for await (const { replica } of index.scan()) if (!replica.body) await index.load(replica.key16);
   const network = options.network(self);
   const system = new ActorSystem({ clock, log, metrics, yieldTurn: () => setImmediate() });
   const catalogue: ActorRef<CatalogueMessage> = system.run(

@@ -143,7 +143,7 @@ describe('A restarted PoP', () => {
         expect(pop.replicas.catalogue.versions.get(other.key16)).toBeDefined();
         await pop.replicas.deleteUnused(Number.POSITIVE_INFINITY);
         expect(pop.blobs.has(orphan)).toBe(false);
-        expect([...pop.blobs.list()]).toHaveLength(1);
+        expect(pop.blobs.usage().contents).toBe(1);
       } finally {
         await pop.close();
       }
@@ -157,11 +157,11 @@ describe('A restarted PoP', () => {
       await pop.close();
       pop = await openPop(0, { ...alone(directory), budgetBytes: 350_000 });
       try {
-        expect(pop.replicas.catalogue.inventory.size).toBe(3);
-        expect([...pop.blobs.list()]).toHaveLength(3);
-        await pop.replicas.freeSpace(150_000);
+        await expect.poll(() => pop.replicas.usage().diskBytes).toBeLessThan(350_000);
+        expect([pop.replicas.usage().replicas, pop.blobs.usage().contents]).toEqual([3, 3]);
+        await pop.replicas.freeSpace(150_000, 0);
         expect(pop.replicas.catalogue.inventory.size).toBe(1);
-        expect([...pop.blobs.list()]).toHaveLength(1);
+        expect(pop.blobs.usage().contents).toBe(1);
       } finally {
         await pop.close();
       }

@@ -57,6 +57,7 @@ class Fixture {
       entries: {
         capacity: 1_000,
         countOf: (key16) => (this.stored.has(key16) ? 1 : 0),
+        hasBlob: () => true,
         random: () => undefined,
       },
       reconciled: () => this.reconciled,
@@ -274,7 +275,7 @@ describe('Catalogue with purges', () => {
     for (const other of others) fetch(other, `body ${other.key}`);
     fetch(page, 'x');
     const change = catalogue.purged([purgeAt(purges, url(page.key))]);
-    expect(change.unused).toEqual([hashOf('x')]);
+    expect(change.writes).toEqual([{ table: 'replicas', key: page.key16, value: undefined }]);
     purgeAt(purges, tag('odd'), { time: 50 });
     const replicas = catalogue.inventory[Symbol.iterator]();
     let slices = 0;
@@ -287,7 +288,7 @@ describe('Catalogue with purges', () => {
 describe('Catalogue storage', () => {
   const sized = (i: number) => resource(`a/${i}`);
 
-  it('evicts the least requested replica', () => {
+  it('ranks the least requested replica lowest', () => {
     const { catalogue, fetch } = bound(new Fixture(1, 4_000));
     const request = (i: number, at: number) =>
       catalogue.utility.request([
@@ -306,9 +307,8 @@ describe('Catalogue storage', () => {
       fetch(sized(i), `body ${i}`, { size: 1_000 });
       for (let n = 0; n < 10; n += 1) if (i !== 3) request(i, 1_000 + n);
     }
-    fetch(sized(5), 'body 5', { size: 1_000, now: 2_000, source: 'plan' });
-    expect([1, 2, 3, 4, 5].filter((i) => catalogue.get(sized(i).key16).length > 0)).toEqual([1, 2, 4, 5]);
-    expect(catalogue.references.blobBytes).toBe(4_000);
+    const utilityOf = (i: number) => catalogue.utility.of(sized(i), 2_000);
+    expect(utilityOf(3)).toBeLessThan(Math.min(...[1, 2, 4].map(utilityOf)));
   });
 
   it('keeps a new response until its request has been counted', () => {
@@ -317,16 +317,6 @@ describe('Catalogue storage', () => {
     expect(catalogue.utility.of(replica, 1_000)).toBe(Number.MAX_VALUE);
     catalogue.utility.request([]);
     expect(catalogue.utility.of(replica, 1_000)).toBeCloseTo(0);
-  });
-
-  it('counts a shared blob once and releases it with its last replica', () => {
-    const { catalogue, fetch } = bound(new Fixture());
-    fetch(sized(1), 'same', { size: 700 });
-    fetch(sized(2), 'same', { size: 700 });
-    expect(catalogue.references.blobBytes).toBe(700);
-    expect(catalogue.drop(sized(1).key16).unused).toEqual([]);
-    expect(catalogue.drop(sized(2).key16).unused).toEqual([hashOf('same')]);
-    expect(catalogue.references.blobBytes).toBe(0);
   });
 
   it('rejects a response above the budget and limits the variants of a resource', () => {
@@ -398,8 +388,8 @@ describe('Catalogue announcements', () => {
     purgeAt(here.purges, tag('news'), { soft: true });
     const sweep = () => here.catalogue.sweep(here.catalogue.inventory[Symbol.iterator](), 9).change;
     // The peer does not know the replica's surrogate keys, so the holder must announce the change, once.
-    const { announce, unused } = sweep();
-    expect([publish(announce), unused]).toEqual([[], []]);
+    const { announce, writes } = sweep();
+    expect([publish(announce), writes]).toEqual([[], []]);
     expect(sweep().announce).toEqual([]);
     const { key, key16, site } = page;
     const confirmed = here.catalogue.refresh(here.catalogue.begin(key, key16, site), held, [], 9, 9, at(9));

@@ -1,9 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { absenceOf, type PreloadNeeds } from '../../../../node/admin/rpc/results/preload.ts';
-import type { BlobHash, Key16, PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
-import { seededRandom } from '../../../../protocol/core/ports/random.ts';
-import { BlobReferences } from '../../../../protocol/replication/catalogue/blob-references.ts';
+import type { PopId, RegionId, SiteId } from '../../../../protocol/core/ids.ts';
 import { KeptReplicas } from '../../../../protocol/replication/catalogue/kept.ts';
 import { isList, ListReader } from '../../../../protocol/replication/preload/list.ts';
 import {
@@ -160,22 +158,6 @@ describe('The schedule', () => {
 });
 
 describe('Kept replicas', () => {
-  it('are not evicted even if a sample has no other', () => {
-    const references = new BlobReferences();
-    for (let index = 0; index < 2_000; index += 1) {
-      const id = String(index);
-      const blob = { content: id as BlobHash, size: 1, metadataBytes: 0, slice: undefined };
-      references.add({ ...blob, id, key16: id as Key16, site: PRELOAD.site });
-    }
-    const victim = (unkept: string) =>
-      references.leastUtility(
-        seededRandom(1),
-        () => 1,
-        ({ id }) => id !== unkept,
-      )?.id;
-    expect([victim('7'), victim('none')]).toEqual(['7', undefined]);
-  });
-
   it('count once, stay until their last owner lets go, and leave a quarter of the budget', () => {
     const kept = new KeptReplicas(400, 100);
     const [a, b] = ['a'.repeat(32), 'b'.repeat(32)] as [string, string];

@@ -1,0 +1,60 @@
+import type { PresageError } from '../../../protocol/core/errors.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+
+/** Errors within a time, ms, after which a disk is given up. */
+const FAILURE = { errors: 8, withinMs: 60_000 };
+/** Errors of the system that say nothing about a disk. */
+const NOT_OF_DISK: readonly unknown[] = ['EMFILE', 'ENFILE', 'ENOMEM', 'ENOENT'];
+
+export interface DiskSupervisor {
+  /** Monotonic ms. */
+  now(): number;
+  /** Records durably that a disk misses all further deletions. Returns false if that has failed. */
+  giveUp(disk: number, error: PresageError): boolean;
+}
+
+/** The disks of a store, by number: which one takes a new file, and which ones have failed. */
+export class DiskSet {
+  /** Bytes that the store may take on each disk. */
+  readonly budgets: readonly number[];
+  /** Called once for a disk that is given up. */
+  onFailure: (disk: number) => void = () => undefined;
+  readonly #supervisor: DiskSupervisor | undefined;
+  readonly #errorsAt: number[][];
+  #working: readonly number[];
+
+  constructor(budgets: readonly number[], supervisor?: DiskSupervisor) {
+    this.budgets = budgets;
+    this.#supervisor = supervisor;
+    this.#errorsAt = budgets.map(() => []);
+    this.#working = [...budgets.keys()];
+  }
+
+  get working(): readonly number[] {
+    return this.#working;
+  }
+
+  /** Chooses a working disk for a name, in proportion to the budgets (weighted rendezvous hashing). */
+  choose(name: string): number {
+    const score = (disk: number): number =>
+      Math.log((hash32(name, disk + 1) + 1) / 2 ** 32) / this.budgets[disk]!;
+    return this.#working.reduce((best, disk) => (score(disk) > score(best) ? disk : best));
+  }
+
+  /**
+   * Counts a failed read or write. Returns whether its file should count as lost, so that it is stored anew. The last
+   * disk keeps its files and is never given up, because it may recover.
+   */
+  report(disk: number, error: PresageError): boolean {
+    if (error.code !== 'STORE_IO' || NOT_OF_DISK.includes(error.data.code)) return false;
+    if (!this.#working.includes(disk)) return true;
+    if (!this.#supervisor || this.#working.length === 1) return false;
+    const now = this.#supervisor.now();
+    const recent = [...this.#errorsAt[disk]!.filter((at) => at > now - FAILURE.withinMs), now];
+    this.#errorsAt[disk] = recent.length < FAILURE.errors ? recent : [];
+    if (recent.length < FAILURE.errors || !this.#supervisor.giveUp(disk, error)) return true;
+    this.#working = this.#working.filter((other) => other !== disk);
+    this.onFailure(disk);
+    return true;
+  }
+}

@@ -1,0 +1,273 @@
+import { codeOf } from '../../../protocol/core/errors.ts';
+import { type Entry, type EntryPolicy, SPARE } from '../../../protocol/core/ports/entries.ts';
+import type { Random } from '../../../protocol/core/ports/random.ts';
+import { decodeEntry, UNIT } from './format.ts';
+import type { IndexRow } from './index-file.ts';
+import type { SegmentLog } from './log.ts';
+import type { Segment } from './segment.ts';
+import type { EntryKind, EntryPlace, EntryTable } from './table.ts';
+
+// The evictor keeps a disk within its budget. Small and large responses compete by the same utility, which is estimated
+// from random rows of the table. They differ only in how their space comes back.
+//
+// The disk is nearly full. If the least useful rows are large, they are removed, and their blobs deleted. If they are
+// small, the oldest segment is *cleaned*: its useful entries are copied to the end of the log, and the file is deleted.
+//
+// - Nothing is evicted while unused blobs or many dead entries take space.
+// - It starts two segments below the budget, so writers wait only if they are faster than it.
+
+/** Number of random rows that are compared for an eviction. */
+export const SAMPLE = 64;
+/** Share of a sample that may be evicted, because drawing one costs more than storing an entry. */
+export const EVICTED_SHARE = 1 / 8;
+/** Size of a second sample, if all rows of the first are kept. */
+const WIDE_SAMPLE = 4_096;
+/** Maximum share of a segment that is kept while new entries wait for space. */
+const KEPT_SHARE = 0.75;
+/**
+ * Quantile of the small entries' utility that competes with the least useful large one. With the median, small duplicates
+ * of other PoPs' responses would displace the last replicas of large ones.
+ */
+const LOW_QUANTILE = 0.125;
+/**
+ * Share of live bytes below which a log is compacted without evictions: on a full disk, and on any other. It limits how
+ * often a byte is copied, and is low enough that indexes alone never reach it.
+ */
+const LIVE_SHARE_MIN = { full: 2 / 3, roomy: 1 / 3 };
+const KEEP_ALL = Number.NEGATIVE_INFINITY;
+/** Minimum budget of the log, in segments, even if blobs take all of the space. */
+const SEGMENTS_MIN = 3;
+/** The evictor keeps two segments free, so fewer and larger ones would waste more of the budget. */
+export const SEGMENTS_PER_BUDGET = 64;
+
+export interface EvictorHost {
+  readonly random: Random;
+  readonly policy: EntryPolicy;
+  readonly table: EntryTable;
+  /** Returns undefined if the entry cannot be read. */
+  read(place: EntryPlace): Promise<Entry | undefined>;
+  /** Removes a row. Resolves when the policy knows of a blob that this has left unused. */
+  evict(place: EntryPlace, needsDeletion: boolean): Promise<void> | undefined;
+}
+
+interface Candidate {
+  readonly place: EntryPlace;
+  readonly bytes: number;
+  readonly utility: number;
+  /** Whether the utility also reflects the record. */
+  readonly isExact?: true;
+}
+
+/** Utility may be infinite, so a difference would not always be a number. */
+export const byUtility = (a: { readonly utility: number }, b: { readonly utility: number }): number =>
+  Number(a.utility > b.utility) - Number(a.utility < b.utility);
+
+/** Frees space on one disk. */
+export class Evictor {
+  readonly #host: EvictorHost;
+  readonly #log: SegmentLog;
+  readonly #budgetBytes: number;
+  #step: Promise<boolean> | undefined;
+  #isRunning = false;
+  #isStopped = false;
+  /** Bytes freed so far, and the number that the last caller of `free` waits for. */
+  #freed = 0;
+  #promised = 0;
+
+  constructor(host: EvictorHost, log: SegmentLog, budgetBytes: number) {
+    this.#host = host;
+    this.#log = log;
+    this.#budgetBytes = budgetBytes;
+  }
+
+  /** Bytes that must stay free, because entries are copied before their segment is deleted. */
+  get headroom(): number {
+    return Math.min(this.#log.segmentBytes, Math.floor(this.#budgetBytes / SEGMENTS_PER_BUDGET));
+  }
+
+  /** Frees space for as long as it is short. Does nothing if that is already under way. */
+  async run(): Promise<void> {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    while ((this.#excess > 0 || this.#isBloated) && (await this.#next()));
+    this.#isRunning = false;
+  }
+
+  /** Resolves when a new entry fits into the budget. */
+  async room(): Promise<void> {
+    while (this.#isRunning && this.#isFull && (await this.#next()));
+  }
+
+  /** Frees `bytes`, or as much as possible. */
+  async free(bytes: number): Promise<void> {
+    const target = Math.max(this.#promised, this.#freed) + bytes;
+    this.#promised = target;
+    while (this.#freed < target && (await this.#next()));
+    if (this.#freed < target) this.#promised = 0;
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#step;
+  }
+
+  get #liveShare(): number {
+    return this.#host.table.bytesOn(this.#log.number) / this.#log.bytes;
+  }
+
+  /** Whether dead entries would delay the next start, however much room there is for them. */
+  get #isBloated(): boolean {
+    const { bytes, segmentBytes } = this.#log;
+    return (
+      bytes > SEGMENTS_PER_BUDGET * segmentBytes &&
+      this.#liveShare < LIVE_SHARE_MIN.roomy &&
+      !!this.#log.oldest
+    );
+  }
+
+  get #isFull(): boolean {
+    return this.#excess > this.#log.segmentBytes;
+  }
+
+  /** Bytes to free until there is room for two segments: one for new entries, and one for those that are kept. */
+  get #excess(): number {
+    const { bytes, segmentBytes, number } = this.#log;
+    const left = this.#budgetBytes - this.#host.policy.blobBytesOn(number);
+    return (
+      bytes -
+      Math.min(left - 2 * this.headroom, Math.max(SEGMENTS_MIN * segmentBytes, left) - 2 * segmentBytes)
+    );
+  }
+
+  /** Joins the step in progress, or takes another. Returns whether it has achieved anything. */
+  #next(): Promise<boolean> {
+    this.#step ??= this.#takeStep()
+      // The log has reported the error. The next entry starts the evictor again.
+      .catch(() => false)
+      .finally(() => {
+        this.#step = undefined;
+      });
+    return this.#step;
+  }
+
+  async #takeStep(): Promise<boolean> {
+    if (this.#isStopped) return false;
+    if (await this.#deleteUnused()) return true;
+    const { oldest } = this.#log;
+    if (oldest && this.#liveShare < LIVE_SHARE_MIN.full) {
+      await this.#clean(oldest, KEEP_ALL);
+      return true;
+    }
+    let large = await this.#leastLarge(SAMPLE);
+    if (large.length === 0) large = await this.#leastLarge(WIDE_SAMPLE);
+    const small = oldest ? this.#sample('small', SAMPLE) : [];
+    const least = large[0]?.utility ?? Number.POSITIVE_INFINITY;
+    const low = quantile(small, LOW_QUANTILE);
+    if (oldest && small.length > 0 && low <= least) {
+      const floor = low === SPARE ? SPARE : Math.min(least, quantile(small, 0.5));
+      if (await this.#clean(oldest, floor)) return true;
+    }
+    const victims = large.filter(({ utility }) => utility <= Math.max(least, low));
+    // A segment without victims may have moved some of these rows.
+    const places = victims.flatMap(({ place }) => {
+      const now = this.#host.table.placeOf(place);
+      return now?.blob === place.blob ? now : [];
+    });
+    await Promise.all(places.map((place) => this.#host.evict(place, true)));
+    await this.#deleteUnused();
+    return victims.length > 0;
+  }
+
+  async #deleteUnused(): Promise<boolean> {
+    const bytes = await this.#host.policy.deleteUnused(this.#log.number);
+    this.#freed += bytes;
+    return bytes > 0;
+  }
+
+  /** Returns random rows, the least useful first. */
+  #sample(kind: EntryKind, count: number): Candidate[] {
+    const { table, random } = this.#host;
+    return table
+      .sample(this.#log.number, kind, count, random)
+      .map((place) => this.#judge(place))
+      .sort(byUtility);
+  }
+
+  #judge(place: EntryPlace): Candidate {
+    const { table, policy } = this.#host;
+    const summary = table.summaryOf(place, policy.now());
+    return { place, bytes: summary.bytes, utility: policy.utilityOf(summary) };
+  }
+
+  /** Returns the least useful large rows of a sample. A record can only raise a utility, so few have to be read. */
+  async #leastLarge(count: number): Promise<Candidate[]> {
+    const { policy, read } = this.#host;
+    const queue = this.#sample('large', count).filter(({ place }) => !policy.isKept(place.tag));
+    const most = EVICTED_SHARE * Math.min(SAMPLE, queue.length);
+    const least: Candidate[] = [];
+    let needed = Math.max(1, this.#excess, this.#promised - this.#freed);
+    for (let next = queue.shift(); next && needed > 0 && least.length < most; next = queue.shift()) {
+      if (next.isExact) {
+        least.push(next);
+        needed -= next.bytes;
+        continue;
+      }
+      const entry = await read(next.place);
+      const utility = Math.max(next.utility, entry ? policy.utilityOfRecord(entry) : SPARE);
+      queue.unshift({ ...next, utility, isExact: true });
+      queue.sort(byUtility);
+    }
+    return least;
+  }
+
+  /** Deletes a segment, and evicts its small entries up to the utility `floor`. Returns whether the log is now shorter. */
+  async #clean(segment: Segment, floor: number): Promise<boolean> {
+    const { table, policy, evict } = this.#host;
+    const log = this.#log;
+    let room = (this.#isFull && floor !== KEEP_ALL ? KEPT_SHARE : 1) * segment.bytes;
+    let keptBytes = 0;
+    const isHere = (row: IndexRow): boolean => table.find(row) === log.positionOf(segment, row.unit);
+    const isKept = (place: EntryPlace): boolean =>
+      place.blob !== 0 ||
+      policy.isKept(place.tag) ||
+      (keptBytes + place.units * UNIT <= room && this.#judge(place).utility > floor);
+    for await (const batch of segment.entries(isHere)) {
+      // No `await` in this loop, so that the log and the table change in the same order.
+      for (const { row, bytes } of batch) {
+        const place = isHere(row) && table.placeOf(row);
+        if (!place) continue;
+        if (isKept(place) && decodeEntry(bytes)) {
+          keptBytes += bytes.length;
+          table.update(place, log.append(bytes, row));
+        } else void evict(place, false);
+      }
+      if (!(await this.#flush(false))) room = 0;
+    }
+    // The copies must be durable before the originals are deleted, unless only that frees space for them.
+    await this.#flush(true);
+    await log.remove(segment);
+    this.#freed += segment.units * UNIT - keptBytes;
+    return keptBytes === 0 || keptBytes < segment.units * UNIT;
+  }
+
+  /** Returns false if the disk is full. */
+  async #flush(isSynced: boolean): Promise<boolean> {
+    try {
+      await this.#log.flush(isSynced);
+      return true;
+    } catch (error) {
+      if (codeOf(error) !== 'STORE_FULL') throw error;
+      return false;
+    }
+  }
+}
+
+/** Returns the utility below which a share of the bytes of a sorted sample lies. */
+function quantile(sample: readonly Candidate[], share: number): number {
+  let left = share * sample.reduce((sum, { bytes }) => sum + bytes, 0);
+  for (const { utility, bytes } of sample) {
+    left -= bytes;
+    if (left <= 0) return utility;
+  }
+  return Number.POSITIVE_INFINITY;
+}
