@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 // Node 12 must be able to parse this file to print the version check: no top-level await, `?.` or `??`.
 import nodeModule from 'node:module';
+import os from 'node:os';
 import { fileURLToPath } from 'node:url';
 
 /** Delay until the compile cache is written, ms. Node writes it on exit, but not if the daemon is killed. */
@@ -8,6 +9,9 @@ const FLUSH_MS = 5000;
 
 /** Time for the last output of a start that has failed, ms. */
 const EXIT_MS = 500;
+
+/** Threads for reads and writes that wait for a disk. With Node's four, cold reads queue behind each other. */
+const FILE_THREADS = { perCore: 4, max: 64 };
 
 const { engines } = nodeModule.createRequire(import.meta.url)('../package.json');
 const required: string = engines.node.replace('>=', '');
@@ -27,6 +31,11 @@ function rankOf(version: string): number {
 async function main(): Promise<void> {
   // A reload must not end a daemon that is still starting, or already closing.
   if (process.argv[2] === 'start') process.on('SIGHUP', () => undefined);
+  // Node reads this when it first needs such a thread. The number of cores respects the quota of a container.
+  if (process.argv[2] === 'start' && process.env.UV_THREADPOOL_SIZE === undefined)
+    process.env.UV_THREADPOOL_SIZE = String(
+      Math.min(FILE_THREADS.max, FILE_THREADS.perCore * os.availableParallelism()),
+    );
   // When running from the sources, cache the compiled code: stripping types costs 200 ms and 20 MB per start. The cache
   // is inside the package, because other users could plant code in a shared directory.
   if (import.meta.url.endsWith('.ts') && process.env.NODE_COMPILE_CACHE === undefined) {

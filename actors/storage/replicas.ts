@@ -4,7 +4,7 @@ import type { HybridClock } from '../../protocol/core/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
-import type { Entries, Entry, EntryLocation, EntryPolicy } from '../../protocol/core/ports/entries.ts';
+import type { Entries, Entry, EntryPolicy, SharedEntries } from '../../protocol/core/ports/entries.ts';
 import { SPARE } from '../../protocol/core/ports/entries.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type {
@@ -269,12 +269,8 @@ export class ReplicaStore implements ReplicaIndex {
     return this.#entries.deleteWhere(matchesRecord, (id) => this.commit(this.catalogue.drop(id)));
   }
 
-  /** Returns the place of a replica's entry, unless the replica has been replaced or is encrypted. */
-  locate(replica: Replica): EntryLocation | undefined {
-    const isCurrent = replica instanceof HeldReplica && this.catalogue.inventory.find(replica.id) === replica;
-    return isCurrent && this.#options.ruleOf(replica.site) === 'plain'
-      ? this.#entries.locate(replica.id)
-      : undefined;
+  get shared(): SharedEntries {
+    return this.#entries.shared;
   }
 
   validity(replica: Replica): Validity {

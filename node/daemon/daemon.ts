@@ -228,7 +228,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   await openSyslog(config, parts, world, onClose);
   const purge = await openPurgeApi({ ...parts, ...world }, onClose);
   pop.edge.whyNotReady = unready;
-  await startHttpThreads({ ...parts, ...world });
+  await startHttpThreads({ ...parts, ...world }, platform.place);
   httpProblems = await openHttp(
     { ...parts, ...world },
     (http) => Object.assign(addresses, { http }),

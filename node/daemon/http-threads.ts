@@ -1,11 +1,12 @@
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Replica } from '../../protocol/core/replica.ts';
+import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { defaultHttpThreads } from '../config/memory.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
+import type { BlobPlace } from '../storage/blobs/chunk-file.ts';
 import { invalidationsOf } from '../storage/invalidations.ts';
 import type { Pop } from './pop.ts';
 
@@ -19,13 +20,17 @@ const COPIES = { share: 1 / 2, leastBytes: 16 * 1024 * 1024, mostBytes: 256 * 10
 
 interface Parts extends Pick<Pop, 'edge' | 'store'> {
   readonly config: Config;
+  readonly identity: Identity;
   readonly memory: Memory;
   readonly log: Log;
   readonly metrics: MetricsRegistry;
 }
 
 /** Moves the listeners of the edge to threads, if there is more than one. Closing the edge ends them. */
-export async function startHttpThreads({ config, edge, store, memory, log, metrics }: Parts): Promise<void> {
+export async function startHttpThreads(
+  { config, identity, edge, store, memory, log, metrics }: Parts,
+  blobs: BlobPlace,
+): Promise<void> {
   const threads = config.http.threads ?? defaultHttpThreads(config, availableParallelism(), memory.limit.max);
   if (threads === 1) return;
   const { HttpThreads } = await import('../http/threads/threads.ts');
@@ -33,13 +38,11 @@ export async function startHttpThreads({ config, edge, store, memory, log, metri
   const wantedBytes = Math.max(COPIES.leastBytes, Math.ceil(COPIES.share * config.storage.memory));
   const copyBytes = Math.min(wantedBytes, COPIES.mostBytes, unsentBytes);
   const keepsHeads = config.accessLog.format !== 'off' || config.traces.endpoint !== undefined;
-  const [first = ''] = store.disks.paths;
-  const disk = {
-    paths: { responses: join(first, 'responses'), blobs: join(first, 'blobs') },
-    locate: (replica: Replica) => store.replicas.locate(replica),
-  };
+  const entries = store.replicas.shared;
+  const folders = store.disks.paths.map((path) => join(path, 'responses'));
+  const place = { self: identity.self, entries: entries.memory, folders, blobs };
   const started = await HttpThreads.start(
-    { threads, keepsHeads, copyBytes, unsentBytes, disk },
+    { threads, keepsHeads, copyBytes, unsentBytes, entries, store: place },
     edge.core,
     invalidationsOf(store),
   );

@@ -10,6 +10,8 @@ export interface FileOwner extends Pick<ExtentFile, 'load'> {
   readonly stamp?: FileStamp | undefined;
   /** Set if another thread owns the file. */
   readonly markUnverified?: Uint8Array;
+  /** Whether another thread may have read pages from the disk since the last call. */
+  wasReadElsewhere?(): boolean;
   /** Called after the last `release`. */
   close(): void;
 }
@@ -97,7 +99,7 @@ export class OpenFile implements ExtentFile {
   isReady(position: number, length: number): boolean {
     if (this.isUnverified) return false;
     const state = isCached(this.#fd, position, length) && this.state();
-    if (state === 'same' || state === 'deleted') return true;
+    if ((state === 'same' || state === 'deleted') && !this.#owner.wasReadElsewhere?.()) return true;
     this.markUnverified();
     return false;
   }

@@ -1,5 +1,8 @@
 // Reads that Linux answers from memory, or not at all. They cannot stall a thread, and save the way through the thread
 // pool, which costs more than a small read. Elsewhere, and for any failure, callers take that way.
+
+import { openSync } from 'node:fs';
+import { isMainThread } from 'node:worker_threads';
 import { type LibcFunction, libcFunction } from './libc.ts';
 
 /** Maximum length of such a read, bytes. Copying more would delay other clients. */
@@ -59,6 +62,18 @@ export function readIfCached(file: number, bytes: Uint8Array, position: number):
 
 /** Opens a file for reading, unless that would need the disk. */
 export function openIfCached(path: string): number | undefined {
+  const file = openThroughLibc(path);
+  if (file === undefined || isMainThread) return file;
+  // When a thread dies, Node closes only the files that it has opened itself.
+  libc().close?.(file);
+  try {
+    return openSync(path, 'r');
+  } catch {
+    return undefined;
+  }
+}
+
+function openThroughLibc(path: string): number | undefined {
   const file = Number(
     libc().open?.(OPENAT2, AT_FDCWD, path, OPEN_IF_CACHED, OPEN_IF_CACHED.byteLength) ?? -1,
   );
@@ -67,7 +82,7 @@ export function openIfCached(path: string): number | undefined {
 
 /** Like `readIfCached`, for a file that is not open. */
 export function readPathIfCached(path: string, bytes: Uint8Array, position: number): boolean {
-  const file = bytes.length > BYTES_MAX ? undefined : openIfCached(path);
+  const file = bytes.length > BYTES_MAX ? undefined : openThroughLibc(path);
   if (file === undefined) return false;
   try {
     return readIfCached(file, bytes, position);

@@ -1,4 +1,5 @@
 import type { Invalidations } from '../../protocol/core/replica.ts';
+import { HeldReplica } from '../../protocol/replication/catalogue/held-replica.ts';
 import type { Store } from './storage.ts';
 
 type Parts = Pick<Store, 'replicas' | 'purges' | 'trust' | 'notices'>;
@@ -10,9 +11,13 @@ export const invalidationsOf = ({
   trust,
   notices,
 }: Parts): Invalidations => ({
-  scopesOf: (replica) => purges.handle(replica).scopes,
-  watch(listener) {
-    catalogue.onChange = listener;
+  scopesOf: (replica) =>
+    (replica instanceof HeldReplica && replica.handle.site === purges.hashesOf(replica.site)
+      ? replica.handle
+      : purges.handle(replica)
+    ).scopes,
+  watch(listener, changed = listener) {
+    catalogue.onChange = changed;
     purges.onApply = ({ kind, scope }) => listener(kind === 'prefix' ? undefined : scope);
     trust.onUpdate = listener;
     notices.onPartition = listener;

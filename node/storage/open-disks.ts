@@ -10,6 +10,7 @@ import type { Config } from '../config/keys.ts';
 import { BlobFiles, diskError } from './blobs/files.ts';
 import { openDirectory } from './disk.ts';
 import { DiskSet } from './disks/disk-set.ts';
+import { fastPathsOff, type PathOff } from './fast-paths.ts';
 import { SEGMENT_FILE } from './segments/segment.ts';
 
 // A store may span several disks. Each has its own segments and blobs, and a record lies on the disk of its body, so the
@@ -32,6 +33,8 @@ export interface StoreDisks {
   readonly set: DiskSet;
   /** The reason for each directory that is not in use. */
   readonly failures: ReadonlyMap<string, string>;
+  /** Those that are off on any disk. */
+  readonly fastPathsOff: readonly PathOff[];
 }
 
 /** Prepares the directories of the store, and leaves out those that fail. Throws `STORE_IO` if all do. */
@@ -43,7 +46,12 @@ export async function openDisks(
   const failures = new Map<string, string>();
   const known = await readJson(dataDir, ROLL);
   if (!known && storage.disks.length === 0)
-    return { paths: [dataDir], set: new DiskSet([storage.budget]), failures };
+    return {
+      paths: [dataDir],
+      set: new DiskSet([storage.budget]),
+      failures,
+      fastPathsOff: await probe([dataDir]),
+    };
   const roll = known ?? { store: randomUUID(), disks: [UNLABELED] };
   const working: (DiskSpec & { readonly id: string })[] = [];
   const fail = (path: string, { message: reason }: Error): void => {
@@ -85,7 +93,19 @@ export async function openDisks(
     return true;
   };
   const budgets = working.map(({ budget }) => budget);
-  return { paths, set: new DiskSet(budgets, { now: () => clock.monotonic(), giveUp }), failures };
+  return {
+    paths,
+    set: new DiskSet(budgets, { now: () => clock.monotonic(), giveUp }),
+    failures,
+    fastPathsOff: await probe(paths),
+  };
+}
+
+/** A directory has a label, or is the data directory. */
+async function probe(paths: readonly string[]): Promise<PathOff[]> {
+  const files = paths.flatMap((path) => [join(path, LABEL.name), join(path, 'format.json')]);
+  const found = (await Promise.all(files.map(fastPathsOff))).flat();
+  return [...new Map(found.map((one) => [one.name, one])).values()];
 }
 
 /** Returns the id of a directory that is ready for use. Throws why it is not. */

@@ -24,6 +24,7 @@ const REFERENCES_MAX = 2 ** 32 / REFERENCE - 1;
 export const DISKS_MAX = DISK + 1;
 /** Rows for blobs that have no entry yet, or no longer. */
 const SPARE_ROWS = 65_536;
+const READ_COUNTERS = 2 ** 18;
 
 const wordOf = (hash: BlobHash, at: number): number => Number.parseInt(hash.slice(8 * at, 8 * at + 8), 16);
 
@@ -37,6 +38,8 @@ export const printOf = (hash: BlobHash, size: number): BlobPrint => ({
 export interface BlobTableMemory {
   readonly rows: SharedArrayBuffer;
   readonly upperSizes: Uint16Array;
+  /** Counts the reads of all threads that had to wait for a disk. Blobs share counters by their hash. */
+  readonly diskReads: Uint32Array;
 }
 
 /**
@@ -59,7 +62,11 @@ export class BlobTable {
     this.#rows = new SharedRows(COLUMNS, isNew ? from + SPARE_ROWS : from.rows);
     const { memory: rows, capacity } = this.#rows;
     this.memory = isNew
-      ? { rows, upperSizes: new Uint16Array(new SharedArrayBuffer(2 * capacity + 2)) }
+      ? {
+          rows,
+          upperSizes: new Uint16Array(new SharedArrayBuffer(2 * capacity + 2)),
+          diskReads: new Uint32Array(new SharedArrayBuffer(4 * READ_COUNTERS)),
+        }
       : from;
     this.#bytesOf = bytesOf;
   }

@@ -66,7 +66,6 @@ const KINDS = {
   TABLE_FULL: {
     meaning: 'The store has reached `storage.objects`, with less than 80 % of its budget.',
     effect: 'Responses are evicted although the disk has room.',
-    isUnlisted: true,
   },
   RESPONSES_UNWRITABLE: { meaning: 'Responses cannot be written.' },
   DATABASE_FULL: {

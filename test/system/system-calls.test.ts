@@ -1,7 +1,10 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
+import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { ROOT } from '../support/package.ts';
 import { installed } from '../support/programs.ts';
 
@@ -38,6 +41,14 @@ const callsOf = (name: string): string[] =>
     ? (run('systemd-analyze', 'syscall-filter', name).match(/(?<=^ +)[@\w-]+$/gm) ?? []).flatMap(callsOf)
     : [name];
 
+const allowedExcept = (blocked: readonly string[]): string =>
+  /^SystemCallFilter=(.*)/m
+    .exec(UNIT)![1]!
+    .split(' ')
+    .flatMap(callsOf)
+    .filter((name) => !blocked.includes(name))
+    .join(' ');
+
 describe.runIf(installed('systemd-analyze', 'python3'))('The system call filter of the systemd unit', () => {
   it.each([
     { version: 'this systemd', unknown: [] },
@@ -45,9 +56,46 @@ describe.runIf(installed('systemd-analyze', 'python3'))('The system call filter 
   ])('leaves the fast paths on with $version', ({ unknown }) => {
     // A filter cannot read the file mode that openat2 gets, so these settings block the whole call.
     const blocked = /^(RestrictSUIDSGID|DynamicUser)=yes/m.test(UNIT) ? [...unknown, 'openat2'] : unknown;
-    const listed = /^SystemCallFilter=(.*)/m.exec(UNIT)![1]!.split(' ').flatMap(callsOf);
-    const allowed = listed.filter((name) => !blocked.includes(name));
     const probe = [process.execPath, '--input-type=module', '--eval', PROBE] as const;
-    expect(run('python3', '-c', CONFINE, allowed.join(' '), ...probe)).toBe(run(...probe));
+    expect(run('python3', '-c', CONFINE, allowedExcept(blocked), ...probe)).toBe(run(...probe));
+  });
+
+  it.each([
+    { blocked: ['mincore', 'cachestat', 'openat2'], off: ['extents', 'opens'] },
+    ...(process.env.TEST_LONG ? [{ blocked: [], off: [] }] : []),
+  ])('lets a PoP without $blocked serve ranges cheaply, and name what is off', async ({ blocked, off }) => {
+    const [origin, dataDir, size] = [await startOrigin(), scratch(onTestFinished), 1_000_000];
+    origin.sizeOf = () => size;
+    let pid: number | undefined;
+    const launcher = ['python3', '-c', CONFINE, allowedExcept(blocked)];
+    const pop = await startDaemon(
+      dataDir,
+      ['--origin', origin.url],
+      (id) => {
+        pid = id;
+      },
+      launcher,
+    );
+    onTestFinished(() => pop.stop('SIGKILL').then(() => origin.close()));
+    const url = `${pop.ready.http}/film`;
+    const status = () => pop.rpc<Result<'status'>>('status');
+    await http({ url });
+    await expect.poll(async () => (await status()).storage.replicas).toBe(1);
+    const bytesRead = () => Number(/rchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+    const [before, whole] = [bytesRead(), bodyOf('/film', 1, size)];
+    for (let at = 0; at < size; at += 20_000) {
+      const { body } = await http({ url, headers: { range: `bytes=${at}-${at + 19_999}` } });
+      expect(body.equals(whole.subarray(at, at + 20_000))).toBe(true);
+    }
+    expect(bytesRead() - before).toBeLessThan(15 * size);
+    // `reads` depends on the file system.
+    const found = (await status()).fastPathsOff?.filter(({ name }) => name !== 'reads') ?? [];
+    expect(found.map(({ name }) => name)).toEqual(off);
+    for (const command of process.env.TEST_LONG ? ['status', 'doctor'] : []) {
+      const { stdout } = spawnSync(process.execPath, ['node/presage.ts', command, '--data-dir', dataDir], {
+        cwd: ROOT,
+      });
+      for (const { effect } of found) expect(String(stdout).replace(/\s+/g, ' ')).toContain(effect);
+    }
   });
 });

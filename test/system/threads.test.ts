@@ -1,5 +1,9 @@
-import { readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
 import type { Client } from 'undici';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
@@ -93,5 +97,73 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
         for (const client of [second, first]) await read(client, path);
       }
     expect(await daemon.stop()).toBe(0);
+  });
+
+  it('lets them serve every kind of hit, and continues a download whose slices are lost', async () => {
+    const text = Buffer.from('words '.repeat(30_000));
+    let [version, film] = [1, bodyOf('/film', 1, 24_000_000)];
+    const origin = createServer(({ url, headers }, response) => {
+      const body = url === '/film.bin' ? film : text;
+      const [etag, type] = [`"${version}"`, body === text ? 'text/css' : 'application/octet-stream'];
+      const fields = {
+        etag,
+        'content-type': type,
+        'cache-control': 'max-age=3600',
+        'accept-ranges': 'bytes',
+      };
+      const [, from, to] =
+        ((headers['if-range'] ?? etag) === etag && /(\d+)-(\d*)/.exec(headers.range ?? '')) || [];
+      const part = body.subarray(Number(from ?? 0), to ? Number(to) + 1 : undefined);
+      if (from)
+        response.setHeader('content-range', `bytes ${from}-${Number(from) + part.length - 1}/${body.length}`);
+      response.writeHead(from ? 206 : 200, { ...fields, 'content-length': part.length }).end(part);
+    });
+    await once(origin.listen(0, '127.0.0.1'), 'listening');
+    const dataDir = join(directory, 'kinds');
+    const address = `http://127.0.0.1:${(origin.address() as AddressInfo).port}`;
+    const daemon = await startDaemon(dataDir, [
+      '--origin',
+      address,
+      '--http-threads',
+      '2',
+      '--preset',
+      'static',
+    ]);
+    onTestFinished(() => daemon.stop('SIGKILL').then(() => void origin.close()));
+    const url = daemon.ready.http ?? '';
+    const states = async () => (await daemon.rpc<Result<'status'>>('status')).httpThreads;
+    const [first, second] = (await connectToEachThread(url, states)) as [Client, Client];
+    const store = (path: string) =>
+      expect
+        .poll(async () => (await get(first, path)).headers['cache-status'], { timeout: 20_000 })
+        .toMatch(/; hit/);
+    const relayed = async () => (await states())[1]?.relayed ?? 0;
+    for (const path of ['/film.bin', '/a.css']) await store(path);
+    // This breaks all seals.
+    await daemon.rpc('purge', { prefix: `${url}/other/` });
+    await get(second, '/site');
+    const before = await relayed();
+    const bodyAt = async (path: string, headers = {}) => (await get(second, path, headers)).body;
+    expect(gunzipSync(await bodyAt('/a.css', { 'accept-encoding': 'gzip' })).equals(text)).toBe(true);
+    expect(String(await bodyAt('/a.css', { range: 'bytes=6-10' }))).toBe('words');
+    expect((await bodyAt('/film.bin', { range: 'bytes=9-2999999' })).equals(film.subarray(9, 3e6))).toBe(
+      true,
+    );
+    expect((await get(second, '/film.bin', { 'if-none-match': '"1"' })).statusCode).toBe(304);
+    const head = await second.request({ method: 'HEAD', path: '/film.bin', reset: false });
+    expect(head.headers['content-length']).toBe(String(film.length));
+    const paused = await second.request({ method: 'GET', path: '/film.bin', headers: { range: 'bytes=5-' } });
+    expect(await relayed()).toBe(before);
+
+    rmSync(join(dataDir, 'blobs'), { recursive: true });
+    expect(Buffer.from(await paused.body.arrayBuffer()).equals(film.subarray(5))).toBe(true);
+    expect(await relayed()).toBe(before + 1);
+
+    await bodyAt('/film.bin');
+    await store('/film.bin');
+    const old = await second.request({ method: 'GET', path: '/film.bin' });
+    [version, film] = [2, Buffer.alloc(film.length)];
+    await daemon.rpc('purge', { url: `${url}/film.bin` });
+    await expect(old.body.arrayBuffer()).rejects.toThrow();
   });
 });

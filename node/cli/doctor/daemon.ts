@@ -74,6 +74,8 @@ export function checkDaemon(
   const maxOf = (limit: string) => daemon.status.limits?.find((row) => row.name === limit)?.max;
   const shortage = fileShortage(maxOf('process.files'), maxOf('http.connections') ?? 0);
   if (shortage) findings.push(warning(shortage.what, shortage.remedy));
+  for (const { effect, remedy } of daemon.status.fastPathsOff ?? [])
+    findings.push(warning(`a fast path is off: ${effect}`, remedy));
   if (version !== VERSION)
     findings.push(warning(`version ${version} runs, but ${VERSION} is installed`, 'Restart the daemon.'));
   return [

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { exists, isExposed } from '../../cluster/files.ts';
 import { OPERATOR_KEY } from '../../cluster/issue.ts';
 import type { Config } from '../../config/config.ts';
+import type { DiskSpec } from '../../config/disks.ts';
 import { bytes } from '../../platform/terminal.ts';
 import { type Finding, failure, ok, reasonOf, warning } from './finding.ts';
 
@@ -55,6 +56,7 @@ export async function checkDisk(
   { dataDir, storage }: Config,
   usedBytes: number | undefined,
 ): Promise<Finding[]> {
+  if (storage.disks.length > 0) return Promise.all(storage.disks.map(checkListedDisk));
   const { bsize, blocks, bavail, files, ffree } = await statfs(await nearestExisting(dataDir));
   const free = bsize * bavail;
   const message = `${bytes(free)} free for a storage.budget of ${bytes(storage.budget)}`;
@@ -64,6 +66,17 @@ export async function checkDisk(
   // All data on the disk may belong to a daemon that is stopped.
   const used = usedBytes ?? ((await exists(join(dataDir, 'db'))) ? bsize * blocks - free : 0);
   return [free + used < storage.budget ? warning(`only ${message}`, remedy) : ok(message)];
+}
+
+async function checkListedDisk({ path, budget }: DiskSpec): Promise<Finding> {
+  const found = await statfs(path).catch(() => undefined);
+  if (!found)
+    return failure(`${path} cannot be read`, 'Mount or create it, or remove it from storage.disks.');
+  const [size, free] = [found.bsize * found.blocks, found.bsize * found.bavail];
+  const message = `${path}: ${bytes(free)} of ${bytes(size)} free for a budget of ${bytes(budget)}`;
+  const remedy = 'Free disk space, or lower its budget in storage.disks.';
+  if (free < FREE_MIN) return failure(message, remedy);
+  return size < budget ? warning(message, remedy) : ok(message);
 }
 
 const nearestExisting = async (path: string): Promise<string> =>

@@ -30,8 +30,7 @@ export class Cache {
   async lookUp(requested: ResolvedRequest): Promise<Found> {
     const { deps } = this.#context;
     const { resolved } = requested;
-    // Threads learn where a response is on disk only from a replica that stays in memory.
-    const replicas = await deps.index.load(resolved.key16, !this.#context.threads);
+    const replicas = await deps.index.load(resolved.key16, true);
     return this.#find(requested, replicas);
   }
 

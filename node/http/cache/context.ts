@@ -173,6 +173,8 @@ export interface ThreadWatcher {
   delivered(requested: ResolvedRequest, source: Source, bytes: number): void;
   /** Called when the responses of a resource have lost their lifetime. */
   expired(key16: Key16): void;
+  /** Leaves a resource to the main thread until a time, monotonic ms. */
+  withhold(key16: Key16, until: number): void;
 }
 
 /** The part of the context that hits in memory need. Each HTTP thread has its own. */

@@ -35,6 +35,7 @@ export class Picker {
   readonly #looks = new TokenBucket(LOOK_RATE, 0);
   readonly #shadowed = new TokenBucket(SHADOW_RATE, 0);
   readonly #isTried = new WeakMap<Resolved, boolean>();
+  readonly #taken = new WeakSet<Admitted['request']>();
   #restsUntil: number;
 
   constructor(chooser: Chooser, makesBackgroundRequests: boolean) {
@@ -44,7 +45,13 @@ export class Picker {
 
   /** `now` is monotonic ms. */
   takes(admitted: Admitted, stored: StoredResponse, now: number): boolean {
-    return this.takesForShadow(admitted.resolved, now) || this.takesForCheck(admitted, stored, now);
+    const takes = this.takesForShadow(admitted.resolved, now) || this.takesForCheck(admitted, stored, now);
+    if (takes) this.#taken.add(admitted.request);
+    return takes;
+  }
+
+  hasTaken({ request }: Admitted): boolean {
+    return this.#taken.has(request);
   }
 
   takesForShadow(resolved: Resolved, now: number): boolean {

@@ -6,6 +6,7 @@ import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
+import { bodyIdOf } from '../cache/stored-response.ts';
 import { headText } from '../messages/head-text.ts';
 import {
   bodiless,
@@ -35,8 +36,7 @@ const NO_BYTES = new Uint8Array();
 export interface DeliveryDeps extends PopNames {
   readonly clock: Clock;
   readonly metrics: Metrics;
-  /** Absent in a thread, which sends only its own errors. */
-  readonly encodings?: Encodings;
+  readonly encodings: Encodings;
   /** Maximum time for a client to read one piece of a body, real ms. */
   readonly clientTimeoutMs: number;
 }
@@ -50,6 +50,15 @@ export interface ClientChannel {
 /** A reply that failed before anything was sent, so that the request can still get another one. */
 export interface Unsent {
   readonly failure: unknown;
+}
+
+/** Thrown by a body whose rest another thread will send. The response stays open. */
+export class Handover {
+  readonly sentBytes: number;
+
+  constructor(sentBytes: number) {
+    this.sentBytes = sentBytes;
+  }
 }
 
 type Sending = { -readonly [Name in keyof Sent]: Sent[Name] };
@@ -78,9 +87,10 @@ export class Delivery {
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
     const { clock, clientTimeoutMs } = this.#deps;
-    const reply = this.#shaped(chosen, to);
+    const skipped = response.resume?.(chosen.file && bodyIdOf(chosen.file, '')) ?? 0;
+    const reply = this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to);
     const { status, body, source, tunnel } = reply;
-    const sent: Sending = { status, bytes: 0, isComplete: false, headAt: undefined };
+    const sent: Sending = { status, bytes: skipped, isComplete: false, headAt: undefined };
     const head = () => {
       sent.headAt = clock.monotonic();
       return headOf(this.#deps, reply, to);
@@ -169,7 +179,7 @@ export class Delivery {
   }
 
   #cut(response: HttpResponse, sent: Sent, failure: unknown): Sent | Unsent {
-    if (!response.headersSent) return { failure };
+    if (!response.headersSent || failure instanceof Handover) return { failure };
     if (!response.destroyed) this.#deps.metrics.count('edge_cut_total', { code: codeOf(failure) });
     response.destroy();
     return sent;
@@ -179,7 +189,7 @@ export class Delivery {
   #shaped(reply: Reply, { request, resolved }: Recipient): Reply {
     const { clock, encodings } = this.#deps;
     if (!request || !resolved) return reply;
-    const coded = encodings ? compressed(reply, { request, resolved }, encodings) : reply;
+    const coded = compressed(reply, { request, resolved }, encodings);
     return narrowed(withRemovedParameters(coded, request, resolved), request, clock.now());
   }
 
@@ -197,6 +207,12 @@ export class Delivery {
     return undefined;
   }
 }
+
+/** Leaves out the first bytes of what is read from a reply. */
+const skipping = ({ body, ...reply }: Reply, bytes: number): Reply => ({
+  ...reply,
+  body: { size: body.size, read: (start = 0, end) => body.read(start + bytes, end) },
+});
 
 const isUnread = (message: HttpRequest): boolean =>
   message.httpVersionMajor === 1 && !message.complete && !message.readableEnded;

@@ -13,7 +13,7 @@ import type { Coding } from '../semantics/codings.ts';
 const KEPT = { share: 1 / 32, most: 64 * 1024 * 1024 };
 /** Allowance for the key and the entry of a body, bytes. */
 const ENTRY_BYTES = 256;
-/** Stored bodies that are compressed at the same time. Reads from disk need the rest of the same four threads. */
+/** Stored bodies that are compressed at the same time. Reads from disk need the rest of the same thread pool. */
 const WORKERS = 2;
 /** Size of the stored bodies that may wait for a worker, bytes: about half a second of work. */
 const WAITING_BYTES_MAX = 16 * 1024 * 1024;
@@ -60,6 +60,8 @@ const ENCODERS: Readonly<Record<Coding, { stored(size: number): Transform; strea
 export interface EncodingsDeps {
   readonly metrics: Metrics;
   readonly memory?: Memory | undefined;
+  /** In an HTTP thread, its part of the memory for compressed bodies. */
+  readonly keptBytes?: number;
 }
 
 /**
@@ -81,7 +83,7 @@ export class Encodings {
     const { metrics, memory } = deps;
     const maxSize = Math.min(
       KEPT.most,
-      Math.ceil(KEPT.share * (memory?.limit.max ?? Number.POSITIVE_INFINITY)),
+      deps.keptBytes ?? Math.ceil(KEPT.share * (memory?.limit.max ?? Number.POSITIVE_INFINITY)),
     );
     const kept = declareLimit(metrics, 'compression.memory', {
       max: maxSize,

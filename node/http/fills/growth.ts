@@ -129,6 +129,7 @@ export class Growth {
     if (!exchange.permit.signal.aborted || size !== known) checks.last = { turn, size };
     if (size === known) return reply;
     checks.growsUntil = this.#context.deps.clock.monotonic() + GROWING_MS;
+    this.#context.threads?.withhold(exchange.resolved.key16, checks.growsUntil);
     // Without a successor, every further range past the end would be a miss.
     if (reply.status === 416) return reply;
     this.#context.partials.drop(exchange.resolved.key16);

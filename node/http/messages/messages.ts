@@ -73,6 +73,8 @@ export interface HttpResponse {
   readonly isQueued?: boolean;
   /** True if the connection is in another thread, which enforces the deadlines of extents. */
   readonly isRelayed?: boolean;
+  /** Returns how much of this sliced file an HTTP thread has already sent. If it has begun another, `writeHead` aborts. */
+  resume?(bodyId: string | undefined): number;
   /** Whether an HTTP/1.1 connection stays open after this response. */
   shouldKeepAlive: boolean;
   /** Absent where no request has a body. */

@@ -1,9 +1,13 @@
-import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { hash32, mix32 } from '../../../protocol/core/math/rendezvous.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 
 /** Scopes share counters by their hash. A collision only makes a thread ask for its copy again. */
 const COUNTERS = 1 << 20;
 /** Counts the changes that affect all replicas. */
 const GLOBAL = COUNTERS;
+/** The counters after it count the changes of single resources. These are too frequent to share the others. */
+const RESOURCES = 1 << 18;
 
 /** The state of a replica's counters at a time when it was valid. */
 export interface Snapshot {
@@ -19,7 +23,7 @@ export class ChangeCounters {
   readonly memory: SharedArrayBuffer;
   readonly #counts: Uint32Array;
 
-  constructor(memory = new SharedArrayBuffer((COUNTERS + 1) * Uint32Array.BYTES_PER_ELEMENT)) {
+  constructor(memory = new SharedArrayBuffer((COUNTERS + 1 + RESOURCES) * Uint32Array.BYTES_PER_ELEMENT)) {
     this.memory = memory;
     this.#counts = new Uint32Array(memory);
   }
@@ -29,9 +33,26 @@ export class ChangeCounters {
     Atomics.add(this.#counts, scope === undefined ? GLOBAL : counterOf(scope), 1);
   }
 
-  snapshot(scopes: readonly string[]): Snapshot {
+  /** Invalidates the snapshots of a resource. Its tag is enough. */
+  change(key: string): void {
+    Atomics.add(this.#counts, counterOfResource(key), 1);
+  }
+
+  snapshot(scopes: readonly string[], key?: string): Snapshot {
     const counters = [GLOBAL, ...scopes.map(counterOf)];
+    if (key !== undefined) counters.push(counterOfResource(key));
     return { counters, sum: this.#sum(counters) };
+  }
+
+  /** Returns a digest of a replica and of the present counts of its purges. Never 0. */
+  sealOf({ receivedAt, content }: Pick<Replica, 'receivedAt' | 'content'>, { counters }: Snapshot): number {
+    let [digest, sum] = [mix32(receivedAt ^ tagOf(content)), 0];
+    for (const counter of counters) {
+      digest = mix32(digest ^ counter);
+      if (counter <= GLOBAL) sum += Atomics.load(this.#counts, counter);
+    }
+    // With an addition, no later count can give the same seal.
+    return 1 + ((digest + sum) % (2 ** 32 - 1));
   }
 
   isCurrent({ counters, sum }: Snapshot): boolean {
@@ -46,3 +67,4 @@ export class ChangeCounters {
 }
 
 const counterOf = (scope: string): number => hash32(scope) % COUNTERS;
+const counterOfResource = (key: string): number => GLOBAL + 1 + (tagOf(key) % RESOURCES);

@@ -10,7 +10,7 @@ import type { OnAdmitted } from '../request-path.ts';
 import { CODINGS } from '../semantics/codings.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 import type { Link } from './link.ts';
-import type { SharedIndexWriter } from './shared-index-writer.ts';
+import type { Publisher } from './publisher.ts';
 import { NAMES_MAX, type ThreadCopy } from './thread-cache.ts';
 
 /** A thread gets a copy after two hits within this time, real ms. Rarer hits would only evict other copies. */
@@ -21,10 +21,10 @@ const RESEND_MS = 50;
 export interface CopySenderDeps {
   readonly edge: EdgeCore;
   readonly changes: ChangeCounters;
-  readonly publisher: SharedIndexWriter;
+  readonly publisher: Publisher;
 }
 
-/** Sends one thread the sites of its clients, and the replicas that they request often. Runs in the main thread. */
+/** Sends one thread the sites of its clients, and the popular replicas that it could not read from disk. Runs in the main thread. */
 export class CopySender {
   readonly #link: Link;
   readonly #deps: CopySenderDeps;
@@ -57,7 +57,6 @@ export class CopySender {
     const { edge, publisher } = this.#deps;
     const stored = edge.lookup.select(resolved, request.lines)?.stored;
     if (!stored) return;
-    publisher.stored(stored);
     const { replica } = stored;
     const snapshot = this.#isDue(replica) && publisher.snapshotOf(stored);
     if (!snapshot) return;

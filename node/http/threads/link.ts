@@ -1,5 +1,6 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { LentFile } from '../../../protocol/core/ports/extents.ts';
 import type { RequestHead } from '../messages/messages.ts';
 import type { NamedSite, ThreadCopy } from './thread-cache.ts';
@@ -12,6 +13,13 @@ const TURN_FRAMES = 256;
 
 export type NamedFields = Record<string, string | string[]>;
 
+/** The part of a sliced file that a thread has already sent, after the head of its response. */
+export interface SentPart {
+  /** See `bodyIdOf`. */
+  readonly bodyId: string;
+  readonly bytes: number;
+}
+
 export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   /** Channel of the connection. */
   readonly connection: number;
@@ -19,6 +27,7 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   readonly upgrade: boolean;
   readonly shouldKeepAlive: boolean;
   readonly isQueued: boolean;
+  readonly sent: SentPart | undefined;
   /** Set only for HTTP/2. */
   readonly endAfterHeaders: boolean | undefined;
 }
@@ -32,6 +41,8 @@ export interface LentExtent extends LentFile {
 export type LinkFrame =
   | readonly [type: 'copy', channel: 0, copy: ThreadCopy]
   | readonly [type: 'site', channel: 0, site: NamedSite]
+  // The main thread closes the channel once it has sealed the resource, or declined to.
+  | readonly [type: 'check', channel: number, key16: Key16]
   | readonly [type: 'connection', channel: number, address: string | undefined, encrypted: boolean]
   | readonly [type: 'request', channel: number, request: RelayedRequest]
   | readonly [type: 'read', channel: number, bodyChannel: number]

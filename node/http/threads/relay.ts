@@ -1,13 +1,14 @@
 import { ServerResponse } from 'node:http';
 import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
 import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
-import { Link, type LinkEnd, type LinkFrame } from './link.ts';
+import { Link, type LinkEnd, type LinkFrame, type SentPart } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
 const BACKLOG_MAX = 8_192;
@@ -23,6 +24,10 @@ export const declareRelayLimits = (metrics: Metrics, { unsentBytes }: RelayOptio
   backlog: declareLimit(metrics, 'thread.backlog', { max: BACKLOG_MAX }),
   unsent: declareLimit(metrics, 'thread.unsent', { max: unsentBytes }),
 });
+
+/** Whether Node holds a response back until earlier ones are complete. */
+export const isPipelined = (response: HttpResponse): response is HttpResponse & ServerResponse =>
+  response instanceof ServerResponse && !response.socket;
 
 /** A request that the main thread is answering. */
 interface Relayed {
@@ -72,14 +77,24 @@ export class Relay {
     });
   }
 
-  forward(message: HttpRequest, response: HttpResponse): void {
+  forward(message: HttpRequest, response: HttpResponse, sent?: SentPart): void {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;
     // The main thread admits the request again, and counts it then.
     if (verdict?.kind === 'admitted') verdict.request.rate?.release();
-    if (response instanceof ServerResponse && !response.socket) this.#awaitTurn(message, response);
+    if (sent) this.#send({ message, response, connection: this.#connectionOf(message) }, sent);
+    else if (isPipelined(response)) this.#awaitTurn(message, response);
     else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });
+  }
+
+  /** See `Publisher.check`. Does nothing while the main thread is overloaded. */
+  async check(key16: Key16): Promise<void> {
+    if (this.#link.backlog >= BACKLOG_MAX) return;
+    const channel = ++this.#lastChannel;
+    this.#link.send(['check', channel, key16]);
+    await new Promise((resolve) => this.#link.channels.set(channel, resolve));
+    this.#link.channels.delete(channel);
   }
 
   /** Counts a complete body until its client has read it. Call this before the response ends. */
@@ -91,7 +106,7 @@ export class Relay {
   }
 
   /** Delays a pipelined request. Otherwise, a client that never reads could get any number of bodies buffered. */
-  #awaitTurn(message: HttpRequest, response: ServerResponse): void {
+  #awaitTurn(message: HttpRequest, response: HttpResponse & ServerResponse): void {
     if (this.#pipelined.size >= PIPELINED_MAX) {
       this.#refuse(message, response);
       return;
@@ -119,7 +134,7 @@ export class Relay {
     return connection;
   }
 
-  #send(relayed: Relayed): void {
+  #send(relayed: Relayed, sent?: SentPart): void {
     const { message, response, connection } = relayed;
     const { method, url, rawHeaders, httpVersion, httpVersionMajor, upgrade = false } = message;
     const channel = ++this.#lastChannel;
@@ -143,6 +158,7 @@ export class Relay {
       httpVersion,
       httpVersionMajor,
       upgrade,
+      sent,
       connection: connection.channel,
       complete: message.complete || message.readableEnded,
       shouldKeepAlive: response.shouldKeepAlive,

@@ -12,6 +12,8 @@ export function serveRemoteClients(end: LinkEnd, deps: CopySenderDeps): void {
       const [, channel, remoteAddress, encrypted] = frame;
       const stream = new ChannelStream(link, channel).once('close', () => sockets.delete(channel));
       sockets.set(channel, Object.assign(stream, { remoteAddress, encrypted }));
+    } else if (frame[0] === 'check') {
+      void deps.publisher.check(frame[2]).then(() => link.send(['close', frame[1]]));
     } else if (frame[0] === 'request') {
       const [, channel, request] = frame;
       const socket = sockets.get(request.connection);

@@ -24,6 +24,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
   readonly #link: Link;
   readonly #channel: number;
   #unconfirmedBytes = 0;
+  #isSameBody = false;
 
   constructor(link: Link, channel: number, request: RelayedRequest) {
     super();
@@ -36,15 +37,21 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
   }
 
   writeContinue(): void {
-    this.#link.send(['continue', this.#channel]);
+    if (!this.req.sent) this.#link.send(['continue', this.#channel]);
   }
 
   writeProcessing(): void {
-    this.#link.send(['processing', this.#channel]);
+    if (!this.req.sent) this.#link.send(['processing', this.#channel]);
   }
 
   writeEarlyHints(hints: NamedFields): void {
-    this.#link.send(['hints', this.#channel, hints]);
+    if (!this.req.sent) this.#link.send(['hints', this.#channel, hints]);
+  }
+
+  resume(bodyId: string | undefined): number {
+    const { sent } = this.req;
+    this.#isSameBody = sent?.bodyId === bodyId;
+    return sent && this.#isSameBody ? sent.bytes : 0;
   }
 
   /** Throws if a header is invalid, so that the caller can still send another response. */
@@ -54,7 +61,8 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
       validateHeaderValue(name, value);
     });
     this.headersSent = true;
-    this.#link.send(['head', this.#channel, status, fields, this.shouldKeepAlive]);
+    if (!this.req.sent) this.#link.send(['head', this.#channel, status, fields, this.shouldKeepAlive]);
+    else if (!this.#isSameBody) this.destroy();
     return this;
   }
 

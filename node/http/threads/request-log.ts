@@ -1,11 +1,13 @@
 import { SAMPLED_PER_SECOND } from '../../../protocol/admin/canary/sample.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 import { Sampler } from '../../../protocol/demand/sampler.ts';
 import type { Client } from '../admission/client.ts';
+import type { Admitted } from '../admission/exchange.ts';
 import type { CountedRequest, Resolved } from '../admission/request.ts';
-import type { FinishedRequest, Served } from '../cache/observation.ts';
+import type { Demand, FinishedRequest, Served } from '../cache/observation.ts';
 import type { CacheResult } from '../cache/source.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { Fields } from '../semantics/fields.ts';
@@ -51,8 +53,17 @@ export interface RequestLogRow {
   durationMs: number;
 }
 
+/** A slice that a client of a thread has begun to receive. */
+export interface SliceLogRow
+  extends Pick<Demand, 'key' | 'key16' | 'size' | 'query' | 'shareable' | 'count'> {
+  readonly hostName: string;
+  readonly address: string;
+}
+
 /** Collects the requests that a thread serves. Their totals are exact, but under load only a sample keeps its URL. */
 export class RequestLog {
+  /** The owner takes them. */
+  readonly slices: SliceLogRow[] = [];
   readonly #keepsHeads: boolean;
   readonly #clock: Clock;
   readonly #sampler: Sampler;
@@ -130,6 +141,27 @@ export class RequestLog {
     // Even without `head`, a substring keeps the whole request in memory.
     this.#length += request.head.rawHeaders.reduce((total, { length }) => total + length, target.length);
   };
+
+  addSlice(
+    { client, request, resolved }: Admitted,
+    { key, key16, size }: Replica,
+    isReusable: boolean,
+  ): void {
+    const weight = this.#sampler.weigh(this.#clock.monotonic());
+    if (weight === 0 || this.slices.length >= ROWS_MAX) return;
+    const shareable = isReusable && !request.hasAuthorization && !resolved.signed;
+    const { name: hostName, hasQuery: query } = resolved;
+    this.slices.push({
+      key,
+      key16,
+      size,
+      query,
+      shareable,
+      count: weight,
+      hostName,
+      address: client.address,
+    });
+  }
 
   /** Returns and clears the rows. */
   take(): RequestLogRow[] {
@@ -211,15 +243,23 @@ export class RequestLogReplay {
     report(1, row.bytes - (count - 1) * usual);
   }
 
+  countSlice({ hostName, address, ...slice }: SliceLogRow): void {
+    const { deps } = this.#edge.context;
+    const site = deps.site(hostName);
+    const { region, prefixHash: clientPrefixHash } = this.#edge.clients.ofAddress(address);
+    // The request for the file counts all bytes.
+    if (site)
+      deps.observeSlice?.({ ...slice, site, region, clientPrefixHash, bytes: 0, at: deps.demand.now() });
+  }
+
   #use({ key16, site }: Resolved, { variant, at }: RequestLogRow) {
     const { context } = this.#edge;
     const { index, clock } = context.deps;
-    const replica = index.get(key16).find((held) => held.variant === variant);
-    if (!replica) {
-      // Only a replica in this memory is refreshed before it expires, and scanned for parts.
-      if (this.#loads.take(clock.monotonic())) void index.load(key16);
-      return undefined;
-    }
+    const find = () => index.get(key16).find((held) => held.variant === variant);
+    // Only a replica in this memory is refreshed before it expires, and scanned for parts. From the page cache, it loads at once.
+    if (!find() && this.#loads.take(clock.monotonic())) void index.load(key16);
+    const replica = find();
+    if (!replica) return undefined;
     const stored = context.stored(replica, site);
     stored.usedAt = Math.max(stored.usedAt, at);
     index.touch(replica);

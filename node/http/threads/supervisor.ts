@@ -157,6 +157,7 @@ export class ThreadSupervisor {
       totals.hits += row.count;
       this.#replay.count(row);
     }
+    for (const row of report.slices) this.#replay.countSlice(row);
     for (const key16 of report.returned) this.#deps.publisher.takeBack(key16);
   }
 }

@@ -15,7 +15,7 @@ const NONE: readonly Kept[] = [];
 
 /** A replica that a thread may serve while its snapshot is current. */
 export interface ThreadCopy {
-  /** Has its `body`, unless only its compressed forms are small enough. */
+  /** Has its `body`, unless that is a blob. */
   readonly replica: Replica;
   readonly encoded: Partial<Record<Coding, Uint8Array>>;
   readonly snapshot: Snapshot;
@@ -61,10 +61,14 @@ export class ThreadCache {
   }
 
   add({ replica, encoded, snapshot }: ThreadCopy): void {
+    this.keep({ encoded, snapshot, parsed: undefined, ...replica });
+  }
+
+  keep(replica: Kept): void {
     const others = this.get(replica.key16).filter(
       (other) => other.variant !== replica.variant && this.validity(other) === 'valid',
     );
-    this.#variants.set(replica.key16, [...others, { encoded, snapshot, parsed: undefined, ...replica }]);
+    this.#variants.set(replica.key16, [...others, replica]);
   }
 
   siteOf(hostName: string): Site | undefined {

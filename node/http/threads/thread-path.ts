@@ -1,36 +1,32 @@
-import { tagOf } from '../../../protocol/core/ports/entries.ts';
-import type { Replica } from '../../../protocol/core/replica.ts';
-import { readFromDisk, type StorePaths } from '../../storage/disk-reads.ts';
+import { PIECE_BYTES } from '../../../protocol/core/ports/extents.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import type { Picker } from '../checks/picker.ts';
-import { type ClientChannel, sendPrepared } from '../delivery/delivery.ts';
+import { type ClientChannel, Handover, sendPrepared } from '../delivery/delivery.ts';
 import type { OpenExchange } from '../exchanges.ts';
+import { hasBody } from '../messages/messages.ts';
 import { PreparedResponse } from '../messages/prepared-response.ts';
 import { hasConnectionToken, markSignedIn } from '../messages/sign-in.ts';
 import { type Parts, receive } from '../request-path.ts';
 import { waitOf } from '../waits.ts';
-import type { Snapshot } from './change-counters.ts';
+import type { PassedUrls } from './passed-urls.ts';
 import type { Passes } from './passes.ts';
-import type { Relay } from './relay.ts';
+import { isPipelined, type Relay } from './relay.ts';
 import type { RequestLog } from './request-log.ts';
-import type { DiskLocation, SharedIndex } from './shared-index.ts';
-import type { ThreadCache } from './thread-cache.ts';
+import type { StoredHits } from './stored-hits.ts';
 
-// The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. It publishes
-// *notes* in the shared index: where a response is on disk, or that it is uncacheable. An HTTP thread can thus:
-// - serve a hit from its own memory, or from the place on disk that a note names
-// - *pass* a request directly to the origin, if a rule bypasses the cache or a note marks the URL as uncacheable
+// The part of `request-path.ts` that an HTTP thread runs. Only the main thread decides what is cached. A thread can:
+// - serve a hit from its own memory, or from the store (`stored-hits.ts`)
+// - *pass* a request directly to the origin, if a rule bypasses the cache or the URL is known to be uncacheable
 // - *relay* any other request to the main thread
 
 export interface ThreadParts extends Pick<Parts, 'admission' | 'memory' | 'exchanges' | 'delivery'> {
   readonly context: HitContext;
   readonly resolver: Resolver;
-  readonly directory: SharedIndex;
-  readonly copies: ThreadCache;
-  readonly disk: StorePaths | undefined;
+  readonly passed: PassedUrls;
+  readonly hits: StoredHits | undefined;
   readonly passes: Passes | undefined;
   readonly picker: Picker;
   readonly relay: Relay;
@@ -41,7 +37,7 @@ type Serve = (exchange: OpenExchange) => Promise<void>;
 
 /** Serves a request that its connection has not answered from memory. */
 export function handleInThread(parts: ThreadParts, channel: ClientChannel): void {
-  const { exchanges, relay, log, context } = parts;
+  const { exchanges, relay, log } = parts;
   const { message, response } = channel;
   // A request without `pipe` comes from the HTTP/1.1 fast path, which has already looked for a hit.
   const hit = message.pipe && !log.isFull && receive(parts, message, message.socket);
@@ -55,65 +51,69 @@ export function handleInThread(parts: ThreadParts, channel: ClientChannel): void
   // thread has not admitted the request, because the main thread may do so.
   if (verdict?.kind !== 'admitted' && hasConnectionToken(message.rawHeaders)) markSignedIn(message.socket);
   const admitted = verdict?.kind === 'admitted' && !response.destroyed ? verdict : undefined;
-  const serve = admitted && choose(parts, admitted);
-  // Near a quota, relay the request, so that the main thread queues or refuses those of all threads in order.
-  const hasRoom = serve && exchanges.quotas.hasRoomAhead(admitted.client, context.options.originConnections);
-  if (hasRoom && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
+  const serve = admitted && choose(parts, admitted, channel);
+  if (serve && !admitted.request.rate?.take()) void exchanges.run(admitted, channel, serve, forward);
   else forward();
 }
 
-function choose(parts: ThreadParts, admitted: Admitted): Serve | undefined {
-  const { context, directory, copies, disk, passes } = parts;
-  const { request, resolved, bypass, action } = admitted;
+function choose(
+  parts: ThreadParts,
+  admitted: Admitted,
+  { message, response }: ClientChannel,
+): Serve | undefined {
+  const { context, passed, hits, passes, picker, exchanges } = parts;
+  const { clock, leaseIssuer } = context.deps;
+  const { client, request, resolved, bypass, action } = admitted;
   // Only the main thread does forward auth, and leases responses to a front.
-  if (
-    request.method !== 'GET' ||
-    request.needsForwardAuth ||
-    (request.isFromFront && context.deps.leaseIssuer)
-  )
+  if (request.needsForwardAuth || (request.isFromFront && leaseIssuer) || action?.kind === 'respond')
     return undefined;
-  if (request.range !== undefined) return undefined;
-  const passOn = () =>
-    passes?.accepts(admitted) && !parts.picker.takesForShadow(resolved, context.deps.clock.monotonic())
-      ? (exchange: OpenExchange) => pass(parts, passes, exchange)
+  // Near a quota, relay the request, so that the main thread queues or refuses those of all threads in order.
+  const hasRoom = (connections = context.options.originConnections) =>
+    exchanges.quotas.hasRoomAhead(client, connections);
+  if (bypass || passed.has(resolved.key16, clock.now())) {
+    const mayPass = bypass ? bypass === 'rule' : !request.directives.has('only-if-cached');
+    const isPlain = mayPass && request.method === 'GET' && request.range === undefined;
+    return isPlain &&
+      passes?.accepts(admitted) &&
+      !picker.takesForShadow(resolved, clock.monotonic()) &&
+      hasRoom()
+      ? (exchange) => pass(parts, passes, exchange)
       : undefined;
-  if (bypass) return bypass === 'rule' && action?.kind !== 'respond' ? passOn() : undefined;
-  const { note, snapshot } = directory.get(resolved.key16) ?? {};
-  if (!note || !snapshot || request.directives.has('only-if-cached')) return undefined;
-  if (note.kind === 'passed') return context.deps.clock.now() < 1000 * note.until ? passOn() : undefined;
-  // If the thread has the response in memory and it was no hit, reading it again cannot help.
-  const isCopied = copies
-    .get(resolved.key16)
-    .some((copy) => matchesIndexEntry(note, copy) && copies.validity(copy) === 'valid');
-  if (!disk || isCopied || !request.directives.empty) return undefined;
-  return async (exchange) => serveFromDisk(parts, exchange, await readFromDisk(disk, note), note, snapshot);
+  }
+  if (picker.hasTaken(admitted) || hasBody(message) || isPipelined(response)) return undefined;
+  // A hit needs no connection to the origin, but pipelined ones must not pile up.
+  return hits?.mayHave(resolved.key16) && hasRoom(response.isQueued ? undefined : Number.POSITIVE_INFINITY)
+    ? (exchange) => serveHit(parts, hits, exchange)
+    : undefined;
 }
 
-/** Whether the entry on disk is the one in the note. After a failed write, it is an older one. */
-const matchesIndexEntry = (
-  note: DiskLocation,
-  { receivedAt, content }: { receivedAt: number; content: string },
-): boolean => receivedAt >>> 0 === note.receivedAt && tagOf(content) === note.content;
-
-/** Brings a response from the disk into memory, where the usual lookup decides whether it answers the request. */
-function serveFromDisk(
-  { copies, resolver, memory, relay }: ThreadParts,
+async function serveHit(
+  { resolver, picker, delivery, relay, log }: ThreadParts,
+  hits: StoredHits,
   exchange: OpenExchange,
-  replica: Replica | undefined,
-  note: DiskLocation,
-  snapshot: Snapshot,
-): void {
-  const { resolved, message, response } = exchange;
-  if (replica?.key === resolved.key && matchesIndexEntry(note, replica))
-    copies.add({ replica, encoded: {}, snapshot });
+): Promise<void> {
+  const { client, resolved, message, response, at, startedAt } = exchange;
+  const reply = await hits.replyTo(exchange);
+  const stored = reply?.source.stored;
   if (response.destroyed) return;
-  const hit = resolver.isCurrent(resolved) && memory.hit(exchange);
-  if (!hit) {
-    relay.forward(message, response);
-    return;
+  if (!stored || !resolver.isCurrent(resolved) || picker.takes(exchange, stored, startedAt))
+    return relay.forward(message, response);
+  relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
+  const sent = await delivery.send(reply, exchange, exchange);
+  if ('failure' in sent) {
+    const part =
+      sent.failure instanceof Handover ? { bodyId: stored.bodyId, bytes: sent.failure.sentBytes } : undefined;
+    return relay.forward(message, response, part);
   }
-  relay.countUnsent(exchange, hit.body?.length ?? 0);
-  sendPrepared(hit, response);
+  const { status, bytes, headAt = startedAt } = sent;
+  const served = {
+    status,
+    bytes,
+    size: stored.replica.size,
+    source: reply.source,
+    waitMs: headAt - startedAt,
+  };
+  log.add(client, exchange, at, startedAt, served);
 }
 
 async function pass(

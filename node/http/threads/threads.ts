@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import type { SharedEntries } from '../../../protocol/core/ports/entries.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import type { Invalidations } from '../../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../../config/listeners.ts';
@@ -7,9 +8,9 @@ import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/list
 import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
+import { PassedUrls, passedMemory } from './passed-urls.ts';
+import { Publisher } from './publisher.ts';
 import { declareRelayLimits } from './relay.ts';
-import { directoryMemory, SharedIndex } from './shared-index.ts';
-import { type DiskEntries, SharedIndexWriter } from './shared-index-writer.ts';
 import { quotaTables, sharedQuotas } from './shared-quotas.ts';
 import { ThreadSupervisor } from './supervisor.ts';
 import type { WorkerSettings } from './worker.ts';
@@ -17,9 +18,9 @@ import type { WorkerSettings } from './worker.ts';
 // HTTP threads let a PoP use several cores for one cache. The system distributes connections among them (SO_REUSEPORT).
 // They do TLS, HTTP, hits and uncacheable requests, and relay all other requests to the main thread (`thread-path.ts`).
 //
-// The first request for /logo.png is relayed, and the main thread fills the cache. A thread then gets its own copy in
-// one of two ways. The main thread sends one after repeated hits (`copy-sender.ts`), or the thread finds the place on
-// disk in an index in shared memory (`shared-index.ts`). Further hits do not wait for the main thread.
+// The first request for /logo.png is relayed, and the main thread fills the cache. Each thread then finds the
+// response in the table of the store, reads it from disk, and keeps a copy (`stored-hits.ts`). If the disk lags behind, the
+// main thread sends copies after repeated hits (`copy-sender.ts`). Further hits do not wait for the main thread.
 //
 // - Only the main thread changes the cache, so requests collapse across all threads.
 // - A purge needs no message. It increments a counter in shared memory, which threads compare before each hit
@@ -32,8 +33,9 @@ const REPLY_MS = 1_000;
 
 export interface HttpThreadsOptions extends Pick<WorkerSettings, 'keepsHeads' | 'copyBytes' | 'unsentBytes'> {
   readonly threads: number;
-  /** Without it, the main thread reads all responses from the disk. */
-  readonly disk?: DiskEntries;
+  /** Without these, the main thread reads all responses from the disk. */
+  readonly store?: WorkerSettings['store'];
+  readonly entries?: SharedEntries;
 }
 
 /** Starts the HTTP threads, and gives them their listeners. */
@@ -44,7 +46,7 @@ export class HttpThreads implements ListenerGroup {
   #bindings: readonly Binding[] = [];
 
   private constructor(
-    { threads, disk, ...rest }: HttpThreadsOptions,
+    { threads, store, entries, ...rest }: HttpThreadsOptions,
     edge: EdgeCore,
     invalidations: Invalidations,
   ) {
@@ -59,24 +61,27 @@ export class HttpThreads implements ListenerGroup {
       demand: { offsetMs: deps.demand.at(0), speed: deps.demand.speed },
       hasLeaseIssuer: deps.leaseIssuer !== undefined,
       changes: changes.memory,
-      directory: directoryMemory(rest.copyBytes),
+      passed: passedMemory(),
       connections: connectionTable(threads),
       quotas,
       clientKey: edge.clients.key,
-      disk: disk?.paths,
+      store,
       origin: deps.origin.share?.(countsOf(quotas.fetches, threads)),
     };
     edge.quotas.share(sharedQuotas(quotas, threads, deps.clock.monotonic()));
-    const directory = new SharedIndex(settings.directory, changes);
-    const publisher = new SharedIndexWriter({
+    const passed = new PassedUrls(settings.passed, changes);
+    const publisher = new Publisher({
       context: edge.context,
-      directory,
+      passed,
       changes,
       invalidations,
-      disk,
+      entries,
     });
     edge.context.threads = publisher;
-    invalidations.watch((scope) => changes.increment(scope));
+    invalidations.watch(
+      (scope) => changes.increment(scope),
+      (key) => publisher.expired(key),
+    );
     declareRelayLimits(deps.metrics, settings);
     declareLimit(deps.metrics, 'http.connections', {
       max: options.maxConnections,

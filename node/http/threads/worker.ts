@@ -2,14 +2,14 @@ import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
+import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/memory.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
-import type { StorePaths } from '../../storage/disk-reads.ts';
+import { type StorePlace, StoreView } from '../../storage/store-view.ts';
 import { Admission } from '../admission/admission.ts';
 import { Clients } from '../admission/client.ts';
 import { Resolver } from '../admission/resolver.ts';
@@ -19,26 +19,30 @@ import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
 import { Offers, Picker } from '../checks/picker.ts';
 import { Delivery } from '../delivery/delivery.ts';
+import { Encodings } from '../delivery/encodings.ts';
 import { abortStalled } from '../delivery/stalled-responses.ts';
 import { Exchanges } from '../exchanges.ts';
 import { type ListenerPlan, Listeners } from '../listeners/listeners.ts';
-import { MemoryHits } from '../memory-hits.ts';
+import { type FindEncoded, MemoryHits } from '../memory-hits.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import type { OriginOptions } from '../origins/options.ts';
 import { receive } from '../request-path.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import type { LinkEnd } from './link.ts';
+import { PassedUrls } from './passed-urls.ts';
 import { Passes } from './passes.ts';
 import { Relay, type RelayOptions } from './relay.ts';
-import { RequestLog, type RequestLogRow } from './request-log.ts';
-import { SharedIndex } from './shared-index.ts';
+import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
 import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
+import { StoredHits } from './stored-hits.ts';
 import { type Kept, ThreadCache } from './thread-cache.ts';
 import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Maximum share of time for forced garbage collections while memory is short. */
 const COLLECTING_SHARE = 0.02;
+/** Interval at which files are closed that nobody reads, real ms. One that was evicted takes space until then. */
+const CLOSE_MS = 1_000;
 /** The main thread locates clients when it counts their hits. */
 const NO_REGION = '' as RegionId;
 
@@ -49,16 +53,16 @@ export interface WorkerSettings extends Pick<HitContext, 'options' | 'via' | 'po
   readonly hasLeaseIssuer: boolean;
   /** See `RequestLog`. */
   readonly keepsHeads: boolean;
-  /** Memory for `ThreadCache`. */
+  /** Memory for `ThreadCache`. Blobs get half as much. */
   readonly copyBytes: number;
   readonly changes: SharedArrayBuffer;
-  readonly directory: SharedArrayBuffer;
+  readonly passed: Uint32Array;
   readonly connections: ConnectionTable;
   readonly quotas: QuotaTables;
   /** See `Clients.key`. */
   readonly clientKey: Uint8Array;
   /** Absent if threads cannot read the store. */
-  readonly disk: StorePaths | undefined;
+  readonly store: (StorePlace & { readonly self: PopId }) | undefined;
   /** Absent if threads must not ask origins. */
   readonly origin: OriginOptions | undefined;
 }
@@ -72,6 +76,7 @@ export interface WorkerData extends WorkerSettings {
 /** The activity of a thread since its last report. */
 export interface WorkerReport extends ThreadReport {
   readonly served: readonly RequestLogRow[];
+  readonly slices: readonly SliceLogRow[];
   /** See `Passes.returned`. */
   readonly returned: readonly Key16[];
   readonly relayed: number;
@@ -98,19 +103,32 @@ export class HttpWorker {
 
   constructor(data: WorkerData) {
     const { metrics, log } = this.#records;
-    const { options, via, pop, number, quotas, disk } = data;
+    const { options, via, pop, number, quotas, store } = data;
     const changes = new ChangeCounters(data.changes);
     const copies = new ThreadCache(data.copyBytes, changes);
-    const context = hitContext(data, copies);
+    const view = store && new StoreView(store, data.copyBytes / 2, data.connections.rows.length);
+    setInterval(() => view?.blobs.closeIdle(), CLOSE_MS).unref();
+    const context = hitContext(data, copies, view);
     const clients = new Clients(() => NO_REGION, options.trusted, data.clientKey);
     const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
     const requests = new RequestLog(data.keepsHeads, clock, sampler);
     const resolver = new Resolver(context.deps);
-    const delivery = new Delivery({ via, pop, clock, metrics, clientTimeoutMs: options.clientTimeoutMs });
     // The main thread measures the use of the limits that all threads share.
     const counts = { ...metrics, track: () => undefined };
     const limits = { head: declareLimit(counts, 'request.head', { max: HEADER_BYTES_MAX }) };
     const deps = { clock, metrics: counts, demand: context.deps.demand, memory: this.#memory };
+    const encodings = new Encodings({ ...deps, keptBytes: data.unsentBytes });
+    const delivery = new Delivery({
+      via,
+      pop,
+      clock,
+      metrics,
+      encodings,
+      clientTimeoutMs: options.clientTimeoutMs,
+    });
+    const relay = new Relay(data.link, data, metrics, delivery, copies);
+    const encoded: FindEncoded = (replica, coding) =>
+      copies.encoded(replica, coding) ?? encodings.get(replica.content, coding);
     const picker = new Picker(new Offers(), options.makesBackgroundRequests);
     const exchanges = new Exchanges({ options, limits, deps }, clients);
     exchanges.quotas.share(sharedQuotas(quotas, number, clock.monotonic()));
@@ -122,17 +140,19 @@ export class HttpWorker {
         { ...options, via },
         { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
-      memory: new MemoryHits(context, new Lookup(context), copies.encoded, requests.add, picker),
+      memory: new MemoryHits(context, new Lookup(context), encoded, requests.add, picker),
       picker,
       exchanges,
-      directory: new SharedIndex(data.directory, changes),
-      copies,
-      disk,
+      passed: new PassedUrls(data.passed, changes),
+      hits:
+        store &&
+        view &&
+        new StoredHits({ self: store.self, context, view, changes, copies, relay, log: requests }),
       passes:
         data.origin &&
         new Passes(data, data.origin, countsOf(quotas.fetches, number), { clock, log, metrics: counts }),
       delivery,
-      relay: new Relay(data.link, data, metrics, delivery, copies),
+      relay,
       log: requests,
     };
     this.#parts = parts;
@@ -187,6 +207,7 @@ export class HttpWorker {
     return {
       ...this.#records.take(),
       served: log.take(),
+      slices: log.slices.splice(0),
       returned,
       relayed,
       busyMs: active,
@@ -207,6 +228,7 @@ export class HttpWorker {
 function hitContext(
   { options, via, pop, demand, hasLeaseIssuer }: WorkerSettings,
   copies: ThreadCache,
+  view: StoreView | undefined,
 ): HitContext {
   return {
     options,
@@ -224,11 +246,11 @@ function hitContext(
       demand: demandClock(clock, demand),
       leaseIssuer: hasLeaseIssuer,
       site: (hostName) => copies.siteOf(hostName),
-      // Copies contain their bodies, and `Replay` counts their uses.
-      blobs: { peek: () => undefined },
+      blobs: { peek: (content) => view?.memory.get(content) },
       index: {
         get: (key16) => copies.get(key16),
         validity: (replica) => copies.validity(replica),
+        // `RequestLogReplay` counts the uses.
         touch: () => undefined,
       },
     },

@@ -26,6 +26,8 @@ import { VerifiedFiles } from './verified-files.ts';
 const MANIFEST_CHUNKS_MAX = 65_536;
 /** Maximum number of recently used blobs, of which the reader knows what it has verified. */
 const NAMES_MAX = 32_768;
+/** Memory for chunks that are being read in parts, and the time for which one waits for its next reader, ms. */
+const PARTLY_READ = { bytes: 32 * CHUNK_BYTES, idleMs: 10_000 };
 /** Maximum length of an extent, bytes. Asking the kernel about the pages of a longer one would delay other clients. */
 const EXTENT_BYTES_MAX = 8 * CHUNK_BYTES;
 
@@ -33,6 +35,8 @@ export interface ReaderHost {
   readonly table: BlobTable;
   /** By disk. */
   readonly files: readonly BlobFiles[];
+  /** Number of threads with such a reader, if this is not the main one. */
+  readonly threads?: number;
   readonly memory: MemoryTier;
   readonly encryptionKey: Uint8Array;
   /** Called if the present file of a blob is damaged, missing or unreadable. */
@@ -55,16 +59,29 @@ export class BlobReader {
     maxSize: MANIFEST_CHUNKS_MAX,
     sizeCalculation: (frame) => frame.chunks.length + 1,
   });
+  /** Verified chunks that cannot be sent as extents. Each small range would otherwise read and hash a whole one. */
+  readonly #partlyRead = new LRUCache<string, Buffer>({
+    maxSize: PARTLY_READ.bytes,
+    sizeCalculation: ({ length }) => length,
+    ttl: PARTLY_READ.idleMs,
+    ttlAutopurge: true,
+    updateAgeOnGet: true,
+  });
   /** A blob above `PIECE_BYTES` is cached in memory on its second complete read. */
   readonly #readOnce = new WeakSet<StoredBlob>();
 
   constructor(host: ReaderHost) {
     this.#host = host;
-    this.#files = new VerifiedFiles(host.files, async (file, name, position, length) => {
-      const start = (position - HEADER_BYTES) % CHUNK_BYTES;
-      const chunk = await this.#chunk(file, name, Math.floor((position - HEADER_BYTES) / CHUNK_BYTES));
-      return chunk.subarray(start, start + length);
-    });
+    this.#files = new VerifiedFiles(
+      host.files,
+      host.table.memory.diskReads,
+      host.threads ?? 1,
+      async (file, name, position, length) => {
+        const start = (position - HEADER_BYTES) % CHUNK_BYTES;
+        const chunk = await this.#chunk(file, name, Math.floor((position - HEADER_BYTES) / CHUNK_BYTES));
+        return chunk.subarray(start, start + length);
+      },
+    );
   }
 
   /** Returns the object that stands for the file of a blob in the other methods, if it is stored. */
@@ -122,8 +139,8 @@ export class BlobReader {
           yield extent;
           continue;
         }
-        const chunk = await this.#chunk(file, name, index);
-        this.#files.verified(name, file, index);
+        const isPart = start > base || last < Math.min(name.size, base + CHUNK_BYTES);
+        const chunk = await this.#verifiedChunk(file, name, index, isPart && allowsExtents);
         const mayBeExtent = allowsExtents && !name.encrypted && name.size > PIECE_BYTES;
         if (mayBeExtent && isCached(file.fd, HEADER_BYTES + base, 1)) kept = undefined;
         kept?.push(chunk);
@@ -154,7 +171,13 @@ export class BlobReader {
     this.#names.delete(hash);
   }
 
+  /** See `VerifiedFiles.closeIdle`. */
+  closeIdle(): void {
+    this.#files.closeIdle();
+  }
+
   close(): void {
+    this.#partlyRead.clear();
     this.#names.clear();
     this.#files.close();
   }
@@ -178,6 +201,14 @@ export class BlobReader {
     const bytes = (chunks.length === 1 && chunks[0]) || Buffer.concat(chunks);
     if (name.size <= PIECE_BYTES) memory.offer(name.hash, bytes);
     else memory.add(name.hash, bytes);
+  }
+
+  async #verifiedChunk(file: OpenFile, name: StoredBlob, index: number, isPart: boolean): Promise<Buffer> {
+    const known = isPart && this.#partlyRead.get(name.hash + index);
+    if (known) return known;
+    const chunk = await this.#chunk(file, name, index);
+    if (!this.#files.verified(name, file, index) && isPart) this.#partlyRead.set(name.hash + index, chunk);
+    return chunk;
   }
 
   /** Reads and verifies a chunk. Throws `CONTENT_MISMATCH` or `STORE_IO`. */

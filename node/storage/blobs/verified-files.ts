@@ -1,6 +1,7 @@
 import { close, closeSync, open } from 'node:fs';
 import { promisify } from 'node:util';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import { Extent, type FileStamp } from '../../../protocol/core/ports/extents.ts';
 import { OpenFile, openFilesMax, stampOf } from '../../platform/open-file.ts';
 import { isCached, openIfCached } from '../../platform/page-cache.ts';
@@ -34,20 +35,27 @@ export type LoadBytes = (
 export class VerifiedFiles {
   readonly #paths: readonly BlobFiles[];
   readonly #load: LoadBytes;
-  readonly #keptMax = Math.min(KEPT.max, Math.floor(KEPT.share * openFilesMax()));
+  readonly #keptMax: number;
+  readonly #diskReads: Uint32Array;
+  /** The value of a blob's counter in `#diskReads` that this thread has last seen. */
+  readonly #seenReads = new WeakMap<StoredBlob, number>();
   readonly #verified = new WeakMap<StoredBlob, Verified>();
   /** The open file of a blob, for as long as anybody holds it. */
   readonly #open = new Map<StoredBlob, OpenFile>();
   /** The files that this class holds, oldest first. */
   readonly #kept = new Set<OpenFile>();
 
-  constructor(paths: readonly BlobFiles[], load: LoadBytes) {
+  /** `threads` is the number of those that divide one allowance of open files. */
+  constructor(paths: readonly BlobFiles[], diskReads: Uint32Array, threads: number, load: LoadBytes) {
+    this.#diskReads = diskReads;
+    this.#keptMax = Math.min(KEPT.max, Math.floor((KEPT.share * openFilesMax()) / threads));
     this.#paths = paths;
     this.#load = load;
   }
 
   /** Returns the file of a blob, which the caller must release. Throws the system's error. */
   async hold(name: StoredBlob): Promise<OpenFile> {
+    this.#wasReadElsewhere(name);
     const known = this.#current(name);
     known?.hold();
     if (known) return known;
@@ -73,9 +81,28 @@ export class VerifiedFiles {
 
   /** Call it before a read. One from the disk may bring back other chunks too, which must then be verified again. */
   beforeRead(name: StoredBlob, file: OpenFile, position: number, length: number): void {
-    const isTrusted = this.#verified.get(name)?.chunks.includes(true);
-    if (!isTrusted || isCached(file.fd, position, length)) return;
+    if (isCached(file.fd, position, length)) return;
+    const before = Atomics.add(this.#diskReads, this.#counterOf(name), 1);
+    this.#seenReads.set(name, (before + 1) >>> 0);
+    if (!this.#verified.get(name)?.chunks.includes(true)) return;
     file.markUnverified();
+    this.#distrust(name);
+  }
+
+  /** All threads share the page cache, so what one reads from the disk ends the trust of the others. */
+  #wasReadElsewhere(name: StoredBlob): boolean {
+    const reads = Atomics.load(this.#diskReads, this.#counterOf(name));
+    if (this.#seenReads.get(name) === reads) return false;
+    this.#seenReads.set(name, reads);
+    this.#distrust(name);
+    return true;
+  }
+
+  #counterOf({ hash }: StoredBlob): number {
+    return tagOf(hash) % this.#diskReads.length;
+  }
+
+  #distrust(name: StoredBlob): void {
     this.#open.get(name)?.markUnverified();
     this.forget(name);
   }
@@ -97,6 +124,12 @@ export class VerifiedFiles {
     this.#verified.delete(name);
     this.#open.delete(name);
     if (file && this.#kept.delete(file)) file.release();
+  }
+
+  /** Closes the files that nobody reads. What was verified stays so. */
+  closeIdle(): void {
+    for (const file of this.#kept) file.release();
+    this.#kept.clear();
   }
 
   close(): void {
@@ -127,6 +160,7 @@ export class VerifiedFiles {
     const file: OpenFile = new OpenFile(fd, {
       stamp,
       load: (position, length) => this.#load(file, name, position, length),
+      wasReadElsewhere: () => this.#wasReadElsewhere(name),
       close: () => {
         // Closing a deleted file frees its blocks, which may wait for the disk.
         if (this.#open.get(name) !== file) return close(fd, () => undefined);

@@ -6,7 +6,6 @@ import {
   type Entries,
   type Entry,
   type EntryKey,
-  type EntryLocation,
   type EntryOptions,
   type EntryPolicy,
   type EntrySummary,
@@ -15,6 +14,7 @@ import {
   type ScannedBatch,
   type ScannedEntry,
   type ScanOptions,
+  type SharedEntries,
   tagOf,
 } from '../../../protocol/core/ports/entries.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
@@ -45,9 +45,7 @@ import {
   keyAt,
   keyWith,
   SEGMENT_UNITS,
-  segmentAt,
   UNIT,
-  unitAt,
 } from './format.ts';
 import { KeyHashSet } from './hash-set.ts';
 import type { IndexRow } from './index-file.ts';
@@ -217,10 +215,8 @@ export class SegmentStore implements Entries {
     return entries;
   }
 
-  locate(key: EntryKey): EntryLocation | undefined {
-    const place = this.#table.placeOf(hashOf(key));
-    if (!place || diskAt(place.position) > 0) return undefined;
-    return { segment: segmentAt(place.position), unit: unitAt(place.position), units: place.units };
+  get shared(): SharedEntries {
+    return this.#table;
   }
 
   isCurrent(entry: Entry): boolean {

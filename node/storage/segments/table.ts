@@ -1,9 +1,14 @@
 import { type BlobTable, DISKS_MAX } from '../../../protocol/core/blob-table.ts';
-import type { EntrySummary } from '../../../protocol/core/ports/entries.ts';
+import type {
+  EntryKey,
+  EntrySummary,
+  EntryTableMemory,
+  SharedEntries,
+} from '../../../protocol/core/ports/entries.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { SharedRows } from '../../../protocol/core/shared-rows.ts';
 import { idleMsOf, usesOf, withUse } from '../../../protocol/placement/use-count.ts';
-import { diskAt, type KeyHash, UNIT } from './format.ts';
+import { diskAt, hashOf, type KeyHash, UNIT } from './format.ts';
 
 /** The columns of a row, beside its tag. `SHAPE` has the mark and the length, and `BLOB` a row of the `BlobTable`. */
 const [SHAPE, POSITION_HIGH, POSITION_LOW, BLOB, COUNT, COLUMNS] = [0, 1, 2, 3, 4, 5];
@@ -31,10 +36,26 @@ const groupOf = (disk: number, kind: EntryKind): number => 2 * disk + (kind === 
 
 /** The rows of the entries, as every thread can read them. They are found by 48 bits of their key. */
 export class EntryRows {
+  readonly memory: EntryTableMemory;
   protected readonly rows: SharedRows;
 
-  constructor(from: number | SharedArrayBuffer) {
-    this.rows = new SharedRows(COLUMNS, from);
+  /** Creates a table with a capacity, or reads that of the main thread. */
+  constructor(from: number | EntryTableMemory) {
+    const isNew = typeof from === 'number';
+    this.rows = new SharedRows(COLUMNS, isNew ? from : from.rows);
+    // The seals lie apart, so that they take no memory without HTTP threads.
+    this.memory = isNew
+      ? { rows: this.rows.memory, seals: new Uint32Array(new SharedArrayBuffer(4 * from + 4)) }
+      : from;
+  }
+
+  /** Other threads than the main one must read through this. */
+  consistently<T>(read: () => T): T {
+    return this.rows.consistently(read);
+  }
+
+  sealAt(row: number): number {
+    return Atomics.load(this.memory.seals, row);
   }
 
   /** Returns the variants of a resource, and rarely another resource. */
@@ -85,7 +106,7 @@ export class EntryRows {
 }
 
 /** The table of all entries, small and large, on all disks. Only the main thread has it. */
-export class EntryTable extends EntryRows {
+export class EntryTable extends EntryRows implements SharedEntries {
   readonly #blobs: BlobTable;
   readonly #groups: Buffer;
   readonly #groupSizes = new Uint32Array(2 * DISKS_MAX + 1);
@@ -140,8 +161,21 @@ export class EntryTable extends EntryRows {
   remove(place: EntryPlace): void {
     this.rows.fence();
     this.#clear(place);
+    this.#setSeal(place.row, 0);
     this.rows.remove(place.row);
     this.rows.fence();
+  }
+
+  seal(key: EntryKey, seal: number): void {
+    this.#setSeal(this.rowOf(hashOf(key)), seal);
+  }
+
+  unseal(tag: number): void {
+    for (const { row } of this.withTag(tag)) this.#setSeal(row, 0);
+  }
+
+  #setSeal(row: number, seal: number): void {
+    if (row !== 0 && this.sealAt(row) !== seal) Atomics.store(this.memory.seals, row, seal);
   }
 
   summaryOf({ row, tag, units, blob }: EntryPlace, now: number): EntrySummary {

@@ -40,11 +40,18 @@ export interface EntryBlob {
   readonly size: number;
 }
 
-/** The number of the file that contains an entry, and its start and length in that file. */
-export interface EntryLocation {
-  readonly segment: number;
-  readonly unit: number;
-  readonly units: number;
+/** What another thread needs to read the table of the entries. */
+export interface EntryTableMemory {
+  readonly rows: SharedArrayBuffer;
+  readonly seals: Uint32Array;
+}
+
+/** The table as it is offered to other threads. A row has a *seal*, which tells them whether they may serve it. */
+export interface SharedEntries {
+  readonly memory: EntryTableMemory;
+  seal(key: EntryKey, seal: number): void;
+  /** Sets the seals of all rows with a tag to 0, which is also that of a new row. */
+  unseal(tag: number): void;
 }
 
 /** Utility of a replica that is hardly needed, because a PoP nearby has another one. It is the lowest possible. */
@@ -108,8 +115,7 @@ export interface Entries {
   get(key16: Key16): Promise<readonly Entry[]>;
   /** Like `get`, or `undefined` if that would have to wait. */
   getNow(key16: Key16): readonly Entry[] | undefined;
-  /** Tells another thread where to read an entry. It may move at any time, but no other takes its place. */
-  locate(key: EntryKey): EntryLocation | undefined;
+  readonly shared: SharedEntries;
   /** Whether no later change has replaced or deleted an entry that `get` or `scan` returned. */
   isCurrent(entry: Entry): boolean;
   /** Resolves when the entry survives the end of the process, and about a second before it survives a power failure. */

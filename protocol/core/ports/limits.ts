@@ -100,7 +100,7 @@ export const LIMITS = {
   'thread.unsent': limit(
     'bytes',
     'a 32nd of `memory.total` for all threads',
-    'Complete HTTP/2 responses from the main thread that clients have not read. The oldest are aborted.',
+    'Complete HTTP/2 responses from the main thread or the disk that clients have not read. The oldest are aborted.',
   ),
   'client.connections': limit(
     'count',

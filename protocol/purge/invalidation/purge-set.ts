@@ -1,11 +1,8 @@
 import { PresageError } from '../../core/errors.ts';
-import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
+import type { PopId, SiteId } from '../../core/ids.ts';
 import { highest } from '../../core/ports/limits.ts';
 import type { Random } from '../../core/ports/random.ts';
-import { fetchersOf, type PurgeFence, type Replica, type Validity } from '../../core/replica.ts';
-import { sliceOf } from '../../core/slices.ts';
-import { withoutShadow } from '../../sites/shadow-rules.ts';
-import { plainSpelling } from '../../sites/spellings.ts';
+import type { PurgeFence, Replica, Validity } from '../../core/replica.ts';
 import type { NoticeKind } from '../notices/notice.ts';
 import { BATCH_PURGES, type Progress, type PurgeBatch, seriesBehind, seriesOf } from './batch.ts';
 import { PurgeBudget } from './budget.ts';
@@ -19,7 +16,7 @@ import {
   type PurgeNotice,
   type PurgeTarget,
 } from './purge.ts';
-import { type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
+import { handleOf, type Purgeable, type PurgeHandle, type PurgeScope, SiteScopes } from './scopes.ts';
 import { type Write, Writes } from './writes.ts';
 
 // The purge fence. Deleting content on a purge is not enough: the old version may be in flight from the origin, or come
@@ -489,19 +486,7 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   handle(resource: Purgeable): PurgeHandle {
-    const site = this.hashesOf(resource.site);
-    const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
-    const fetchers = site ? fetchersOf(resource, this.#options.self).map((pop) => site.fetcher(pop)) : [];
-    const { key, key16 } = resource;
-    if (!site) return { key, site, scopes: [key16] };
-    const slice = sliceOf(key);
-    const name = slice?.file.key ?? key;
-    const spelled = plainSpelling(withoutShadow(name));
-    const plain = spelled === name ? undefined : spelled;
-    const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
-    if (!slice) return { key, plain, site, scopes: [key16, ...others] };
-    const file = key16Of(name, site.secret);
-    return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
+    return handleOf(resource, this.hashesOf(resource.site), this.#options.self);
   }
 
   /**

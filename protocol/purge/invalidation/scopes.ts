@@ -8,8 +8,10 @@ import {
   type SiteId,
   secretKeyOf,
 } from '../../core/ids.ts';
-import type { Replica } from '../../core/replica.ts';
+import { fetchersOf, type Replica } from '../../core/replica.ts';
+import { sliceOf } from '../../core/slices.ts';
 import { TAGS_LENGTH_MAX } from '../../core/wire/http-metadata.ts';
+import { withoutShadow } from '../../sites/shadow-rules.ts';
 import { plainSpelling } from '../../sites/spellings.ts';
 import { MAX_PREFIX_LENGTH, type PurgeKind, type PurgeTarget, purgedLength } from './purge.ts';
 
@@ -116,4 +118,20 @@ export class SiteScopes {
       .digest('hex')
       .slice(0, 32);
   }
+}
+
+/** Hashes the scopes of a resource that is stored on `self`. */
+export function handleOf(resource: Purgeable, site: SiteScopes | undefined, self: PopId): PurgeHandle {
+  const tags = site ? resource.tags.map((tag) => site.tag(tag)) : [];
+  const fetchers = site ? fetchersOf(resource, self).map((pop) => site.fetcher(pop)) : [];
+  const { key, key16 } = resource;
+  if (!site) return { key, site, scopes: [key16] };
+  const slice = sliceOf(key);
+  const name = slice?.file.key ?? key;
+  const spelled = plainSpelling(withoutShadow(name));
+  const plain = spelled === name ? undefined : spelled;
+  const others = [...(plain ? [key16Of(plain, site.secret)] : []), ...tags, ...fetchers];
+  if (!slice) return { key, plain, site, scopes: [key16, ...others] };
+  const file = key16Of(name, site.secret);
+  return { key, plain, site, scopes: [key16, file, ...others], slice: { file, index: slice.index } };
 }

@@ -1,4 +1,4 @@
-import { readdirSync, readlinkSync, truncateSync } from 'node:fs';
+import { chmodSync, readdirSync, readlinkSync, truncateSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { Extent } from '../../../protocol/core/ports/extents.ts';
@@ -83,6 +83,13 @@ describe.runIf(process.platform === 'linux').each([0, 1])('extents with %i HTTP 
       });
     },
   );
+
+  it('completes a download whose file gets another mode', async () => {
+    const file = await rig.stored(CONNECTIONS[0], LARGE);
+    const paused = await rig.open(CONNECTIONS[0], file);
+    chmodSync(rig.pathOf(file), 0o640);
+    expect(Buffer.concat(await paused.toArray()).equals(file.body)).toBe(true);
+  });
 
   it.runIf(threads === 0)('verifies a file again after it has left the page cache', async () => {
     const file = await rig.stored('TLS', SMALL);

@@ -207,7 +207,12 @@ export class SimulatedPop {
       this.#world,
       {
         database: this.database.open({ ...disk, ...(synced && { synced: () => synced(this) }) }),
-        disks: { paths: [config.dataDir], set: new DiskSet([config.storage.budget]), failures: new Map() },
+        disks: {
+          paths: [config.dataDir],
+          set: new DiskSet([config.storage.budget]),
+          failures: new Map(),
+          fastPathsOff: [],
+        },
         openBlobs: async (hooks) => {
           blobs = this.blobs.open({
             ...disk,

@@ -5,9 +5,9 @@ import { defaultHttpThreads } from '../../../node/config/memory.ts';
 import { ChangeCounters } from '../../../node/http/threads/change-counters.ts';
 import { ChannelStream } from '../../../node/http/threads/channel-stream.ts';
 import { Link, linkEnds } from '../../../node/http/threads/link.ts';
-import { directoryMemory, SharedIndex } from '../../../node/http/threads/shared-index.ts';
+import { PassedUrls, passedMemory } from '../../../node/http/threads/passed-urls.ts';
 import { quotaTables, sharedQuotas } from '../../../node/http/threads/shared-quotas.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { BlobHash, Key16 } from '../../../protocol/core/ids.ts';
 import { TokenBucket } from '../../../protocol/core/token-bucket.ts';
 
 const MIB = 1024 * 1024;
@@ -72,46 +72,38 @@ it.each([
   expect(defaultHttpThreads(sizes, cores, totalMiB * MIB)).toBe(threads);
 });
 
-describe('The directory of the threads', () => {
-  const keyOf = (n: number) => n.toString(16).padStart(32, 'f') as Key16;
-  const noteOf = (unit: number) =>
-    ({ kind: 'on-disk', segment: 1, unit, units: 2, receivedAt: 3, content: 2 ** 32 - 1 }) as const;
+describe('What the main thread shares', () => {
+  const KEY = 'a'.repeat(32) as Key16;
+  const replica = { receivedAt: 1.8e12, content: 'b'.repeat(64) as BlobHash };
 
-  function opened() {
-    const [memory, changes] = [directoryMemory(1), new ChangeCounters()];
-    return {
-      changes,
-      main: new SharedIndex(memory, changes),
-      thread: new SharedIndex(memory, new ChangeCounters(changes.memory)),
-    };
-  }
+  it.each([KEY, 'tag', undefined])(
+    'has another seal after a purge of %s, and for another response',
+    (scope) => {
+      const changes = new ChangeCounters();
+      const thread = new ChangeCounters(changes.memory);
+      const snapshot = changes.snapshot([KEY, 'tag'], KEY);
+      const seal = changes.sealOf(replica, snapshot);
+      changes.increment('other');
+      expect(thread.sealOf(replica, snapshot)).toBe(seal);
+      expect(thread.sealOf({ ...replica, receivedAt: 1 }, snapshot)).not.toBe(seal);
+      expect(thread.sealOf(replica, thread.snapshot([KEY], KEY))).not.toBe(seal);
+      changes.increment(scope);
+      expect(thread.sealOf(replica, snapshot)).not.toBe(seal);
+    },
+  );
 
-  it.each([
-    ['its resource', keyOf(1)],
-    ['one of its tags', 'tag'],
-    ['everything', undefined],
-  ])('forgets a note after a change of %s', (_name, scope) => {
-    const { changes, main, thread } = opened();
-    main.set(keyOf(1), noteOf(7), changes.snapshot([keyOf(1), 'tag']));
-    changes.increment('other');
-    expect(thread.get(keyOf(1))?.note).toEqual(noteOf(7));
-    changes.increment(scope);
-    expect(thread.get(keyOf(1))).toBeUndefined();
-  });
-
-  it('never returns the note of another resource when it is full', () => {
-    const { changes, main, thread } = opened();
-    const numbers = Array.from({ length: 20 }, (_, n) => n + 16);
-    for (const n of numbers) main.set(keyOf(n), noteOf(n), changes.snapshot([]));
-    const found = numbers.filter((n) => thread.get(keyOf(n)));
-    expect(found).toHaveLength(4);
-    for (const n of found) expect(thread.get(keyOf(n))?.note).toEqual(noteOf(n));
-  });
-
-  it('has no note for a response whose tags it cannot all watch', () => {
-    const { changes, main, thread } = opened();
-    main.set(keyOf(1), noteOf(7), changes.snapshot(Array.from({ length: 20 }, String)));
-    expect(thread.get(keyOf(1))).toBeUndefined();
+  it('passes a URL until its time ends or a response is stored, and no other in its slot', () => {
+    const changes = new ChangeCounters();
+    const passed = new PassedUrls(passedMemory(), changes);
+    passed.add(KEY, 5_000);
+    const neighbor = `${KEY.slice(1)}b` as Key16;
+    expect([passed.has(KEY, 0), passed.has(KEY, 5_000), passed.has(neighbor, 0)]).toEqual([
+      true,
+      false,
+      false,
+    ]);
+    changes.change(KEY);
+    expect(passed.has(KEY, 0)).toBe(false);
   });
 });
 

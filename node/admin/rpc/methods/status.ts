@@ -149,6 +149,16 @@ const result = v.object({
   unshared: v.optional(unshared),
   outages: v.optional(outages),
   httpThreads,
+  fastPathsOff: v.optional(
+    list(
+      v.object({
+        name: text('`extents`, `opens` or `reads`'),
+        effect: text('What is slower'),
+        remedy: text('How to turn it on'),
+      }),
+      'Faster ways to read the store that do not work on this system',
+    ),
+  ),
   storage: v.object({
     replicas: count('Stored responses'),
     contents: count('Large bodies, stored as files; equal bodies are stored once'),
@@ -281,6 +291,7 @@ export const status = method({
       unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
       outages: daemon.outages?.list() ?? [],
       httpThreads: threads,
+      fastPathsOff: [...daemon.store.disks.fastPathsOff],
       ...storageOf(daemon, replicator),
       warming: warmingOf(warmer),
       prefetchUnset: prefetchUnsetOf(daemon.operator.charters.current().sites),
@@ -317,6 +328,9 @@ export const status = method({
     return [
       ...firstLines(found).map(printable),
       ...problems,
+      ...(found.fastPathsOff ?? []).map(({ effect, remedy }) =>
+        printable(`fast path off: ${effect}. ${remedy}`),
+      ),
       ...unsharedLines(found.unshared),
       ...printChecks(found.checks, true).flatMap((paragraph) => ['', paragraph]),
       '',

@@ -1,0 +1,41 @@
+import type { Key16 } from '../../../protocol/core/ids.ts';
+import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
+import type { ChangeCounters } from './change-counters.ts';
+
+const SLOTS = 2 ** 18;
+
+export const passedMemory = (): Uint32Array => new Uint32Array(new SharedArrayBuffer(8 * SLOTS));
+
+/**
+ * The resources whose last response could not be stored (hit-for-pass), in shared memory. Only the main thread writes. A
+ * slot has a digest of the resource and its counters, so any change ends it, and the Unix second at which it expires.
+ */
+export class PassedUrls {
+  readonly #words: Uint32Array;
+  readonly #changes: ChangeCounters;
+
+  constructor(memory: Uint32Array, changes: ChangeCounters) {
+    this.#words = memory;
+    this.#changes = changes;
+  }
+
+  add(key16: Key16, untilMs: number): void {
+    Atomics.store(this.#words, slotOf(key16), this.#digestOf(key16));
+    Atomics.store(this.#words, slotOf(key16) + 1, Math.floor(untilMs / 1000));
+  }
+
+  has(key16: Key16, nowMs: number): boolean {
+    const slot = slotOf(key16);
+    return (
+      nowMs < 1000 * Atomics.load(this.#words, slot + 1) &&
+      Atomics.load(this.#words, slot) === this.#digestOf(key16)
+    );
+  }
+
+  #digestOf(key16: Key16): number {
+    return hash32(key16, this.#changes.snapshot([key16], key16).sum);
+  }
+}
+
+const slotOf = (key16: Key16): number => 2 * (tagOf(key16) % SLOTS);

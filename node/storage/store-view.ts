@@ -1,0 +1,92 @@
+import { REPLICA_RECORD } from '../../actors/storage/tables.ts';
+import { BlobTable } from '../../protocol/core/blob-table.ts';
+import type { Key16 } from '../../protocol/core/ids.ts';
+import { type EntryTableMemory, tagOf } from '../../protocol/core/ports/entries.ts';
+import type { Replica } from '../../protocol/core/replica.ts';
+import { systemRandom } from '../../test/integration/p2p/network/cluster.ts';
+import type { BlobPlace } from './blobs/chunk-file.ts';
+import { BlobFiles } from './blobs/files.ts';
+import { MemoryTier } from './blobs/memory-tier.ts';
+import { readPart } from './blobs/read-part.ts';
+import { BlobReader } from './blobs/reader.ts';
+import { BodyCodec } from './segments/body.ts';
+import { decodeEntry, diskAt, IN_BLOB, segmentAt, UNIT, unitAt } from './segments/format.ts';
+import { logName } from './segments/segment.ts';
+import { type EntryPlace, EntryRows } from './segments/table.ts';
+
+/** What another thread needs to read the store. */
+export interface StorePlace {
+  readonly entries: EntryTableMemory;
+  /** The folder of the segments on each disk. */
+  readonly folders: readonly string[];
+  readonly blobs: BlobPlace;
+}
+
+/** A replica with the row from which it was read. */
+export interface FoundReplica {
+  readonly replica: Replica;
+  readonly place: EntryPlace;
+}
+
+/** The store as a thread reads it that does not own it. It changes only counts, and leaves any failure to the owner. */
+export class StoreView {
+  readonly blobs: BlobReader;
+  readonly memory: MemoryTier;
+  readonly #rows: EntryRows;
+  readonly #folders: readonly string[];
+  readonly #codec: BodyCodec;
+
+  constructor({ entries, folders, blobs }: StorePlace, memoryBytes: number, threads: number) {
+    const { directories, table, encryptionKey } = blobs;
+    this.#rows = new EntryRows(entries);
+    this.#folders = folders;
+    this.#codec = new BodyCodec(encryptionKey);
+    this.memory = new MemoryTier(memoryBytes, systemRandom);
+    this.blobs = new BlobReader({
+      table: new BlobTable(table),
+      files: directories.map((directory) => new BlobFiles(directory)),
+      memory: this.memory,
+      encryptionKey,
+      threads,
+      failed: async ({ hash }) => this.blobs.forget(hash),
+    });
+  }
+
+  /** Has rare false positives. */
+  has(key16: Key16): boolean {
+    return this.#placesOf(key16).length > 0;
+  }
+
+  /** Returns the variants of a resource, or none if one of them has moved, is not written yet, or is damaged. */
+  async read(key16: Key16): Promise<readonly FoundReplica[]> {
+    const found: FoundReplica[] = [];
+    try {
+      for (const place of this.#placesOf(key16)) {
+        const { position, units } = place;
+        const path = `${this.#folders[diskAt(position)]}/${logName(segmentAt(position))}`;
+        const entry = decodeEntry(await readPart(path, unitAt(position) * UNIT, units * UNIT));
+        if (!entry) return [];
+        if (!entry.key.startsWith(key16)) continue;
+        const body = entry.encoding & IN_BLOB ? undefined : this.#codec.decode(entry.encoding, entry.body);
+        found.push({ replica: Object.assign(REPLICA_RECORD.decodeIntact(entry.record), { body }), place });
+      }
+      return found;
+    } catch {
+      return [];
+    }
+  }
+
+  /** Returns the present seal of a row, or 0 if it has another entry by now. */
+  sealOf(place: EntryPlace): number {
+    const rows = this.#rows;
+    return rows.consistently(() => (rows.find(place) === place.position ? rows.sealAt(place.row) : 0));
+  }
+
+  use({ row }: EntryPlace, now: number): void {
+    this.#rows.use(row, now);
+  }
+
+  #placesOf(key16: Key16): EntryPlace[] {
+    return this.#rows.consistently(() => this.#rows.withTag(tagOf(key16)));
+  }
+}
