@@ -4,7 +4,7 @@ import { leastMemory } from './memory.ts';
 
 const MIB = 1024 ** 2;
 /** Rows for each byte of the budget, the memory of one with a blob, and the share of the spare memory for all. */
-const OBJECTS = { perByte: 100_000 / 1024 ** 3, bytes: 56, memoryShare: 1 / 12, max: 200_000_000 };
+const OBJECTS = { perByte: 100_000 / 1024 ** 3, bytes: 56, memoryShare: 1 / 20, max: 200_000_000 };
 /** Half of this memory is objects in V8's heap, and the page cache serves the rest nearly as fast. */
 const MEMORY = { budgetShare: 1 / 1024, memoryShare: 1 / 32, maxBytes: 512 * MIB };
 const SCRUB_SECONDS = 7 * 86_400;

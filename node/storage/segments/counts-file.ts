@@ -1,5 +1,7 @@
 import { crc32 } from 'node:zlib';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { Disk } from '../../../protocol/core/ports/disk.ts';
+import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { EntryTable } from './table.ts';
 
 // The counts of the rows, kept across restarts. Without them, a store that took weeks to fill would evict by size alone.
@@ -37,7 +39,7 @@ export async function saveCounts(disk: Disk, table: EntryTable): Promise<void> {
 }
 
 /** Throws `STORE_*`. */
-export async function restoreCounts(disk: Disk, table: EntryTable, now: number): Promise<void> {
+export async function restoreCounts(disk: Disk, table: EntryTable, now: number, clock: Clock): Promise<void> {
   const file = await disk.open(NAME);
   const block = new Uint32Array(BLOCK_WORDS);
   try {
@@ -50,6 +52,8 @@ export async function restoreCounts(disk: Disk, table: EntryTable, now: number):
       for (let at = HEADER_WORDS; at < Math.min(BLOCK_WORDS, endOf(block)); at += ROW_WORDS)
         table.restoreCount({ tag: block[at]!, mark: block[at + 1]! }, block[at + 2]!, now);
       if (block[1] !== BLOCK_ROWS) return;
+      // Reads from the page cache do not let requests in.
+      await sleep(clock, 0);
     }
   } finally {
     await file.close();

@@ -82,13 +82,12 @@ export class IndexRows {
   }
 
   /** Blocks of rows, the last rows first if `isReversed`. */
-  *blocks(isReversed: boolean): Generator<readonly IndexRow[]> {
+  *blocks(isReversed: boolean): Generator<Iterable<IndexRow>> {
     const count = Math.ceil(this.length / BLOCK_ROWS);
     for (let i = 0; i < count; i += 1) {
       const from = (isReversed ? count - 1 - i : i) * BLOCK_ROWS;
       const to = Math.min(this.length, from + BLOCK_ROWS);
-      const rows = rowsOf(this.#words.subarray(ROW_WORDS * from, ROW_WORDS * to), INDEX_ROW);
-      yield isReversed ? rows.reverse() : rows;
+      yield rowsOf(this.#words.subarray(ROW_WORDS * from, ROW_WORDS * to), INDEX_ROW, isReversed);
     }
   }
 }
@@ -101,7 +100,7 @@ export async function* readIndex<Row>(
   file: DiskFile,
   format: RowFormat<Row>,
   isReversed: boolean,
-): AsyncGenerator<readonly Row[], boolean> {
+): AsyncGenerator<Iterable<Row>, boolean> {
   const header = Buffer.alloc(HEADER_BYTES);
   await file.read(header, 0);
   const length = header.readUInt32LE(4);
@@ -113,19 +112,19 @@ export async function* readIndex<Row>(
     const bytes = Buffer.alloc(CRC_BYTES + 4 * rows * format.words);
     const read = await file.read(bytes, HEADER_BYTES + block * (CRC_BYTES + 4 * BLOCK_ROWS * format.words));
     if (read < bytes.length || crc32(bytes.subarray(CRC_BYTES)) !== bytes.readUInt32LE()) return false;
-    const found = rowsOf(
+    yield rowsOf(
       new Uint32Array(bytes.buffer, bytes.byteOffset + CRC_BYTES, rows * format.words),
       format,
+      isReversed,
     );
-    yield isReversed ? found.reverse() : found;
   }
   return true;
 }
 
-function rowsOf<Row>(words: Uint32Array, format: RowFormat<Row>): Row[] {
-  const rows: Row[] = [];
-  for (let at = 0; at < words.length; at += format.words) rows.push(format.read(words, at));
-  return rows;
+/** In an array, the rows would live long enough to cause a full garbage collection every few blocks. */
+function* rowsOf<Row>(words: Uint32Array, format: RowFormat<Row>, isReversed: boolean): Generator<Row> {
+  for (let at = 0; at < words.length; at += format.words)
+    yield format.read(words, isReversed ? words.length - format.words - at : at);
 }
 
 function headerOf(length: number): Buffer {

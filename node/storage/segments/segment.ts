@@ -147,7 +147,7 @@ export class Segment {
   }
 
   /** Rows of all entries and deletions in blocks, the last ones first if `isReversed`. */
-  async *rows(isReversed = false): AsyncGenerator<readonly IndexRow[]> {
+  async *rows(isReversed = false): AsyncGenerator<Iterable<IndexRow>> {
     // Opening the index would create it again.
     if (this.#isRemoved) return;
     if (!this.#rows && (yield* this.#readIndex(isReversed))) return;
@@ -155,7 +155,7 @@ export class Segment {
     yield* this.#rows.blocks(isReversed);
   }
 
-  async *#readIndex(isReversed: boolean): AsyncGenerator<readonly IndexRow[], boolean> {
+  async *#readIndex(isReversed: boolean): AsyncGenerator<Iterable<IndexRow>, boolean> {
     const file = await this.#disk.open(indexName(this.number)).catch(() => undefined);
     if (!file) return false;
     try {
@@ -191,7 +191,7 @@ export class Segment {
   /** The entries whose rows are wanted, in batches that are read in one piece. */
   async *entries(isWanted: (row: IndexRow) => boolean): AsyncGenerator<readonly SegmentEntry[]> {
     for await (const rows of this.rows())
-      yield* this.entriesOf(rows.filter((row) => row.units > 0 && isWanted(row)));
+      yield* this.entriesOf([...rows].filter((row) => row.units > 0 && isWanted(row)));
   }
 
   /** Like `entries`, for rows in ascending order. */

@@ -74,6 +74,8 @@ const LOAD_WAIT_MS = 1_000;
 const READS_MAX = 4;
 /** Rows of a failed disk that are removed at a time: a few milliseconds. */
 const SWEEP_ROWS = 4_096;
+/** Blocks of an index that are loaded at a time: about 20 ms. */
+const BLOCKS_PER_TURN = 8;
 /** Interval at which the counts are saved, real ms. */
 const SAVE_MS = 3_600_000;
 /** Maximum size of the deletions that are buffered while the disk fails, bytes. */
@@ -453,8 +455,12 @@ export class SegmentStore implements Entries {
     const deleted = new KeyHashSet();
     try {
       for (const segment of log.segments.filter(({ units }) => units > 0).reverse()) {
-        for await (const rows of segment.rows(true))
+        let blocks = 0;
+        for await (const rows of segment.rows(true)) {
           for (const row of rows) this.#loadRow(log, row, log.positionOf(segment, row.unit), deleted);
+          // Reads from the page cache do not let requests in.
+          if (++blocks % BLOCKS_PER_TURN === 0) await sleep(this.#options.clock, 0);
+        }
         // After a crash, the index is still missing. On a disk that cannot be written, it stays in memory.
         await segment.finish().catch(() => undefined);
         if (this.#table.isFull || this.#isClosed) break;
@@ -485,7 +491,9 @@ export class SegmentStore implements Entries {
 
   /** Starts the work that needs the whole table. */
   async #resume(): Promise<void> {
-    await this.#withCounts((folder, table) => restoreCounts(folder, table, this.#options.policy.now()));
+    await this.#withCounts((folder, table) =>
+      restoreCounts(folder, table, this.#options.policy.now(), this.#options.clock),
+    );
     if (this.#isClosed) return;
     // The operator may have lowered the budget.
     for (const evictor of this.#evictors) void evictor.run();

@@ -9,7 +9,7 @@ it.each([
   [{}, { objects: 1e6, memory: 64 * MIB, scrub: 4 * MIB, maxObject: 1024 * MIB }],
   [{ 'storage-budget': '96MiB' }, { objects: 1e6, maxObject: 96 * MIB }],
   [{ 'storage-budget': '100GiB' }, { objects: 1e7, memory: 100 * MIB }],
-  [{ 'storage-budget': '10TiB' }, { objects: 24e6, scrub: 18 * MIB }],
+  [{ 'storage-budget': '10TiB' }, { objects: 14e6, scrub: 18 * MIB }],
   [{ 'storage-budget': '10TiB', 'memory-total': '512MiB' }, { objects: 1e6 }],
   [{ 'storage-budget': '10TiB', 'storage-objects': '5000' }, { objects: 5_000 }],
   [{ 'storage-disks': '/a=1GiB,/b=100MiB' }, { budget: 1_124 * MIB, maxObject: 100 * MIB }],
