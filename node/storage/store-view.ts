@@ -1,9 +1,10 @@
+import { threadId } from 'node:worker_threads';
 import { REPLICA_RECORD } from '../../actors/storage/tables.ts';
 import { BlobTable } from '../../protocol/core/blob-table.ts';
 import type { Key16 } from '../../protocol/core/ids.ts';
 import { type EntryTableMemory, tagOf } from '../../protocol/core/ports/entries.ts';
+import { seededRandom } from '../../protocol/core/ports/random.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
-import { systemRandom } from '../../test/integration/p2p/network/cluster.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { BlobFiles } from './blobs/files.ts';
 import { MemoryTier } from './blobs/memory-tier.ts';
@@ -41,7 +42,7 @@ export class StoreView {
     this.#rows = new EntryRows(entries);
     this.#folders = folders;
     this.#codec = new BodyCodec(encryptionKey);
-    this.memory = new MemoryTier(memoryBytes, systemRandom);
+    this.memory = new MemoryTier(memoryBytes, seededRandom(threadId));
     this.blobs = new BlobReader({
       table: new BlobTable(table),
       files: directories.map((directory) => new BlobFiles(directory)),
