@@ -2,12 +2,15 @@ import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Gossip, GossipVerdict } from '../../protocol/core/ports/gossip.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
+import { COUNTED_PER_SECOND } from '../../protocol/demand/sampler.ts';
 import {
   type Capacities,
   fitSummary,
   SUMMARY_TOPIC,
   type Summary,
+  summaryBytesMax,
   validateSummary,
 } from '../../protocol/demand/summary.ts';
 import { DemandWindow, type Observation } from '../../protocol/demand/window.ts';
@@ -103,6 +106,9 @@ class Observer implements Behavior<Message> {
   readonly #deps: ObserverDeps;
   readonly #context: ActorContext<Message>;
   readonly #window: DemandWindow;
+  readonly #limits: Readonly<Record<'hits' | 'summary', Limit>>;
+  /** Hits in this window. */
+  #hits = 0;
   /** The newest accepted window of each PoP, because gossip can repeat and reorder messages. */
   readonly #newest = new Map<PopId, { sequence: number; to: number }>();
 
@@ -110,6 +116,10 @@ class Observer implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     this.#window = new DemandWindow(deps.peers.self, deps.demand.now(), deps.sequence);
+    this.#limits = {
+      hits: declareLimit(context.metrics, 'demand.hits', { max: COUNTED_PER_SECOND }),
+      summary: declareLimit(context.metrics, 'demand.summary', { max: summaryBytesMax(1) }),
+    };
     subscribe(context, deps.gossip, SUMMARY_TOPIC, (author, summary) => this.#received(author, summary));
     deps.observations.onWaiting = () => context.schedule(FLUSH_MS, { type: 'flush' });
     deps.observations.onWaiting();
@@ -143,6 +153,7 @@ class Observer implements Behavior<Message> {
     const batch = this.#deps.observations.take();
     if (batch.length === 0) return;
     for (const observation of batch) this.#window.observe(observation);
+    for (const { isCold, count = 1 } of batch) if (isCold === false) this.#hits += count;
     this.#deps.seen(batch);
   }
 
@@ -153,6 +164,13 @@ class Observer implements Behavior<Message> {
     const summary = this.#window.close(demand.now(), capacities(), rateSums());
     this.#deps.shared(summary);
     const message = fitSummary(summary, peers.connected().length + 1);
+    const omitted = summary.resources.length - message.resources.length;
+    if (omitted > 0) this.#limits.summary.reject(omitted);
+    else this.#limits.summary.record(SUMMARY_TOPIC.message.encode(message).length);
+    this.#limits.hits.record(
+      Math.min(COUNTED_PER_SECOND, Math.round((1_000 * this.#hits) / this.#deps.epochMs)),
+    );
+    this.#hits = 0;
     await publish(this.#context, gossip, SUMMARY_TOPIC, message);
     this.#deps.closed(epoch);
   }

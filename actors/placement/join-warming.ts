@@ -1,8 +1,10 @@
 import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import { declareLimit } from '../../protocol/core/ports/metrics.ts';
 import {
   DEMAND_PROTOCOL,
   type LearnedDemand,
   medianDemand,
+  TRANSFERRED_MAX,
 } from '../../protocol/placement/demand-transfer.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
 import { PULLS_MAX } from '../../protocol/placement/warming.ts';
@@ -39,7 +41,7 @@ export interface ClientHold {
   end(): void;
 }
 
-type Context = Pick<ActorContext<never>, 'clock' | 'log' | 'pipe'>;
+type Context = Pick<ActorContext<never>, 'clock' | 'log' | 'metrics' | 'pipe'>;
 
 export interface JoinProgress extends WarmingProgress {
   readonly state: 'learning' | 'copying' | 'done';
@@ -93,6 +95,8 @@ export class JoinWarming {
     yield* sleep(clock, GATHER_MS);
     const wanted = medianDemand([...first, ...(yield* this.#ask())]);
     yield* this.#catchUp();
+    const learned = Math.min(TRANSFERRED_MAX, wanted.resources.length);
+    declareLimit(this.#context.metrics, 'replication.join', { max: TRANSFERRED_MAX, used: () => learned });
     warming.learn(wanted, peers.connected().length + 1, demand.now());
     const offered = wanted.resources.filter(({ key16 }) => holdersOf(this.#deps, key16).length > 0);
     const orders = warming.choose('join', new Map(offered.map(({ key16 }) => [key16, 0])), demand.now());

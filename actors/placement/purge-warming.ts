@@ -109,10 +109,11 @@ export class PurgeWarming {
     this.#isSearching = true;
     while (this.#suspects === 'all' || this.#suspects.size > 0) {
       const startedAt = clock.monotonic();
-      const keys = this.#suspects === 'all' ? warming.tracked() : [...this.#suspects];
+      const keys = this.#suspects === 'all' ? warming.recent() : this.#suspects;
       this.#suspects = new Set();
-      for (const [index, key16] of keys.entries()) {
-        if (index % SEARCH_STEP === SEARCH_STEP - 1) yield* sleep(clock, 0);
+      let searched = 0;
+      for (const key16 of keys) {
+        if (++searched % SEARCH_STEP === 0) yield* sleep(clock, 0);
         if (catalogue.get(key16).length > 0 || !catalogue.has(key16)) continue;
         if (!warming.isLikely(key16, demand.now())) continue;
         try {

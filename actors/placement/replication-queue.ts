@@ -4,6 +4,7 @@ import type { Key16 } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Events } from '../../protocol/core/ports/events.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
+import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { Replica, ReplicaSource } from '../../protocol/core/replica.ts';
 import type { Part, ReplicationRequest } from '../../protocol/placement/replica-utility.ts';
@@ -70,10 +71,15 @@ export class ReplicationQueue {
   readonly #waiting = new Map<Key16, ReplicationRequest>();
   readonly #retryAt = new BoundedMap<Key16, number>(RESULTS_MAX);
   readonly #results = new BoundedMap<Key16, ReplicationResult>(RESULTS_MAX);
+  readonly #limit: Limit;
   #active = 0;
 
   constructor(deps: ReplicationQueueDeps) {
     this.#deps = deps;
+    this.#limit = declareLimit(deps.metrics, 'replication.queue', {
+      max: WAITING_MAX,
+      used: () => this.#waiting.size,
+    });
     this.#bandwidth = new Bandwidth({ bytesPerSecond: deps.bytesPerSecond }, deps.clock.monotonic());
   }
 
@@ -96,7 +102,9 @@ export class ReplicationQueue {
       // A request sequence carries the URL, which an earlier attempt may have lacked.
       const isNamedNow = request.kind === 'trails' && this.resultOf(request.key16) === 'name-unknown';
       const isTooEarly = !isNamedNow && this.isBackingOff(request.key16);
-      if (isTooEarly || this.#waiting.size >= WAITING_MAX) this.#deps.finished(request, undefined);
+      const isFull = this.#waiting.size >= WAITING_MAX;
+      if (isFull) this.#limit.reject();
+      if (isTooEarly || isFull) this.#deps.finished(request, undefined);
       else this.#waiting.set(request.key16, request);
     }
     this.#advance();

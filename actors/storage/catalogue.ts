@@ -1,7 +1,6 @@
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
-import type { Peers } from '../../protocol/core/ports/peers.ts';
-import type { Streams } from '../../protocol/core/ports/streams.ts';
+import { declareLimit } from '../../protocol/core/ports/metrics.ts';
 import type { CatalogueChange } from '../../protocol/replication/catalogue/change.ts';
 import {
   CatalogueExchange,
@@ -9,11 +8,12 @@ import {
   type ExchangeInput,
   type IsAllowed,
 } from '../../protocol/replication/catalogue/exchange.ts';
+import { LOG_LENGTH } from '../../protocol/replication/catalogue/holdings.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../protocol/replication/catalogue/messages.ts';
 import type { ActorContext, Behavior, CreateBehavior } from '../kernel/actor.ts';
 import { publish, subscribe } from '../kernel/gossip.ts';
 import { MachineShell, type Performers } from '../kernel/machine.ts';
-import type { ReplicaStore } from './replicas.ts';
+import { DigestExchange, type DigestExchangeDeps } from './digest-exchange.ts';
 
 /** How long changes are batched before they are gossiped, ms. */
 const ANNOUNCE_MS = 200;
@@ -23,11 +23,8 @@ const CALL_DEADLINE_MS = 15_000;
 
 export type CatalogueMessage = Extract<ExchangeInput, { type: 'purged' | 'trust-changed' }>;
 
-export interface CatalogueDeps {
-  readonly index: ReplicaStore;
+export interface CatalogueDeps extends DigestExchangeDeps {
   readonly gossip: Gossip;
-  readonly streams: Streams;
-  readonly peers: Peers;
   readonly isAllowed: IsAllowed;
   readonly demand: { now(): number };
 }
@@ -43,6 +40,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
   readonly #context: ActorContext<ExchangeInput>;
   readonly #unwatch: () => void;
   readonly #shell: MachineShell<ExchangeInput, ExchangeEffect>;
+  readonly #digests: DigestExchange;
   #cancelReminder: (() => void) | undefined;
 
   constructor(deps: CatalogueDeps, context: ActorContext<ExchangeInput>) {
@@ -65,6 +63,12 @@ class CatalogueActor implements Behavior<ExchangeInput> {
     });
     this.#unwatch = peers.watch((peer, up) => up && context.send({ type: 'connected', peer }));
     for (const peer of peers.connected()) this.#shell.step({ type: 'connected', peer });
+    declareLimit(context.metrics, 'peer.announcements', {
+      max: LOG_LENGTH,
+      used: () => Math.min(LOG_LENGTH, index.catalogue.log.unpublished),
+    });
+    this.#digests = new DigestExchange(deps, context);
+    this.#digests.review();
     context.every(TICK_MS, { type: 'tick' });
     this.#announceSoon();
   }
@@ -72,6 +76,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
   receive(input: ExchangeInput): void {
     const { index } = this.#deps;
     this.#shell.step(input);
+    if (input.type === 'tick' || input.type === 'connected') this.#digests.review();
     if (input.type === 'announce') {
       if (index.catalogue.log.unpublished > 0) this.#announceSoon();
       else index.onAnnounce = () => this.#announceSoon();

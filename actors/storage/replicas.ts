@@ -5,7 +5,8 @@ import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Entries, Entry, EntryPolicy, SharedEntries } from '../../protocol/core/ports/entries.ts';
-import { SPARE } from '../../protocol/core/ports/entries.ts';
+import { SPARE, tagOf } from '../../protocol/core/ports/entries.ts';
+import { declareLimit } from '../../protocol/core/ports/metrics.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type {
   FetchedResponse,
@@ -83,6 +84,8 @@ export class ReplicaStore implements ReplicaIndex {
   readonly #unused: UnusedBlobs;
   /** The reason why the last response could not be written, if any. */
   writeFailure: ErrorCode | undefined;
+  /** Number of responses that have been written since the start. */
+  stores = 0;
   /** Called when the catalogue's log has new changes. Set by the catalogue actor. */
   onAnnounce: () => void = () => undefined;
   /** Called when a damaged response has been dropped. */
@@ -119,6 +122,10 @@ export class ReplicaStore implements ReplicaIndex {
       incarnation,
       random,
       trackedResources,
+    });
+    declareLimit(metrics, 'demand.files', {
+      max: trackedResources,
+      used: () => this.catalogue.utility.tracked,
     });
     this.scrubber = new Scrubber({
       entries,
@@ -340,6 +347,11 @@ export class ReplicaStore implements ReplicaIndex {
     return this.#entries.reservedOn(disk);
   }
 
+  /** What a digest is made of. */
+  get table(): Pick<Entries, 'capacity' | 'count' | 'tags'> {
+    return this.#entries;
+  }
+
   /** Number of stored replicas, and the space that they take. */
   usage(): { readonly replicas: number; readonly diskBytes: number; readonly memoryBytes: number } {
     const { diskBytes, memoryBytes } = this.#blobs.usage();
@@ -359,13 +371,22 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.utility.explain(key16, this.#world.demand.now());
   }
 
-  /** The connected PoPs that store the newest known version, which no known purge covers. */
+  /**
+   * The connected PoPs that store the newest known version, which no known purge covers, and the nearest one whose
+   * digest says so.
+   */
   holders(key16: Key16, connected: readonly PopId[]): PopId[] {
     const pops = new Set(this.catalogue.holders(key16).map(({ pop }) => pop));
+    const { peers } = this.catalogue;
+    const isUnannounced = (pop: PopId) => !peers.holders(key16).some((holder) => holder.pop === pop);
+    const likely = peers
+      .likelyHolders(tagOf(key16))
+      .find((pop) => connected.includes(pop) && isUnannounced(pop));
+    if (likely) pops.add(likely);
     return [...pops].filter((pop) => connected.includes(pop));
   }
 
-  /** The size of a response that peers store, bytes. */
+  /** The size of a response that peers have announced, bytes. A digest has no sizes. */
   sizeAtHolders(key16: Key16): number | undefined {
     return this.catalogue.holders(key16)[0]?.size;
   }
@@ -404,6 +425,7 @@ export class ReplicaStore implements ReplicaIndex {
 
   #write(id: VariantId, replica: Replica | undefined): Promise<void> {
     if (!replica) return this.#entries.delete(id);
+    this.stores += 1;
     const { body, site } = replica;
     return this.#entries.put(id, REPLICA_RECORD.encode(replica), body ?? new Uint8Array(), {
       isEncrypted: this.#options.ruleOf(site) !== 'plain',

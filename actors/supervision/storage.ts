@@ -1,3 +1,4 @@
+import type { PopId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import type { IsAllowed } from '../../protocol/replication/catalogue/exchange.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
@@ -18,7 +19,9 @@ export function superviseStorage(
   const { gossip, streams, peers, verify, alone } = network;
   const { replicas: index, notices: store, purges, archive, texts } = storage;
   const isAllowed: IsAllowed = (pop, site) => network.audience.allows(site, pop);
-  system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand, isAllowed }));
+  const isAllowedAll = (pop: PopId) =>
+    resources.sites.all.every((site) => !network.audience.allowsSelf(site) || isAllowed(pop, site.id));
+  system.run(catalogue, createCatalogue({ index, gossip, streams, peers, demand, isAllowed, isAllowedAll }));
   system.run(
     notices,
     createNotices({

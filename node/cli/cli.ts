@@ -382,6 +382,10 @@ function simulateCommand(program: Command, io: CommandIo, exit: (code: number) =
     .option('--epoch <DURATION>', 'How often the PoPs share their demand (default: 30s)')
     .option('--warm-up <DURATION>', 'Start of the log that fills the caches, but is not counted')
     .option('--purge-every <DURATION>', 'Purge everything at this interval')
+    .option(
+      '--scale <FACTOR>',
+      'Apply the limits of a CDN with this many times the files, requests and storage',
+    )
     .option('--new-pop-every <DURATION>', 'Replace one PoP after the other by a new one at this interval')
     .option(
       '--published <FILE|DURATION>',

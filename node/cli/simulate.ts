@@ -38,6 +38,7 @@ export interface SimulateOptions {
   /** Durations; see `DisruptionOptions`. */
   readonly purgeEvery?: string;
   readonly newPopEvery?: string;
+  readonly scale?: string;
   readonly warm?: boolean;
   /** A file of new names, or the duration by which each late file of the log is listed before its first request. */
   readonly published?: string;
@@ -113,6 +114,12 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   return 0;
 }
 
+function parseScale(text: string): number {
+  const scale = Number(text);
+  if (!(scale >= 1 && scale <= 100_000)) throw new Error(`${text}: expected a number from 1 to 100000`);
+  return scale;
+}
+
 function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout | 'storage'> {
   const {
     bandwidth = BANDWIDTH,
@@ -141,6 +148,7 @@ function settingsOf(options: SimulateOptions): Omit<ReplayOptions, keyof Layout 
     ...(purgeEvery !== undefined && { purgeEveryS: seconds('--purge-every', purgeEvery, '1m') }),
     ...(newPopEvery !== undefined && { newPopEveryS: seconds('--new-pop-every', newPopEvery, '1m') }),
     warms: warm,
+    scale: setting('--scale', options.scale ?? '1', parseScale),
   };
 }
 

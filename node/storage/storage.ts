@@ -37,6 +37,8 @@ import { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { Sites } from '../../protocol/sites/sites.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
+import { machineBytes } from '../config/memory.ts';
+import { trackedResources } from '../config/tracked.ts';
 import type { BlobPlace } from './blobs/chunk-file.ts';
 import { diskError } from './blobs/files.ts';
 import { fileBytes } from './blobs/format.ts';
@@ -149,10 +151,6 @@ const PURGES_MAX = 2 ** 21;
 /** Disk space for the archive of purges, relative to `storage.budget` and at least. */
 const ARCHIVE_SHARE = 1 / 64;
 const ARCHIVE_BYTES_MIN = 128 << 20;
-/** Bytes of `memory.history` per tracked resource. Its request counts take a quarter of them. */
-const HISTORY_BYTES_PER_RESOURCE = 1_024;
-/** Minimum number of tracked resources. A summary has at most half as many, so all of its resources fit. */
-const TRACKED_RESOURCES_MIN = 8_192;
 
 /** Creates the data directory and opens the database, which locks it. Throws `STORE_LOCKED` or `STORE_IO`. */
 export async function openDatabase(config: Config, deps: { log: Log; metrics: Metrics }): Promise<Database> {
@@ -320,7 +318,7 @@ const replicaOptions = (
   },
   scrubRate: storage.scrub,
   cutOff: (site: SiteId) => (notices.damaged ? 'revalidate' : (sites.ofId(site)?.cutOff ?? 'revalidate')),
-  trackedResources: Math.max(TRACKED_RESOURCES_MIN, Math.floor(memory.history / HISTORY_BYTES_PER_RESOURCE)),
+  trackedResources: trackedResources(storage.budget, memory.history, memory.total ?? machineBytes()),
 });
 
 /** Derives the key that encrypts the content of private sites on disk from this PoP's private key. */

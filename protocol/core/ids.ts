@@ -62,3 +62,13 @@ export const blobHashFromBytes = (bytes: Uint8Array): BlobHash =>
   Buffer.from(bytes).toString('hex') as BlobHash;
 /** Wire form of any hex id (`Key16`, `BlobHash`). */
 export const idBytes = (id: Key16 | BlobHash): Uint8Array => Buffer.from(id, 'hex');
+
+/** Reads 8 hex digits, which `parseInt` would take several times as long for. */
+export function wordAt(hex: string, from: number): number {
+  let word = 0;
+  for (let at = from; at < from + 8; at += 1) {
+    const code = hex.charCodeAt(at);
+    word = (word << 4) | ((code & 15) + 9 * (code >> 6));
+  }
+  return word;
+}

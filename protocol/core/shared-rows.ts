@@ -46,6 +46,17 @@ export class SharedRows {
     return row;
   }
 
+  /** Returns the hashes from `from` to below `to`, whose buckets are adjacent. */
+  hashesIn(from: number, to: number): number[] {
+    const hashes: number[] = [];
+    for (let bucket = this.#bucketOf(from), last = this.#bucketOf(to - 1); bucket <= last; bucket += 1)
+      for (let row = this.#buckets[bucket]!; row !== 0; row = this.#next(row)) {
+        const hash = this.hashOf(row);
+        if (hash >= from && hash < to) hashes.push(hash);
+      }
+    return hashes;
+  }
+
   hashOf(row: number): number {
     return this.#words[row * this.#width + HASH]!;
   }

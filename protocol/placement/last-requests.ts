@@ -6,16 +6,20 @@ const KEPT = 4;
  * on, whereas `DecayingCounts` need minutes to reach the true rate.
  */
 export class LastRequests {
-  /** `KEPT` times per resource, newest first. */
+  /** `KEPT` times per resource, newest first. Only those in `#counts` are set, so unused numbers take no memory. */
   readonly #times: Float64Array;
+  readonly #counts: Uint8Array;
 
   constructor(capacity: number) {
-    this.#times = new Float64Array(KEPT * capacity).fill(Number.NEGATIVE_INFINITY);
+    this.#times = new Float64Array(KEPT * capacity);
+    this.#counts = new Uint8Array(capacity);
   }
 
   /** Records requests. They may be older than known ones, because other PoPs report theirs late. */
   add(resource: number, at: number, requests: number): void {
-    const times = this.#of(resource);
+    const count = this.#counts[resource]!;
+    this.#counts[resource] = Math.min(KEPT, count + requests);
+    const times = this.#of(resource).fill(Number.NEGATIVE_INFINITY, count);
     const place = times.findIndex((time) => time <= at);
     if (place >= 0) times.copyWithin(place + requests, place).fill(at, place, place + requests);
   }
@@ -26,10 +30,10 @@ export class LastRequests {
   }
 
   clear(resource: number): void {
-    this.#of(resource).fill(Number.NEGATIVE_INFINITY);
+    this.#counts[resource] = 0;
   }
 
   #of(resource: number): Float64Array {
-    return this.#times.subarray(KEPT * resource, KEPT * (resource + 1));
+    return this.#times.subarray(KEPT * resource, KEPT * resource + this.#counts[resource]!);
   }
 }

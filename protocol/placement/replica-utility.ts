@@ -140,6 +140,8 @@ const ANTICIPATED_PERIOD_MIN_S = 300;
 /** Tells which other PoPs store a resource. */
 interface PeerHoldings {
   holders(key16: Key16): readonly { readonly pop: PopId }[];
+  /** By their digests. */
+  likelyHolders?(tag: number): readonly PopId[];
 }
 
 /** The charter's replication settings for each site. */
@@ -183,10 +185,8 @@ export class ReplicaUtility {
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
   readonly #peers: PeerHoldings;
-  readonly #numbers: ResourceNumbers<Key16>;
+  readonly #numbers: ResourceNumbers;
   readonly #sizes: Float64Array;
-  /** Resources by the tags of their entries. */
-  readonly #byTag = new Map<number, number>();
   /** Time at which each replica was stored; 0 if unknown. */
   readonly #storedAt: Float64Array;
   readonly #sites: (SiteId | undefined)[] = [];
@@ -223,8 +223,7 @@ export class ReplicaUtility {
     this.#storedAt = new Float64Array(resources);
     this.#cluster = new ClusterDemand(resources);
     this.#lastRequests = new LastRequests(resources);
-    this.#numbers = new ResourceNumbers(resources, (resource, key16) => {
-      if (this.#byTag.get(tagOf(key16)) === resource) this.#byTag.delete(tagOf(key16));
+    this.#numbers = new ResourceNumbers(resources, (resource) => {
       this.#cluster.forget(resource);
       this.#lastRequests.clear(resource);
       this.#utility.forget(resource);
@@ -261,6 +260,11 @@ export class ReplicaUtility {
   get rateSums(): readonly number[] {
     const { actual, predicted } = this.#utility.weights.sums;
     return [...actual, ...predicted].map((sum) => Math.round(sum * MILLI));
+  }
+
+  /** Number of resources whose requests are counted in detail. */
+  get tracked(): number {
+    return this.#numbers.size;
   }
 
   /** Outcome of the proactive replicas, by kind. */
@@ -532,7 +536,6 @@ export class ReplicaUtility {
   restore(saved: unknown): void {
     const { unused } = restoreSnapshot(this.#state, saved);
     this.isRestored = true;
-    for (const [key16, resource] of this.#numbers) this.#byTag.set(tagOf(key16), resource);
     for (const { resource } of unused) if (!this.#isStored(resource)) this.#utility.copies.evicted(resource);
   }
 
@@ -567,10 +570,14 @@ export class ReplicaUtility {
   /** Latency that a stored byte of an entry saves, ms per second. */
   ofEntry(entry: EntrySummary, now: number): number {
     const { tag } = entry;
-    const resource = this.#byTag.get(tag);
-    if (resource === undefined)
-      return this.#untracked(tag, this.#utility.savedPerByteOf(entry, undefined, this.#originOf(undefined)));
-    return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
+    const resource = this.#numbers.withTag(tag);
+    if (resource !== undefined)
+      return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
+    // The other PoPs of a location rely on the owner.
+    const siblings = this.#policy.location?.siblingsFor(undefined) ?? [];
+    const holders = this.#peers.likelyHolders?.(tag).filter((pop) => !siblings.includes(pop)) ?? [];
+    const peer = this.fetchTimes.nearest(holders);
+    return this.#untracked(tag, this.#utility.savedPerByteOf(entry, peer, this.#originOf(undefined)));
   }
 
   /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
@@ -639,7 +646,7 @@ export class ReplicaUtility {
   }
 
   evicted(tag: number, now: number): void {
-    const resource = this.#byTag.get(tag);
+    const resource = this.#numbers.withTag(tag);
     this.#lastEvicted = resource === undefined ? 0 : this.#utility.savedPerByte(resource, now / 1000);
     if (resource === undefined) return;
     const utility = this.#inLocation(resource, this.#lastEvicted, now);
@@ -660,7 +667,6 @@ export class ReplicaUtility {
     const resource = this.#numbers.use(key16);
     this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
     if (site !== undefined) this.#sites[resource] = site;
-    this.#byTag.set(tagOf(key16), resource);
     return resource;
   }
 
@@ -713,6 +719,7 @@ export class ReplicaUtility {
     const key16 = this.#numbers.keyOf(resource);
     if (!key16) return undefined;
     const holders = this.#peers.holders(key16).map(({ pop }) => pop);
+    holders.push(...(this.#peers.likelyHolders?.(tagOf(key16)) ?? []));
     return this.fetchTimes.nearest(
       except.length > 0 ? holders.filter((pop) => !except.includes(pop)) : holders,
     );
@@ -724,6 +731,6 @@ export class ReplicaUtility {
 
   #randomStored(): number | undefined {
     const entry = this.#stored.random();
-    return entry && this.#byTag.get(entry.tag);
+    return entry && this.#numbers.withTag(entry.tag);
   }
 }

@@ -56,9 +56,10 @@ export class ReplicaWarming {
     return resource !== undefined && this.#state.utility.isWorthWarming(resource, now / 1000);
   }
 
-  /** Returns the resources whose demand is counted. */
-  tracked(): Key16[] {
-    return Array.from(this.#state.numbers, ([key16]) => key16);
+  /** Yields the resources that were requested most recently. */
+  *recent(): Generator<Key16> {
+    const { numbers } = this.#state;
+    for (const resource of numbers.recent()) yield numbers.keyOf(resource)!;
   }
 
   /** See `Utility.warm`. `candidates`: the size of each replica, or 0 for that of the response. */
@@ -77,7 +78,7 @@ export class ReplicaWarming {
     const { numbers, sizes, sites, cluster, utility } = this.#state;
     const now = nowMs / 1000;
     const [all, own] = [new Float64Array(SPEEDS), new Float64Array(SPEEDS)];
-    const ranked = [...numbers].flatMap(([key16, resource]) => {
+    const ranked = [...numbers.recent()].flatMap((resource) => {
       const site = sites[resource];
       cluster.counts.read(resource, now, all);
       utility.counts.read(resource, now, own);
@@ -85,16 +86,16 @@ export class ReplicaWarming {
       const requests = Math.max(inCluster, here);
       if (requests === 0 || (site !== undefined && !isAllowed(site))) return [];
       // The counts of the cluster lack the requests of the current epoch.
-      return { key16, resource, requests, counts: here > inCluster ? utility.counts : cluster.counts };
+      return { resource, requests, counts: here > inCluster ? utility.counts : cluster.counts };
     });
     const fields = new Float32Array(1 + SPEEDS);
     const resources = ranked
       .sort((a, b) => b.requests - a.requests)
       .slice(0, TRANSFERRED_MAX)
-      .map(({ key16, resource, counts }) => {
+      .map(({ resource, counts }) => {
         counts.save(resource, now, fields, 0);
         return {
-          key16,
+          key16: numbers.keyOf(resource)!,
           size: sizes[resource] ?? 0,
           silence: fields[0] ?? 0,
           counts: [...fields.subarray(1)],

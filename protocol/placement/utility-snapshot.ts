@@ -1,6 +1,6 @@
 import * as v from 'valibot';
 import { PresageError } from '../core/errors.ts';
-import { idBytes, type Key16, key16FromBytes } from '../core/ids.ts';
+import { idBytes, key16FromBytes } from '../core/ids.ts';
 import type { ClusterDemand } from './cluster-demand.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
@@ -69,7 +69,7 @@ export type UtilitySnapshot = v.InferOutput<typeof SNAPSHOT>;
 
 /** The state that a snapshot covers. */
 export interface UtilityState {
-  readonly numbers: ResourceNumbers<Key16>;
+  readonly numbers: ResourceNumbers;
   readonly sizes: Float64Array;
   readonly cluster: ClusterDemand;
   readonly utility: Utility;
@@ -80,23 +80,23 @@ const SLICE = 4_096;
 
 /**
  * Takes a snapshot at demand time `now`, s. Yields regularly, so that the caller need not block the event loop. The
- * state must not change until the generator returns.
+ * state must not change until the generator returns. Resources that were not used recently keep only the count in their row.
  */
 export function* takeSnapshot(
   { numbers, sizes, cluster, utility }: UtilityState,
   now: number,
 ): Generator<undefined, UtilitySnapshot> {
-  const tracked = [...numbers];
+  const tracked = numbers.recent();
   const places = new Int32Array(sizes.length).fill(-1);
-  tracked.forEach(([, resource], place) => {
+  tracked.forEach((resource, place) => {
     places[resource] = place;
   });
   const keys = new Uint8Array(KEY_BYTES * tracked.length);
   const resources = new Float32Array(RESOURCE_FIELDS * tracked.length);
   const coRequested: number[] = [];
-  for (const [place, [key16, resource]] of tracked.entries()) {
+  for (const [place, resource] of tracked.entries()) {
     if (place % SLICE === SLICE - 1) yield;
-    keys.set(idBytes(key16), KEY_BYTES * place);
+    keys.set(idBytes(numbers.keyOf(resource)!), KEY_BYTES * place);
     const first = RESOURCE_FIELDS * place;
     resources[first] = sizes[resource] ?? 0;
     resources[first + 1] = cluster.coRequested.visitsOf(resource);

@@ -37,7 +37,7 @@ import { PurgeHistory, WARM_AHEAD_S, WARM_SHARE } from './warming.ts';
 // - A proactive replica that is expected to be used soon has infinite utility, until its first use or a deadline.
 
 /** Metadata of a stored response, bytes. */
-const METADATA_BYTES = 512;
+export const METADATA_BYTES = 512;
 /**
  * Bonus per request for the last replica in the cluster. It stands for the latency saved at other PoPs, ms, and for the
  * origin traffic saved, as a multiple of the transfer time.

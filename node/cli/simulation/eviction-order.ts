@@ -13,7 +13,7 @@ export interface EvictionOrder {
 }
 
 /** A doubly linked list of numbers, each in it at most once. */
-class LinkedNumbers {
+export class LinkedNumbers {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   /** Sentinel node of the circular list. */

@@ -8,6 +8,7 @@ import { Utility } from '../../../protocol/placement/utility.ts';
 import type { Disruption } from './disruptions.ts';
 import type { EvictionOrder } from './eviction-order.ts';
 import { Foresight, WITHOUT_FORECASTS } from './foresight.ts';
+import { DaemonLimits } from './limits.ts';
 import { partsOf } from './parts.ts';
 import { Refreshes } from './refreshes.ts';
 import type { Contribution, Policy, Replay } from './replay.ts';
@@ -29,6 +30,9 @@ export class PresagePolicy implements Policy {
   readonly upstream = 'peers';
   readonly isPresage = true;
   readonly pops: Utility[] = [];
+  readonly #limits: DaemonLimits[] = [];
+  /** Whether the current request is in the sample. */
+  #isCounted = true;
   #cluster: ClusterDemand | undefined;
   /** Requests of this epoch at each PoP, by resource. */
   readonly #requests: Map<number, Sighting>[] = [];
@@ -73,7 +77,8 @@ export class PresagePolicy implements Policy {
           storage: options.storage,
           randomStored: () => {
             const stored = replay.stored(pop);
-            return stored[Math.floor(random.float() * stored.length)];
+            const resource = stored[Math.floor(random.float() * stored.length)];
+            return resource !== undefined && limits.isTracked(resource) ? resource : undefined;
           },
         },
       });
@@ -81,14 +86,30 @@ export class PresagePolicy implements Policy {
     this.pops.push(createUtility());
     this.#requests.push(new Map());
     if (options.lifetimeS) this.#refreshes.push(new Refreshes(pop, options.lifetimeS, capacity));
+    const limits = new DaemonLimits(replay, (resource) => {
+      this.pops[pop]!.forget(resource);
+      if (!this.#limits.some((other) => other.isTracked(resource))) cluster.forget(resource);
+    });
+    this.#limits.push(limits);
+    const utilityOf = (resource: number) => {
+      const { sources, now } = replay;
+      const utility = this.pops[pop]!;
+      return limits.isTracked(resource)
+        ? utility.utility(resource, now)
+        : utility.savedPerByteOf(
+            limits.entryOf(resource),
+            sources.nearestPeer(pop, resource),
+            sources.origin(pop),
+          );
+    };
     const storedAt = new Float64Array(capacity);
     return {
       stored: (resource) => {
         storedAt[resource] = replay.now;
+        limits.stored(resource);
       },
-      used: () => undefined,
-      victim: (stored) =>
-        leastUtility(stored, random, (resource) => this.pops[pop]!.utility(resource, replay.now)),
+      used: (resource) => limits.used(resource),
+      victim: (stored) => leastUtility(stored, random, utilityOf),
       evicted: (resource) => this.pops[pop]!.evicted(resource, storedAt[resource] ?? 0, replay.now),
       cleared: () => undefined,
     };
@@ -110,14 +131,16 @@ export class PresagePolicy implements Policy {
     if (now < this.#epochEnd) return;
     const { epochS = EPOCH_S } = replay.options;
     this.#foresight ??= new Foresight(replay, this.pops, epochS, this.#hasForecasts);
+    const epochs = 1 + Math.floor((now - this.#epochEnd) / epochS);
     this.#epochEnd = epochS * (1 + Math.floor(now / epochS));
     const changed = new Set<number>();
     this.#requests.forEach((requests, pop) => {
       const others = this.#refreshes.filter((_, other) => other !== pop);
-      const sightings = [...requests.values()];
+      const sightings = this.#limits[pop]!.listed([...requests.values()], epochs);
       const counts = sightings.map((one) => [one.resource, one.requests] as const);
       for (const [resource, count] of counts) {
         changed.add(resource);
+        for (const limits of this.#limits) limits.track(resource);
         for (const refreshes of others) refreshes.add(resource, now, count);
       }
       this.#cluster?.add(pop, counts, now);
@@ -144,20 +167,26 @@ export class PresagePolicy implements Policy {
     this.#prefetch(pop, trace.referrer?.[index] ?? -1, resource, replay);
     this.#sequences ??= new ReplayedSequences(replay, this.pops);
     this.#sequences.requested(pop, trace.client[index] ?? 0, resource);
-    this.#refreshes[pop]?.add(resource, now, 1);
+    const isCold = !replay.has(pop, resource) || this.pops[pop]!.copies.get(resource) !== undefined;
+    const count = isCold ? 1 : this.#limits[pop]!.weighHit();
+    this.#isCounted = count > 0;
+    this.#foresight?.requested(resource, pop);
+    if (count === 0) return;
+    this.#limits[pop]!.track(resource);
+    this.#refreshes[pop]?.add(resource, now, count);
     const { requests = 0, clients = [0, 0] } = this.#requests[pop]?.get(resource) ?? {};
     const [low, high] = clientBit(trace.client[index] ?? 0);
     this.#requests[pop]?.set(resource, {
       resource,
-      requests: requests + 1,
+      requests: requests + count,
       kind: trace.kinds?.[resource] ?? 0,
       clients: [clients[0] | low, clients[1] | high],
     });
-    this.pops[pop]?.count(resource, now);
-    this.#foresight?.requested(resource, pop);
+    this.pops[pop]?.count(resource, now, count);
   }
 
   served(index: number, replay: Replay): void {
+    if (!this.#isCounted) return;
     const { trace, now } = replay;
     const resource = trace.resource[index] ?? 0;
     const pop = trace.pop[index] ?? 0;

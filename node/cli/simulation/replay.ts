@@ -39,6 +39,8 @@ export interface ReplayOptions extends SourcesOptions, DisruptionOptions {
   readonly epochS?: number;
   /** Time at the start of the trace that is replayed, but not counted, s. */
   readonly warmUpS?: number;
+  /** How many times as many files, requests and storage the CDN has as the log. Default: 1. */
+  readonly scale?: number;
   /** Whether Presage warms after a disruption. Default: true. */
   readonly warms?: boolean;
 }

@@ -29,9 +29,13 @@ export function verdict(outcomes: readonly ReplayOutcome[]): string[] {
     const wait = difference(presage.latencyMs.mean, separate.latencyMs.mean);
     const origin = difference(presage.originBytes, separate.originBytes);
     const peers = difference(presage.latencyMs.mean, cooperative.latencyMs.mean);
+    const gdsf = outcomeOf(outcomes, 'gdsf', storage);
+    const bySize = gdsf
+      ? ` If those evicted by GDSF, clients would wait ${difference(presage.latencyMs.mean, gdsf.latencyMs.mean)} with Presage.`
+      : '';
     return [
       `With ${bytes(storage)} per PoP, clients would wait ${wait}, and the origin would send ${origin}. ` +
-        `Against caches that already fetch from each other, clients would wait ${peers}.`,
+        `Against caches that already fetch from each other, clients would wait ${peers}.${bySize}`,
     ];
   });
   const largest = outcomeOf(outcomes, 'presage', storages.at(-1) ?? 0);

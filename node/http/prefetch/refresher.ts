@@ -2,6 +2,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
+import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import { isNeverCached } from '../../../protocol/sites/actions.ts';
 import { hostName } from '../../../protocol/sites/key.ts';
@@ -77,12 +78,21 @@ export class Refresher {
   readonly #calendar = new Calendar();
   readonly #scheduled = new BoundedMap<string, Scheduled>(SCHEDULED_MAX);
   readonly #due = new BoundedMap<string, Due>(SCHEDULED_MAX);
+  readonly #limits: Readonly<Record<'scheduled' | 'active', Limit>>;
   #active = 0;
   #isClosed = false;
   #cancelSweep: (() => void) | undefined;
 
   constructor(context: EdgeContext, fills: Fills) {
     this.#context = context;
+    const { metrics } = context.deps;
+    this.#limits = {
+      scheduled: declareLimit(metrics, 'refresh.scheduled', {
+        max: SCHEDULED_MAX,
+        used: () => this.#scheduled.size,
+      }),
+      active: declareLimit(metrics, 'refresh.active', { max: ACTIVE_MAX, used: () => this.#active }),
+    };
     this.#fills = fills;
   }
 
@@ -160,7 +170,10 @@ export class Refresher {
     const bookedAt = this.#calendar.book(wanted, dueAt - mayAdvanceMs > now ? earlier : wanted);
     const earlyMs = bookedAt === wanted ? 0 : mayAdvanceMs;
     const scheduled = { name, earlyMs, dueAt, lifetimeMs, bookedAt, rechecks, cancelTimer: undefined };
-    for (const [, evicted] of this.#scheduled.set(id, scheduled)) this.#cancel(evicted);
+    for (const [, evicted] of this.#scheduled.set(id, scheduled)) {
+      this.#cancel(evicted);
+      this.#limits.scheduled.reject();
+    }
     this.#setTimer(id, scheduled, now);
   }
 
@@ -187,6 +200,7 @@ export class Refresher {
     if (isExpectedWithin?.(name.key16, lifetimeMs)) {
       this.#due.set(id, scheduled);
       if (this.#active < ACTIVE_MAX) void this.#work();
+      else this.#limits.active.reject();
     } else if (earlyMs > 0) this.#awaitDemand(name, lifetimeMs, dueAt, rechecks);
     else if (rechecks > 0)
       this.#awaitDemand(name, lifetimeMs, demand.now() + RECHECK_SHARE * lifetimeMs, rechecks - 1);

@@ -27,6 +27,7 @@ import { TOKENS_PROTOCOL } from '../../../protocol/purge/invalidation/tokens.ts'
 import { WRITES_PROTOCOL } from '../../../protocol/purge/invalidation/write-log.ts';
 import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../protocol/purge/notices/messages.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { DIGEST_PROTOCOL } from '../../../protocol/replication/catalogue/digests.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/replication/catalogue/messages.ts';
 import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
@@ -51,6 +52,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   CLIENT_HEADERS_PROTOCOL,
   COPIES_PROTOCOL,
   DEMAND_PROTOCOL,
+  DIGEST_PROTOCOL,
   DOCUMENT_PROTOCOL,
   FAREWELL_PROTOCOL,
   GENERATION_PROTOCOL,

@@ -178,6 +178,10 @@ export class SegmentStore implements Entries {
     return Math.max(this.#table.withTag(tagOf(key16)).length, this.#isLoading ? 1 : 0);
   }
 
+  tags(from: number, to: number): number[] {
+    return this.#table.tags(from, to);
+  }
+
   random(): EntrySummary | undefined {
     const place = this.#table.random(this.#options.random);
     return place && this.#table.summaryOf(place, this.#options.policy.now());

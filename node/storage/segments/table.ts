@@ -204,6 +204,10 @@ export class EntryTable extends EntryRows implements SharedEntries {
     }
   }
 
+  tags(from: number, to: number): number[] {
+    return this.rows.hashesIn(from, to);
+  }
+
   /** Returns a random row of the whole table. */
   random(random: Random): EntryPlace | undefined {
     let left = Math.floor(random.float() * this.count);

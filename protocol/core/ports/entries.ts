@@ -109,6 +109,8 @@ export interface Entries {
   readonly loaded: Promise<void>;
   /** Number of entries that `get` has to read for a resource. At least 1 while the table is being loaded. */
   countOf(key16: Key16): number;
+  /** The tags of all entries from `from` to below `to`. It takes time only for that part of the table. */
+  tags(from: number, to: number): number[];
   /** A random entry. */
   random(): EntrySummary | undefined;
   /** All variants of a resource. Damaged entries are missing. Throws `STORE_IO`. */

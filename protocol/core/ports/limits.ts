@@ -205,6 +205,11 @@ export const LIMITS = {
     '1/64 of `storage.budget`, at least 128 MiB',
     'Purges that are kept for absent PoPs, at 36 bytes each. The oldest are deleted before their seven days are over.',
   ),
+  'peer.digests': limit(
+    'bytes',
+    '12 bytes for each of `storage.objects`, at least 16 MiB',
+    '[Digests](misses.md#what-peers-store) of the eight nearest peers, at 1.5 bytes for each of their files. Fewer files of the farthest ones are found.',
+  ),
   'peer.writes': limit(
     'count',
     '65,536',
@@ -219,6 +224,48 @@ export const LIMITS = {
     'count',
     '64',
     'Replicas from peers that are being compared with the origin. Further audits are skipped.',
+  ),
+
+  // Demand and replication
+  'demand.files': limit(
+    'count',
+    'one for each 24 KiB of `storage.budget`, within 3,000,000 and a twelfth of `memory.total`',
+    'Files whose requests at all PoPs are counted, at 180 bytes each; at least one for each KiB of `memory.history`. The others are ranked by their uses at this PoP, and are not replicated. A restart keeps the last 131,072.',
+  ),
+  'demand.hits': limit(
+    'per second',
+    '250',
+    'Hits that count as demand one by one. Above it, a weighted sample does. Metrics and logs stay exact.',
+  ),
+  'demand.summary': limit(
+    'bytes',
+    '64 KiB, less with over 128 PoPs',
+    'The summary of an epoch, with about 2,000 files. The least requested ones are left out, so other PoPs do not replicate them.',
+  ),
+  'peer.announcements': limit(
+    'count',
+    '16,384',
+    'Changes of the store that wait to be announced, at 1,000 per second. Peers learn of further ones later, by comparing or from the digest.',
+  ),
+  'replication.queue': limit(
+    'count',
+    '20,000',
+    'Proactive replicas that wait for `mirror.bandwidth`. Further ones are not made.',
+  ),
+  'replication.join': limit(
+    'count',
+    '32,768',
+    'Files whose demand a new PoP learns from a peer. It gets the others when clients request them.',
+  ),
+  'refresh.scheduled': limit(
+    'count',
+    '32,768',
+    'Responses that will be refreshed before they expire. The one that was used least recently is revalidated when a client requests it.',
+  ),
+  'refresh.active': limit(
+    'count',
+    '24',
+    'Refreshes in progress. Further ones wait, and may come too late for a client.',
   ),
 
   // Operator interfaces

@@ -1,4 +1,4 @@
-import type { PopId } from '../../core/ids.ts';
+import { type PopId, wordAt } from '../../core/ids.ts';
 import type { SeriesId } from './batch.ts';
 import type { IssuedPurge, PurgeTarget } from './purge.ts';
 
@@ -19,16 +19,6 @@ export interface PurgeGap {
   /** Hashes of their sites; undefined for all. */
   readonly sites: ReadonlySet<string> | undefined;
   readonly ordinal: number;
-}
-
-/** Reads 8 hex digits, which `parseInt` would take several times as long for. */
-export function wordAt(hex: string, from: number): number {
-  let word = 0;
-  for (let at = from; at < from + 8; at += 1) {
-    const code = hex.charCodeAt(at);
-    word = (word << 4) | ((code & 15) + 9 * (code >> 6));
-  }
-  return word;
 }
 
 /**

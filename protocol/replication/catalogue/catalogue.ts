@@ -50,7 +50,7 @@ import {
 // learn from this that their replicas are outdated.
 //
 // - A response is checked against the purges before it is stored, whether it comes from the origin or from a peer.
-// - Holdings of peers are hints. They may be out of date, and not every small response is announced.
+// - Holdings of peers are hints. They may be out of date, and most of a large store is known only by its digest.
 // - Only some replicas are in memory. The others are checked against the purges when they are loaded.
 // - Methods change memory synchronously. Those that also affect the disk return a `CatalogueChange` that the caller
 //   commits.
@@ -284,11 +284,18 @@ export class Catalogue {
 
   /**
    * Whether a replica is stored without announcing it. This applies to small responses once many versions are known:
-   * most are requested only once, and peers find them at the home PoP of the key. A shadow has no home PoP.
+   * most are requested only once, and peers find them by the digest. For a shadow, that would be too late.
    */
   #isUnannounced({ key, body, source }: Pick<Replica, 'key' | 'body' | 'source'>, id: VariantId): boolean {
     if (body === undefined || source !== 'client' || this.versions.get(id)) return false;
     return this.versions.size >= ANNOUNCED_VERSIONS && !isShadowKey(key);
+  }
+
+  /** Whether the peers know all of this many stored responses from announcements, and need no digest. */
+  announcesAll(stored: number): boolean {
+    return (
+      this.versions.size < ANNOUNCED_VERSIONS && stored <= Math.min(this.versions.size, this.peers.share)
+    );
   }
 
   /** Freshens a replica after a 304. Returns undefined if it was deleted, replaced or purged during the request. */

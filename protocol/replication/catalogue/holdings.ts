@@ -1,8 +1,9 @@
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { compareStamps } from '../../core/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId } from '../../core/ids.ts';
-import { prefixOfTag } from '../../core/ports/entries.ts';
+import { prefixOfTag, tagOf } from '../../core/ports/entries.ts';
 import type { PurgeFence } from '../../core/replica.ts';
+import type { Digest } from './digests.ts';
 import {
   type CatalogueCall,
   type CatalogueDelta,
@@ -15,7 +16,7 @@ import {
 import { hashOfVariant, key16OfVariant, type VariantId } from './versions.ts';
 
 /** Number of recent changes kept for peers that missed some. A peer that missed more needs a full exchange. */
-const LOG_LENGTH = 16_384;
+export const LOG_LENGTH = 16_384;
 /** Maximum holdings of all peers, about 250 bytes each. Each peer gets an equal share and loses its oldest first. */
 const MAX_HOLDINGS = 262_144;
 const MAX_HOLDINGS_PER_PEER = 32_768;
@@ -151,6 +152,8 @@ export type NextCall = CatalogueCall | undefined;
 export class PeerHoldings {
   /** Called for each replica that a peer announces. */
   onHeld: (key16: Key16, holder: Holder) => void = () => undefined;
+  /** The digests of the nearest peers, the nearest first. */
+  digests: readonly Digest[] = [];
   readonly #byKey = new Map<Key16, Map<string, Held>>();
   readonly #peers = new Map<PopId, Peer>();
   readonly #max: number;
@@ -162,6 +165,19 @@ export class PeerHoldings {
   holders(key16: Key16): readonly Holder[] {
     const held = this.#byKey.get(key16);
     return held ? [...held.values()] : [];
+  }
+
+  /** The peers whose digests have a tag, the nearest first. */
+  likelyHolders(tag: number): PopId[] {
+    const pops: PopId[] = [];
+    for (const digest of this.digests) if (digest.has(tag)) pops.push(digest.pop);
+    return pops;
+  }
+
+  /** Number of announcements that are kept for each peer. */
+  get share(): number {
+    const even = Math.floor(this.#max / this.#peers.size);
+    return Math.min(MAX_HOLDINGS_PER_PEER, Math.max(MIN_HOLDINGS_PER_PEER, even));
   }
 
   countOf(pop: PopId): number {
@@ -260,9 +276,10 @@ export class PeerHoldings {
   }
 
   #apply(pop: PopId, peer: Peer, rows: readonly CatalogueRow[]): void {
-    const even = Math.floor(this.#max / this.#peers.size);
-    const share = Math.min(MAX_HOLDINGS_PER_PEER, Math.max(MIN_HOLDINGS_PER_PEER, even));
+    const { share } = this;
+    const digest = this.digests.find((one) => one.pop === pop);
     for (const { id, held } of rows) {
+      digest?.announced(tagOf(id), held !== undefined);
       this.#remove(pop, peer, id);
       if (!held) continue;
       while (peer.ids.size >= share) this.#remove(pop, peer, peer.ids.values().next().value!);

@@ -29,6 +29,7 @@ import {
 } from '../../../protocol/purge/notices/messages.ts';
 import { noticeSigner, signNotice, unverifiedOf } from '../../../protocol/purge/notices/notice.ts';
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
+import { DIGEST_PROTOCOL } from '../../../protocol/replication/catalogue/digests.ts';
 import {
   CATALOGUE_PROTOCOL,
   CATALOGUE_TOPIC,
@@ -395,6 +396,12 @@ export const wireTargets: readonly Target[] = [
       WRITES_PROTOCOL.request.encode([{ site: 'shop' as SiteId, key16: key16(1), soft: false, ageMs: 9 }]),
     ],
     run: called(WRITES_PROTOCOL),
+  },
+  {
+    name: 'digest',
+    shape,
+    seeds: [DIGEST_PROTOCOL.reply.encode({ files: 3, stores: 9, pages: [bits, bits] })],
+    run: (bytes) => void DIGEST_PROTOCOL.reply.decode(bytes),
   },
   {
     name: 'removal',

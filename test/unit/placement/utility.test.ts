@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
+import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { ClusterDemand } from '../../../protocol/placement/cluster-demand.ts';
 import { CoRequestCounts } from '../../../protocol/placement/co-request-counts.ts';
 import { DecayingCounts, SPEEDS } from '../../../protocol/placement/decaying-counts.ts';
@@ -380,12 +380,24 @@ describe('RateWeights', () => {
 describe('ResourceNumbers', () => {
   it('reuses the number of the least recently used resource', () => {
     const forgotten: number[] = [];
-    const numbers = new ResourceNumbers<string>(3, (number) => void forgotten.push(number));
-    expect(['a', 'b', 'a', 'c'].map((key) => numbers.use(key))).toEqual([0, 1, 0, 2]);
+    const numbers = new ResourceNumbers(2, (number) => void forgotten.push(number));
+    const keyOf = (digit: string) => digit.repeat(32) as Key16;
+    expect(['a', 'c', 'a', 'e'].map((digit) => numbers.use(keyOf(digit)))).toEqual([0, 1, 0, 1]);
     expect(forgotten).toEqual([1]);
-    expect(numbers.find('b')).toBeUndefined();
-    expect(numbers.use('d')).toBe(1);
-    expect(numbers.keyOf(1)).toBe('d');
+    expect([numbers.find(keyOf('c')), numbers.withTag(0xcccccccc), numbers.withTag(0xaaaaaaaa)]).toEqual([
+      undefined,
+      undefined,
+      0,
+    ]);
+    expect([...numbers.recent()].map((number) => numbers.keyOf(number))).toEqual([keyOf('a'), keyOf('e')]);
+  });
+
+  it('lets keys that collide displace only each other', () => {
+    const numbers = new ResourceNumbers(1_000, () => undefined);
+    const other = 'f'.repeat(32) as Key16;
+    numbers.use(other);
+    for (let key = 0; key < 2_000; key += 1) numbers.use(key.toString(16).padStart(32, '0') as Key16);
+    expect([numbers.find(other), numbers.size]).toEqual([0, 257]);
   });
 });
 

@@ -28,7 +28,7 @@ async function pair(aheadMs = 0) {
   const steps = new StepClock();
   const air = { lossy: false, gossips: [] as number[] };
   const receivers = new Map<number, GossipReceiver<Uint8Array>>();
-  const handlers = new Map<number, Parameters<ByteStreams['handle']>[1]>();
+  const handlers = new Map<string, Parameters<ByteStreams['handle']>[1]>();
   const start = async (n: number, other: number) => {
     const clock: Clock = {
       now: () => steps.now() + (n === 1 ? aheadMs : 0),
@@ -86,6 +86,7 @@ async function pair(aheadMs = 0) {
       system.reference<CatalogueMessage>('catalogue', MAILBOX),
       createCatalogue({
         isAllowed: () => true,
+        isAllowedAll: () => true,
         index,
         demand,
         gossip: typedGossip({
@@ -96,12 +97,12 @@ async function pair(aheadMs = 0) {
           subscribe: (_topic, receive) => void receivers.set(n, receive),
         }),
         streams: typedStreams({
-          call: async (_peer, _protocol, request) => {
-            const handler = handlers.get(other);
+          call: async (_peer, protocol, request) => {
+            const handler = handlers.get(protocol.id + other);
             if (!handler) throw new Error('it has not started');
             return handler(self, request, new AbortController().signal);
           },
-          handle: (_protocol, handler) => void handlers.set(n, handler),
+          handle: (protocol, handler) => void handlers.set(protocol.id + n, handler),
         }),
         peers: { self, connected: () => [peer], roundTripMs: () => 1, watch: () => () => undefined },
       }),

@@ -186,7 +186,7 @@ export async function openPop(n: number, options: PopOptions): Promise<Pop> {
   const system = new ActorSystem({ clock, log, metrics, yieldTurn: () => setImmediate() });
   const catalogue: ActorRef<CatalogueMessage> = system.run(
     system.reference<CatalogueMessage>('catalogue', MAILBOX),
-    createCatalogue({ isAllowed: () => true, ...network, index, demand }),
+    createCatalogue({ isAllowed: () => true, isAllowedAll: () => true, ...network, index, demand }),
   );
   const actor: ActorRef<NoticesMessage> = system.run(
     system.reference<NoticesMessage>('notices', MAILBOX),

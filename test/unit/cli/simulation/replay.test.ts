@@ -168,3 +168,16 @@ describe('Grouping by longitude', () => {
     expect(clients.map(labelOf)).toEqual(['0', '1', '2', '3', undefined, undefined]);
   });
 });
+
+describe('A replay at a larger scale', () => {
+  it('forgets the counts for which the daemon has no room', () => {
+    const trace = traceOf(Array.from({ length: 100 }, (_, file): Row => [file, FAR, `/${file}`]));
+    const countedAt = (scale: number) => {
+      const policy = new PresagePolicy({ hasForecasts: false });
+      const replay = new Replay(trace, { ...OPTIONS, scale }, policy);
+      replay.run();
+      return trace.sizes.filter((_, file) => policy.pops[FAR]!.lastHour(file, replay.now) > 0).length;
+    };
+    expect([1, 100_000].map(countedAt)).toEqual([100, 30]);
+  });
+});
