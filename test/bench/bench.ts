@@ -61,6 +61,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   provenance: () => import('./provenance.ts'),
   race: () => import('./race/race.ts'),
   refresh: () => import('./refresh.ts'),
+  size: () => import('./size/size.ts'),
   slices: () => import('./slices/slices.ts'),
   upload: () => import('./upload.ts'),
   threads: () => import('./threads/threads.ts'),

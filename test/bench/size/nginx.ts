@@ -1,0 +1,87 @@
+import { spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
+import { until } from '../../e2e/daemon.ts';
+import { freePort } from '../../support/ports.ts';
+import { stop } from '../http-servers.ts';
+import { pathOf, pathsOfTag, send, startOrigin } from './site.ts';
+import type { Caches } from './traffic.ts';
+
+const BLOCK_BYTES = 4_096;
+/** Keys in a MiB of nginx's shared memory, with some room. */
+const KEYS_PER_MIB = 6_000;
+
+const configOf = (directory: string, port: number, origin: string, files: number) => `daemon off;
+${process.getuid?.() === 0 ? 'user root;' : ''}
+pid nginx.pid;
+error_log nginx.log notice;
+events { worker_connections 1000; }
+http {
+  access_log off;
+  sendfile on;
+  keepalive_requests 1000000000;
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`).join(' ')}
+  proxy_cache_path ${directory}/cache levels=2 keys_zone=bench:${Math.ceil(files / KEYS_PER_MIB)}m max_size=${files * BLOCK_BYTES}
+    inactive=1d use_temp_path=off loader_files=100000 loader_threshold=1s loader_sleep=1ms;
+  upstream origin { server ${new URL(origin).host}; keepalive 128; keepalive_requests 1000000000; }
+  server {
+    listen 127.0.0.1:${port};
+    location / {
+      proxy_pass http://origin;
+      proxy_http_version 1.1;
+      proxy_set_header Connection "";
+      proxy_cache bench;
+      proxy_cache_key $request_uri;
+      add_header Cache-Status "nginx; $upstream_cache_status";
+    }
+  }
+}
+`;
+
+/** Starts nginx on a full cache with the files of the first PoP. A second one would only repeat it, since they share nothing. */
+export async function startNginx(directory: string, files: number) {
+  const [origin, port] = [await startOrigin(), await freePort()];
+  const url = `http://127.0.0.1:${port}`;
+  const fileOf = (path: string, name = hash('md5', path)) => join(directory, 'cache', name.slice(-2), name);
+  for (let folder = 0; folder < 256; folder += 1)
+    mkdirSync(join(directory, 'cache', folder.toString(16).padStart(2, '0')), { recursive: true });
+  writeFileSync(join(directory, 'nginx.conf'), configOf(directory, port, origin.url, files));
+  const start = async () => {
+    const child = spawn('nginx', ['-p', directory, '-c', 'nginx.conf', '-e', 'nginx.log'], {
+      stdio: 'inherit',
+    });
+    process.on('exit', () => child.kill());
+    await until('nginx has a hit', async () => (await send(url, pathOf(0))).isHit);
+    return { process: child, url };
+  };
+  await stop(await start());
+  multiply(fileOf, files);
+  const startedAt = performance.now();
+  const served = await start();
+  const caches: Caches = {
+    urls: [url],
+    origin,
+    // The free nginx has no purges, so operators delete its files.
+    purge: async (target) => {
+      for (const path of 'tag' in target ? pathsOfTag(target.tag) : [target.path])
+        rmSync(fileOf(path), { force: true });
+    },
+  };
+  const isLoaded = () => readFileSync(join(directory, 'nginx.log'), 'utf8').includes('http file cache:');
+  return { ...caches, served, startMs: Math.round(performance.now() - startedAt), isLoaded };
+}
+
+/** Writes the files with even numbers after the pattern of the first. Its header has the checksum of its key. */
+function multiply(fileOf: (path: string) => string, files: number): void {
+  const entry = readFileSync(fileOf(pathOf(0)));
+  const checksumAt = entry.indexOf(new Uint8Array(Uint32Array.of(crc32(pathOf(0))).buffer));
+  const places = [entry.indexOf(pathOf(0)), entry.lastIndexOf(pathOf(0))];
+  for (let file = 1; file < files; file += 1) {
+    const path = pathOf(2 * file);
+    entry.writeUInt32LE(crc32(path), checksumAt);
+    for (const at of places) entry.write(path, at);
+    writeFileSync(fileOf(path), entry);
+  }
+}

@@ -1,0 +1,94 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { say } from '../processes.ts';
+import { type Origin, pathOf, pathsOfTag, send, tagOf } from './site.ts';
+
+/** Shares of the requests that are for new files, and for some large ones. */
+const [NEW_SHARE, LARGE_SHARE, LARGE_FILES] = [0.03, 0.02, 200];
+
+export interface Caches {
+  readonly urls: readonly string[];
+  readonly origin: Origin;
+  /** Resolves when all caches have purged the URL, or the surrogate key. */
+  purge(target: { readonly path: string } | { readonly tag: string }): Promise<void>;
+}
+
+export interface Phase {
+  readonly seed: number;
+  readonly seconds: number;
+  /** Number of small files in the site. */
+  readonly files: number;
+  /** Per second: the requests at each cache, and the purges. */
+  readonly requests: number;
+  readonly purges: number;
+}
+
+/** Starts `work` at a fixed rate, however long it takes. It gets the time at which it was due. */
+async function repeat(
+  perSecond: number,
+  seconds: number,
+  work: (dueAt: number, turn: number) => Promise<void>,
+) {
+  const startedAt = performance.now();
+  const running: Promise<void>[] = [];
+  for (let turn = 0; turn < perSecond * seconds; turn += 1) {
+    const dueAt = startedAt + (1_000 * turn) / perSecond;
+    while (performance.now() < dueAt) await sleep(Math.max(1, dueAt - performance.now()));
+    running.push(work(dueAt, turn));
+  }
+  await Promise.all(running);
+}
+
+const percentile = (values: number[], share: number): number =>
+  Number(values.sort((a, b) => a - b)[Math.floor(share * values.length)]?.toFixed(1));
+
+/** Requests files by Zipf's law, and purges files that were just requested, by URL and by surrogate key in turn. */
+export async function play(
+  { urls, origin, purge }: Caches,
+  { seed, seconds, files, requests, purges }: Phase,
+) {
+  const [all, hits]: [number[], number[]] = [[], []];
+  const counts = { old: 0, failed: 0 };
+  const purged = new Map<string, number>();
+  const before = origin.requests;
+  let lastFile = files - 1;
+  const failed = (error: unknown) => void (counts.failed++ === 0 && say(String(error)));
+  const get = async (url: string, path: string) => {
+    const least = purged.get(path) ?? 1;
+    const { version, isHit } = await send(url, path);
+    if (version < least) counts.old += 1;
+    return isHit;
+  };
+  const clients = urls.map((url, cache) => {
+    const random = seededRandom(2 * seed + cache);
+    return repeat(requests, seconds, async (dueAt, turn) => {
+      const [kind, rank] = [random.float(), random.float()];
+      let path = pathOf(Math.floor(files ** rank));
+      if (kind < NEW_SHARE) path = `/new/${seed}-${cache}-${turn}`;
+      else if (kind < NEW_SHARE + LARGE_SHARE) path = `/large/${Math.floor(LARGE_FILES ** rank)}`;
+      // Purging the few hottest files every second would measure only the origin.
+      else if (cache === 0 && rank > 1 / 2) lastFile = Math.floor(files ** rank);
+      if (await get(url, path).catch(failed)) hits.push(performance.now() - dueAt);
+      all.push(performance.now() - dueAt);
+    });
+  });
+  const purging = repeat(purges, seconds, async (_, turn) => {
+    const path = pathOf(lastFile);
+    const paths = turn % 2 === 0 ? [path] : pathsOfTag(tagOf(path));
+    paths.forEach(origin.change);
+    const versions = paths.map((one) => [one, origin.versionOf(one)] as const);
+    await purge(turn % 2 === 0 ? { path } : { tag: tagOf(path) }).catch(failed);
+    for (const [one, version] of versions) purged.set(one, version);
+    await get(urls[0]!, path).catch(failed);
+  });
+  await Promise.all([...clients, purging]);
+  const share = (count: number) => Number((count / all.length).toFixed(3));
+  return {
+    hitRatio: share(hits.length),
+    toOrigin: share(origin.requests - before - purges * seconds),
+    p99Ms: percentile(all, 0.99),
+    hitP50Ms: percentile(hits, 0.5),
+    hitP99Ms: percentile(hits, 0.99),
+    ...counts,
+  };
+}
