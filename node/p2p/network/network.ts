@@ -137,7 +137,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
     const message = `p2p.listen: cannot listen on ${listen.join(', ')}: ${(error as Error).message}`;
     throw new PresageError('CONFIG_INVALID', message, {}, error);
   }
-  const own = (announce.length > 0 ? announce : node.getMultiaddrs().map(String)).map((address) =>
+  const own = (announce.length > 0 ? announce : node.services.bound.addresses()).map((address) =>
     address.replace(/\/p2p\/[^/]+$/, ''),
   );
   const { fingerprint, address } = options.transfer;

@@ -31,7 +31,7 @@ const WRITE_BUFFER_BYTES = 16 << 20;
 
 const PUBLIC_PROTOCOLS = [...ADMIT_PROTOCOLS, JOIN_PROTOCOL, OPERATOR_PROTOCOL];
 
-export type Node = Libp2p<{ identify: Identify; pubsub: GossipSub }>;
+export type Node = Libp2p<{ identify: Identify; bound: { addresses(): string[] }; pubsub: GossipSub }>;
 
 export interface NodeOptions {
   readonly privateKey: KeyObject;
@@ -98,6 +98,10 @@ export async function createNode(
     },
     services: {
       identify: identify({ runOnConnectionOpen: false }),
+      // `getMultiaddrs` omits public addresses until AutoNAT, which is not in use, has confirmed them.
+      bound: ({ transportManager }: { transportManager: { getAddrs(): unknown[] } }) => ({
+        addresses: () => transportManager.getAddrs().map(String),
+      }),
       pubsub: gossipsub(gossipOptions(options.genesis)),
     },
     start: false,
