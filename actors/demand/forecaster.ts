@@ -22,6 +22,7 @@ import type { Events } from '../../protocol/core/ports/events.ts';
 import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { ReplicaSource } from '../../protocol/core/replica.ts';
+import { type Flow, type FlowShares, mergeFlows, scaled } from '../../protocol/demand/flows.ts';
 import type { HistoryRow } from '../../protocol/demand/history.ts';
 import { isPast, PAST_PROTOCOL, PastWindows } from '../../protocol/demand/past.ts';
 import type { Capacities, Summary } from '../../protocol/demand/summary.ts';
@@ -39,6 +40,8 @@ export type ForecasterMessage =
       readonly requests: readonly Observation[];
       readonly reply: ActorReply<PlannerMember[]>;
     }
+  /** A measurement of the traffic of all PoPs. */
+  | { readonly type: 'traffic'; readonly flows: readonly Flow[] }
   /** A height was decided. */
   | { readonly type: 'decided'; readonly decision: Decision }
   /** A charter has taken effect. `hash` is the hash of its document. */
@@ -133,6 +136,7 @@ export interface ForecasterDeps {
   readonly accuracy: Table<AccuracyTally>;
   readonly epochMs: number;
   capacities(): Capacities;
+  shares(): readonly FlowShares[];
   /** Called when this PoP's next proposal is ready. */
   ready(): void;
   /** Called with each new plan. */
@@ -171,6 +175,8 @@ class Forecaster implements Behavior<Message> {
   readonly #newest = new Map<PopId, Summary>();
   readonly #restarts: number;
   readonly #past: PastWindows;
+  /** The measurements since the last epoch. */
+  readonly #traffic: (readonly Flow[])[] = [];
   #planning = false;
   #forecastMs = 0;
   #planned: PlanState;
@@ -214,6 +220,9 @@ class Forecaster implements Behavior<Message> {
         return;
       case 'past':
         this.#answer(message.reply, this.#teach(this.#past.summarize(message.requests)), (missed) => missed);
+        return;
+      case 'traffic':
+        this.#traffic.push(message.flows);
         return;
       case 'closed':
         this.#closedAt.set(message.epoch, this.#context.clock.monotonic());
@@ -329,7 +338,13 @@ class Forecaster implements Behavior<Message> {
 
   #prepare(epoch: number, now: number): Promise<EpochForecast> {
     const { epochMs, demand, members, capacities } = this.#deps;
+    const measured = this.#traffic.splice(0);
+    const mean = [...mergeFlows(measured.flat()).values()].map((flow) =>
+      scaled(flow, 1 / measured.length / demand.speed),
+    );
     return this.#planner.prepare({
+      traffic: measured.length > 0 ? mean : undefined,
+      shares: this.#deps.shares(),
       epoch,
       now,
       at: Math.floor(this.#context.clock.now()),

@@ -37,6 +37,8 @@ export interface AnnouncerDeps {
   readonly names: Names;
   /** PoPs among which demand from a region, or from everywhere, is divided; 0 if this PoP is none of them. */
   popsFor(region: RegionId | undefined): number;
+  /** Receives the announcements of this PoP whose demand is about to begin. */
+  due(own: readonly Announcement[]): void;
   /** Receives all announcements that concern this PoP now. */
   announced(announced: readonly (ReportedDemand & { readonly start: number })[]): void;
 }
@@ -119,6 +121,7 @@ class Announcer implements Behavior<Message> {
       for (const { key16, at } of list) if (now > at + LEAD_MS) await table.del(key16).catch(() => undefined);
     }
     if (this.#context.clock.monotonic() - this.#publishedAt >= REPEAT_MS) await this.#publish();
+    this.#deps.due(this.#own.filter(({ at }) => now >= at - LEAD_MS));
     announced(
       [...this.#announcements].flatMap(([reporter, list]) =>
         list

@@ -6,14 +6,12 @@ import {
   medianDemand,
   TRANSFERRED_MAX,
 } from '../../protocol/placement/demand-transfer.ts';
-import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
-import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { ActorContext } from '../kernel/actor.ts';
 import { begin, type Steps, wait } from '../kernel/steps.ts';
 import {
   holdersOf,
   NO_PROGRESS,
-  replicateFromPeers,
+  pullAll,
   sleep,
   type WarmingDeps,
   type WarmingProgress,
@@ -29,9 +27,6 @@ const GATHER_MS = 1_000;
 /** Longest wait for the purges and the catalogues of the peers, and the interval of its checks, real ms. */
 const CATCH_UP_MS = 15_000;
 const CHECK_MS = 100;
-/** Attempts per resource, and the pause between them, real ms. A busy peer may be skipped for a while. */
-const ROUNDS_MAX = 3;
-const RETRY_MS = 3_000;
 
 /** Keeps the clients of DNS away from this PoP. */
 export interface ClientHold {
@@ -107,15 +102,12 @@ export class JoinWarming {
       this.#queued.add(key16);
       warming.queued.add(key16);
     }
-    let left = orders;
-    for (let round = 1; left.length > 0; round += 1) {
-      if (round > 1) yield* sleep(clock, RETRY_MS);
-      const waiting = left.values();
-      const copies = Array.from({ length: PULLS_MAX }, () =>
-        begin(this.#context, this.#copy(waiting, round < ROUNDS_MAX)),
-      );
-      left = (yield* wait(Promise.all(copies))).flat();
-    }
+    yield* pullAll(this.#deps, this.#context, orders, {
+      begun: ({ key16 }) => this.#dequeue(key16),
+      done: (order) => {
+        this.#progress = withDone(this.#progress, order);
+      },
+    });
     log.info('this new PoP is warm');
   }
 
@@ -142,21 +134,6 @@ export class JoinWarming {
     const until = clock.monotonic() + CATCH_UP_MS;
     const isCaughtUp = () => isReconciled() && peers.connected().every(isListed);
     while (!isCaughtUp() && clock.monotonic() < until) yield* sleep(clock, CHECK_MS);
-  }
-
-  /** Takes one order after the other from `waiting`, which several calls share. Returns those to repeat. */
-  *#copy(waiting: Iterable<WarmOrder>, mayRepeat: boolean): Steps<WarmOrder[]> {
-    const failed: WarmOrder[] = [];
-    const { catalogue } = this.#deps.replicas;
-    for (const order of waiting) {
-      this.#dequeue(order.key16);
-      const result = catalogue.has(order.key16)
-        ? undefined
-        : yield* wait(replicateFromPeers(this.#deps, order));
-      if (result === 'failed' && mayRepeat) failed.push(order);
-      else this.#progress = withDone(this.#progress, order);
-    }
-    return failed;
   }
 
   #dequeue(key16: Key16): void {

@@ -1,8 +1,16 @@
 import { PresageError } from '../../protocol/core/errors.ts';
-import type { PopId } from '../../protocol/core/ids.ts';
-import { DEMAND_PROTOCOL, type LearnedDemand } from '../../protocol/placement/demand-transfer.ts';
+import type { PopId, SiteId } from '../../protocol/core/ids.ts';
+import {
+  DEMAND_PROTOCOL,
+  HANDOVER_PROTOCOL,
+  type LearnedDemand,
+  type ServedResource,
+} from '../../protocol/placement/demand-transfer.ts';
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
+import type { Handover } from '../../protocol/routing/steering.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
+import { begin } from '../kernel/steps.ts';
+import { warmForHandover } from './handover-warming.ts';
 import { type ClientHold, type JoinProgress, JoinWarming } from './join-warming.ts';
 import { PurgeWarming, type PurgeWarmingMessage } from './purge-warming.ts';
 import type { SiteProgress } from './site-warming.ts';
@@ -24,6 +32,8 @@ export type WarmerMessage =
   | { readonly type: 'purged'; readonly purges: readonly IssuedPurge[] }
   /** This PoP has started for the first time. */
   | { readonly type: 'joined'; readonly hold: ClientHold }
+  /** This PoP is to take over clients. The reply comes when it has their files. */
+  | { readonly type: 'handover'; readonly handover: Handover; readonly reply: ActorReply<void> }
   | { readonly type: 'status'; readonly reply: ActorReply<WarmerStatus> };
 
 /** Public messages, and the private ones that only the actor itself can send. */
@@ -48,8 +58,8 @@ class Warmer implements Behavior<Message> {
   readonly #context: ActorContext<Message>;
   readonly #purges: PurgeWarming;
   #join: JoinWarming | undefined;
-  /** When each PoP may ask for the demand again, monotonic ms. */
-  readonly #nextDemandAt = new Map<PopId, number>();
+  /** When each PoP may ask each question again, monotonic ms. */
+  readonly #nextDemandAt = new Map<string, number>();
 
   constructor(deps: WarmingDeps, context: ActorContext<Message>) {
     this.#deps = deps;
@@ -57,6 +67,9 @@ class Warmer implements Behavior<Message> {
     this.#purges = new PurgeWarming(deps, context);
     // `async` turns the refusal into a rejection, which does not fail the actor.
     deps.streams.handle(DEMAND_PROTOCOL, (from) => context.serve(async () => this.#demandFor(from)));
+    deps.streams.handle(HANDOVER_PROTOCOL, (from, sites) =>
+      context.serve(async () => this.#servedFor(from, sites)),
+    );
   }
 
   receive(message: Message): void {
@@ -66,6 +79,12 @@ class Warmer implements Behavior<Message> {
         return;
       case 'joined':
         this.#join = new JoinWarming(this.#deps, this.#context, message.hold);
+        return;
+      case 'handover':
+        this.#context.pipe(
+          begin(this.#context, warmForHandover(this.#deps, this.#context, message.handover)),
+          () => message.reply.ok(),
+        );
         return;
       case 'status':
         message.reply.ok({ join: this.#join?.progress, purges: this.#purges.progress });
@@ -80,12 +99,26 @@ class Warmer implements Behavior<Message> {
     this.#join?.close();
   }
 
-  /** Throws `PEER_BUSY` if a PoP asks again too soon, because the reply takes a pass over all resources. */
   #demandFor(pop: PopId): LearnedDemand {
-    const { demand, audience } = this.#deps;
+    const { demand, audience, utility } = this.#deps;
+    this.#limit(`demand ${pop}`);
+    return utility.warming.demand((site) => audience.allows(site, pop), demand.now());
+  }
+
+  #servedFor(pop: PopId, sites: readonly SiteId[]): ServedResource[] {
+    const { demand, audience, utility, replicas } = this.#deps;
+    this.#limit(`handover ${pop}`);
+    const allowed = new Set(sites.filter((site) => audience.allows(site, pop)));
+    return utility.warming.served(
+      (key16, site) => allowed.has(site) && replicas.catalogue.has(key16),
+      demand.now(),
+    );
+  }
+
+  /** Throws `PEER_BUSY` if a PoP asks again too soon, because a reply takes a pass over all resources. */
+  #limit(question: string): void {
     const now = this.#context.clock.monotonic();
-    if (now < (this.#nextDemandAt.get(pop) ?? now)) throw new PresageError('PEER_BUSY');
-    this.#nextDemandAt.set(pop, now + DEMAND_MS);
-    return this.#deps.utility.warming.demand((site) => audience.allows(site, pop), demand.now());
+    if (now < (this.#nextDemandAt.get(question) ?? now)) throw new PresageError('PEER_BUSY');
+    this.#nextDemandAt.set(question, now + DEMAND_MS);
   }
 }

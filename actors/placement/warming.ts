@@ -7,8 +7,10 @@ import { sleep as delay } from '../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts';
 import type { WarmOrder } from '../../protocol/placement/replica-warming.ts';
+import { PULLS_MAX } from '../../protocol/placement/warming.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
-import { type Steps, wait } from '../kernel/steps.ts';
+import type { ActorContext } from '../kernel/actor.ts';
+import { begin, type Steps, wait } from '../kernel/steps.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
 import type { Fetch, ReplicationPace, ReplicationResult } from './replication-queue.ts';
 
@@ -103,3 +105,36 @@ export const replicateFromPeers = (
   });
 
 export const sleep = (clock: Clock, ms: number): Steps => wait(delay(clock, ms));
+
+/** Attempts per resource, and the pause between them, real ms. A busy peer may be skipped for a while. */
+const ROUNDS_MAX = 3;
+const RETRY_MS = 3_000;
+
+/** Pulls resources from peers, several at a time. `observer` learns when each is tried, and when its turn is over. */
+export function* pullAll(
+  deps: WarmingDeps,
+  context: Pick<ActorContext<never>, 'clock' | 'pipe'>,
+  orders: readonly WarmOrder[],
+  observer?: Record<'begun' | 'done', (order: WarmOrder) => void>,
+): Steps {
+  /** Takes one order after the other from `waiting`, which several calls share. Returns those to repeat. */
+  function* pull(waiting: Iterable<WarmOrder>, mayRepeat: boolean): Steps<WarmOrder[]> {
+    const failed: WarmOrder[] = [];
+    for (const order of waiting) {
+      observer?.begun(order);
+      const result = deps.replicas.catalogue.has(order.key16)
+        ? undefined
+        : yield* wait(replicateFromPeers(deps, order));
+      if (result === 'failed' && mayRepeat) failed.push(order);
+      else observer?.done(order);
+    }
+    return failed;
+  }
+  let left = orders;
+  for (let round = 1; left.length > 0; round += 1) {
+    if (round > 1) yield* sleep(context.clock, RETRY_MS);
+    const waiting = left.values();
+    const pulls = Array.from({ length: PULLS_MAX }, () => begin(context, pull(waiting, round < ROUNDS_MAX)));
+    left = (yield* wait(Promise.all(pulls))).flat();
+  }
+}

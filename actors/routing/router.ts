@@ -1,22 +1,25 @@
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
-import type { Certificate } from '../../protocol/cluster/membership/certificate.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
-import type { Peers } from '../../protocol/core/ports/peers.ts';
-import type { Capacities } from '../../protocol/demand/summary.ts';
-import { Hysteresis } from '../../protocol/routing/health.ts';
-import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
+import type { Key16, PopId } from '../../protocol/core/ids.ts';
+import type { Gossip } from '../../protocol/core/ports/gossip.ts';
+import type { Flow, FlowShares } from '../../protocol/demand/flows.ts';
+import type { HealthVerdict } from '../../protocol/routing/health.ts';
+import { ASSUMED_CAPACITY } from '../../protocol/routing/load-meter.ts';
+import { type LoadReport, ROUTING_TOPIC, type RoutingReport } from '../../protocol/routing/report.ts';
+import { type Handover, Steering } from '../../protocol/routing/steering.ts';
+import { RoutingTable } from '../../protocol/routing/table.ts';
+import { OwnAudience } from '../../protocol/sites/audience.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
-
-/** The fields of a PoP's certificate that routing needs. */
-export type PopAddresses = Pick<Certificate, 'pop' | 'name' | 'region' | 'addressesV4' | 'addressesV6'>;
+import { publish, subscribe } from '../kernel/gossip.ts';
+import { type RoutedMember, RoutedMembers, type RoutedMembersDeps } from './members.ts';
+import { PROBE_MS, Prober, type Probes } from './prober.ts';
 
 export type RouterMessage =
-  /** A PoP's latest report of its load and state. */
-  | { readonly type: 'capacities'; readonly pop: PopId; readonly capacities: Capacities }
-  /** Results of one round of health checks. PoPs whose check was inconclusive are absent. */
-  | { readonly type: 'checked'; readonly answered: ReadonlyMap<PopId, boolean> }
-  /** For each site and region the PoP that holds the larger share of the predicted demand. */
-  | { readonly type: 'preferred'; readonly preferred: ReadonlyMap<string, PopId> }
+  /** The load of a PoP whose release sends no reports. */
+  | { readonly type: 'estimated'; readonly pop: PopId; readonly load: LoadReport }
+  /** The demand of the next minutes: on which the PoPs have agreed, or which was announced at this one. */
+  | { readonly type: 'forecast' | 'announced'; readonly flows: readonly Flow[] }
+  /** Prepares a drain. The reply tells whether the PoPs that will get the clients are warm. Repeat it until then. */
+  | { readonly type: 'leaving'; readonly pop: PopId; readonly reply: ActorReply<boolean> }
   /** A drain has begun or ended. */
   | { readonly type: 'drains' }
   /** The reply follows the new table. */
@@ -26,22 +29,46 @@ export type RouterMessage =
 type Message =
   | RouterMessage
   | { readonly type: 'peer'; readonly pop: PopId; readonly up: boolean }
-  | { readonly type: 'check-connections' }
-  | { readonly type: 'tick' };
+  | { readonly type: 'check-connections' | 'tick' | 'probe' | 'measure' | 'weigh' };
 
-export interface RouterDeps {
+/** What the router has found. DNS, the plan and the commands all read this. */
+export interface Routing {
+  readonly table: RoutingTable;
+  /** See `Steering.upcoming`. */
+  readonly upcoming: readonly FlowShares[];
+  readonly verdicts: ReadonlyMap<PopId, HealthVerdict>;
+  readonly members: ReadonlyMap<PopId, Readonly<RoutedMember>>;
+  /** Whether a check that the operator has asked for awaits its first result. */
+  readonly isChecking: boolean;
+}
+
+export const noRouting = (): Routing => ({
+  table: RoutingTable.empty(),
+  upcoming: [],
+  verdicts: new Map(),
+  members: new Map(),
+  isChecking: false,
+});
+
+/** What the router needs of its machine. */
+export interface RoutingPort extends Pick<RoutedMembersDeps, 'check' | 'locate'> {
+  /** Undefined if this PoP probes nothing. */
+  readonly probes: Probes | undefined;
+  /** Returns the traffic since the previous call. */
+  measure(): LoadReport;
+  describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers'>;
+  publish(routing: Routing): void;
+}
+
+export interface RouterDeps extends RoutedMembersDeps, RoutingPort {
   charter(): Charter;
-  readonly self: PopAddresses;
-  readonly peers: Peers;
-  certificateOf(pop: PopId): PopAddresses | undefined;
-  /** Whether a PoP is drained, stopping or not ready. It still responds, so it is the first choice among last resorts. */
-  isAvoided(pop: PopId): boolean;
-  /** Whether the release of a PoP can follow the cluster. If not, it gets no clients, not even as the last resort. */
-  follows(pop: PopId): boolean;
+  readonly gossip: Gossip;
   /** Must not allocate: it is called for every DNS answer about a single resource. */
   holders(key16: Key16): readonly PopId[] | undefined;
-  /** Receives each new table. */
-  publish(table: RoutingTable): void;
+  /** Copies the files for the clients that this PoP takes over. Never rejects. */
+  warm(handover: Handover): Promise<void>;
+  /** Receives the traffic of the whole cluster after each measurement. */
+  measured(flows: readonly Flow[]): void;
 }
 
 /** Longest interval between two tables, ms. */
@@ -53,13 +80,16 @@ const GATHER_MS = 20;
  * the PoP.
  */
 const CONNECTION_CHECK_MS = 400;
-/** Maximum age of a load report, ms. After that, the PoP is assumed to have `MIDDLE_LOAD`. */
-const REPORT_VALID_MS = 5 * 60_000;
-const MIDDLE_LOAD = 8;
+/** Interval between two measurements of the load, ms, unless an epoch is shorter. */
+export const MEASURE_MS = 10_000;
+/** Number of intervals for which a report counts, so that one may be lost. */
+const VALID_INTERVALS = 2.5;
+/** Time for which a `leaving` message counts, ms. */
+const LEAVING_MS = 5_000;
+/** A handover is repeated after this time, ms, or if its shares have grown by this factor. */
+const REWARM = { ms: 600_000, growth: 1.5 };
 
-export const preferredKey = (site: SiteId, region: RegionId): string => `${site}\0${region}`;
-
-/** Maintains the routing table for DNS: the health, load and stored resources of each PoP. */
+/** Maintains the routing table from the reports of all PoPs, and sends that of this one. */
 export const createRouter =
   (deps: RouterDeps): CreateBehavior<Message> =>
   (context) =>
@@ -68,66 +98,80 @@ export const createRouter =
 class Router implements Behavior<Message> {
   readonly #deps: RouterDeps;
   readonly #context: ActorContext<Message>;
-  readonly #addresses = new Map<PopId, PopAddresses>();
-  /** Whether PoPs are connected, and whether they answered checks; one late packet changes neither. */
-  readonly #connections = new Map<PopId, Hysteresis>();
-  readonly #services = new Map<PopId, Hysteresis>();
-  /** Whether health checks run. Without them, a missing result does not make a PoP sick. */
-  #checked = false;
-  readonly #reports = new Map<PopId, { capacities: Capacities; at: number }>();
-  #preferred: ReadonlyMap<string, PopId> = new Map();
-  #previous: RoutingTable | undefined;
-  #epoch = 0;
+  readonly #members: RoutedMembers;
+  readonly #prober: Prober | undefined;
+  readonly #steering = new Steering();
+  readonly #intervalMs: number;
+  readonly #expected: Record<'forecast' | 'announced', readonly Flow[]> = { forecast: [], announced: [] };
+  /** Until when each PoP counts as leaving, monotonic ms. */
+  readonly #leaving = new Map<PopId, number>();
+  /** The last handover from each PoP to this one. `weight` is the sum of its shares. */
+  readonly #warmings = new Map<PopId, { readonly at: number; readonly weight: number; isDone: boolean }>();
+  #load: LoadReport = { flows: [], capacity: ASSUMED_CAPACITY, isSaturated: false };
+  /** The last report without its load, and the prospects of the last look ahead, as JSON. Empty if one is due. */
+  #reported = '';
+  #looked = '';
   #gathering = false;
   readonly #unwatch: () => void;
 
   constructor(deps: RouterDeps, context: ActorContext<Message>) {
     this.#deps = deps;
     this.#context = context;
-    for (const pop of deps.peers.connected()) this.#learn(pop);
+    this.#intervalMs = Math.min(MEASURE_MS, deps.charter().epochMs);
+    this.#members = new RoutedMembers(deps, context);
+    if (deps.probes && deps.check !== 'off') {
+      this.#prober = new Prober(deps.self.pop, deps.check, deps.probes, context, () => this.#rebuildSoon());
+      context.every(PROBE_MS, { type: 'probe' });
+    }
+    subscribe(context, deps.gossip, ROUTING_TOPIC, (author, report) => {
+      const known = this.#members.all.get(author);
+      if (known?.report && report.at <= known.report.at && context.clock.monotonic() < known.validUntil)
+        return { verdict: 'ignore', code: 'WIRE_STALE' };
+      this.#record(author, report, report);
+      return { verdict: 'accept' };
+    });
     this.#unwatch = deps.peers.watch((pop, up) => context.send({ type: 'peer', pop, up }));
     context.every(CONNECTION_CHECK_MS, { type: 'check-connections' });
     context.every(REBUILD_MS, { type: 'tick' });
+    this.#scheduleMeasurement();
     this.#rebuild();
   }
 
   receive(message: Message): void {
     switch (message.type) {
-      case 'capacities':
-        this.#reports.set(message.pop, {
-          capacities: message.capacities,
-          at: this.#context.clock.monotonic(),
-        });
-        // Overload control advances once per local window, in which most PoPs have reported.
-        if (message.pop === this.#deps.self.pop) this.#epoch += 1;
+      case 'estimated':
+        this.#record(message.pop, message.load, undefined);
+        return;
+      case 'forecast':
+      case 'announced':
+        this.#expected[message.type] = message.flows;
+        return;
+      case 'leaving':
+        message.reply.ok(this.#prepareDrain(message.pop));
         return;
       case 'peer':
-        if (message.up) this.#learn(message.pop);
-        if (!this.#addresses.has(message.pop)) return;
-        this.#record(this.#connections, message.pop, message.up);
-        this.#rebuildSoon();
-        return;
-      case 'preferred':
-        this.#preferred = message.preferred;
-        return;
-      case 'checked':
-        this.#checked = true;
-        for (const [pop, ok] of message.answered) this.#record(this.#services, pop, ok);
+        this.#members.connected(message.pop, message.up);
+        if (message.up) this.#reported = '';
         this.#rebuildSoon();
         return;
       case 'drains':
         this.#rebuildSoon();
         return;
       case 'check-connections':
-        if (this.#checkConnections()) this.#rebuildSoon();
+        if (this.#members.checkConnections()) this.#rebuildSoon();
+        return;
+      case 'probe':
+        this.#probe();
+        return;
+      case 'measure':
+        this.#measure();
+        return;
+      case 'weigh':
+        this.#weigh();
         return;
       case 'tick':
-        for (const pop of this.#addresses.keys()) {
-          // A renewed certificate may have other addresses.
-          const addresses = this.#deps.certificateOf(pop);
-          if (addresses) this.#addresses.set(pop, addresses);
-          else this.#forget(pop);
-        }
+        this.#members.review();
+        this.#report();
         this.#rebuildSoon();
         return;
       case 'rebuild':
@@ -137,88 +181,155 @@ class Router implements Behavior<Message> {
     }
   }
 
+  release(): void {
+    this.#unwatch();
+  }
+
+  /** All PoPs measure at the same times. Otherwise, clients that move would count twice, or not at all. */
+  #scheduleMeasurement(): void {
+    const left = this.#intervalMs - (this.#context.clock.now() % this.#intervalMs);
+    this.#context.schedule(left < this.#intervalMs / 2 ? left + this.#intervalMs : left, { type: 'measure' });
+  }
+
+  #measure(): void {
+    this.#scheduleMeasurement();
+    this.#load = this.#deps.measure();
+    this.#reported = '';
+    this.#report();
+    this.#context.schedule(this.#intervalMs / 10, { type: 'weigh' });
+  }
+
+  /** Adds up the measurements, which have arrived by now. */
+  #weigh(): void {
+    const regions = new Set(this.#deps.charter().regions);
+    const pops = this.#members.current().map(({ certificate: { pop, region }, load }) => ({
+      id: pop,
+      region,
+      flows: load?.flows.filter((flow) => regions.has(flow.region) || flow.region === region) ?? [],
+    }));
+    this.#deps.measured(this.#steering.measure(pops, this.#context.clock.monotonic()));
+    this.#looked = '';
+    this.#rebuildSoon();
+  }
+
+  #record(pop: PopId, load: LoadReport, report: RoutingReport | undefined): void {
+    const member = this.#members.all.get(pop);
+    if (!member) return;
+    const now = this.#context.clock.monotonic();
+    const intervalMs = report ? MEASURE_MS : this.#deps.charter().epochMs;
+    Object.assign(member, { load, report, validUntil: now + VALID_INTERVALS * intervalMs });
+    if (load.flows.some(({ requests }) => requests > 0)) member.requestedAt = now;
+  }
+
+  /** Sends a report if one is due, or if anything has changed. */
+  #report(): void {
+    const { self, gossip, describe } = this.#deps;
+    const { clock, pipe } = this.#context;
+    for (const [pop, until] of this.#leaving) if (until < clock.monotonic()) this.#leaving.delete(pop);
+    const state = {
+      ...describe(),
+      probed: this.#prober?.probed ?? [],
+      origins: this.#prober?.origins ?? [],
+      announced: this.#expected.announced,
+      leaving: [...this.#leaving.keys()],
+      warmFor: [...this.#warmings].flatMap(([pop, { isDone }]) => (isDone ? [pop] : [])),
+    };
+    const text = JSON.stringify(state);
+    if (text === this.#reported) return;
+    this.#reported = text;
+    const at = Math.max(Math.floor(clock.now()), (this.#members.all.get(self.pop)?.report?.at ?? 0) + 1);
+    const report = { ...state, ...this.#load, at };
+    this.#record(self.pop, report, report);
+    if (this.#members.all.size > 1) pipe(publish(this.#context, gossip, ROUTING_TOPIC, report));
+  }
+
+  #probe(): void {
+    const { self, charter } = this.#deps;
+    this.#prober?.probePorts(this.#members.targets(), 'all');
+    const peers = this.#members.current().filter(({ certificate }) => certificate.pop !== self.pop);
+    const lost = peers
+      .flatMap(({ report }) => report?.origins ?? [])
+      .flatMap(([site, isReached]) => (isReached ? [] : [site]));
+    const sites =
+      peers.length === 0 ? [] : charter().sites.filter((site) => new OwnAudience(self.name).allowsSelf(site));
+    this.#prober?.probeOrigins(sites, new Set(lost));
+  }
+
+  #prepareDrain(pop: PopId): boolean {
+    const isNew = !this.#leaving.has(pop);
+    this.#leaving.set(pop, this.#context.clock.monotonic() + LEAVING_MS);
+    if (isNew) {
+      this.#report();
+      this.#rebuild();
+    }
+    return [...this.#steering.handovers.values()].every(
+      (handover) => handover.from !== pop || this.#isWarm(handover),
+    );
+  }
+
+  /** Nothing waits for a PoP of an older release. */
+  readonly #isWarm = ({ from, to }: Handover): boolean =>
+    this.#members.all.get(to)?.report?.warmFor.includes(from) ?? true;
+
   #rebuildSoon(): void {
     if (this.#gathering) return;
     this.#gathering = true;
     this.#context.schedule(GATHER_MS, { type: 'rebuild' });
   }
 
-  release(): void {
-    this.#unwatch();
-  }
-
-  #learn(pop: PopId): void {
-    const addresses = this.#deps.certificateOf(pop);
-    if (!addresses) return;
-    this.#addresses.set(pop, addresses);
-    // The first result decides immediately, so a new peer starts as connected.
-    if (!this.#connections.has(pop)) this.#record(this.#connections, pop, true);
-  }
-
-  /** Returns whether the health of any PoP has changed. */
-  #checkConnections(): boolean {
-    const connected = new Set(this.#deps.peers.connected());
-    let changed = false;
-    for (const pop of this.#addresses.keys())
-      changed = this.#record(this.#connections, pop, connected.has(pop)) || changed;
-    return changed;
-  }
-
-  /** Removes a PoP that has left the cluster, so that its clients no longer count as overflow. */
-  #forget(pop: PopId): void {
-    this.#addresses.delete(pop);
-    this.#connections.delete(pop);
-    this.#services.delete(pop);
-    this.#reports.delete(pop);
-  }
-
-  #record(states: Map<PopId, Hysteresis>, pop: PopId, ok: boolean): boolean {
-    const state = states.get(pop) ?? new Hysteresis();
-    states.set(pop, state);
-    const before = state.health;
-    if (state.record(ok) === before) return false;
-    const what = states === this.#services ? 'service' : 'connection';
-    this.#context.metrics.count('routing_health_changes_total', { what, to: state.health });
-    this.#context.log.info('PoP health changed', { peer: pop, what, health: state.health });
-    return true;
-  }
-
   #rebuild(): void {
-    const { self, holders } = this.#deps;
-    const charter = this.#deps.charter();
-    const others = [...this.#addresses.values()].filter(
-      ({ pop }) => pop !== self.pop && this.#deps.follows(pop),
-    );
-    const pops = [self, ...others].map((addresses) =>
-      this.#pop(addresses, addresses === self || this.#connections.get(addresses.pop)?.health === 'up'),
-    );
-    this.#previous = RoutingTable.build(
-      {
-        charter,
-        pops,
-        holders,
-        preferred: (site, region) => this.#preferred.get(preferredKey(site, region)),
-        epoch: this.#epoch,
-      },
-      this.#previous,
-    );
-    this.#deps.publish(this.#previous);
+    const [members, steering, prober] = [this.#members, this.#steering, this.#prober];
+    prober?.probePorts(members.targets(), 'new');
+    const pops = members.judge(prober);
+    const cluster = { charter: this.#deps.charter(), pops, holders: this.#deps.holders };
+    steering.route(cluster);
+    const reports = members.current().flatMap(({ report }) => report ?? []);
+    const [announced, leaving] = [
+      reports.flatMap((one) => one.announced),
+      reports.flatMap((one) => one.leaving),
+    ];
+    const looked = JSON.stringify([
+      announced,
+      leaving,
+      reports.map((one) => one.warmFor),
+      pops.map((one) => [one.state, one.reachable]),
+    ]);
+    if (looked !== this.#looked) {
+      this.#looked = looked;
+      const prospects = {
+        forecast: this.#expected.forecast,
+        announced,
+        leaving: new Set(leaving),
+        isWarm: this.#isWarm,
+      };
+      steering.look(cluster, prospects, this.#context.clock.monotonic());
+      this.#takeOver();
+    }
+    const { table, upcoming } = steering;
+    const isChecking = pops.some(({ id }) => prober?.isUnchecked(id));
+    this.#deps.publish({ table, upcoming, verdicts: members.verdicts, members: members.all, isChecking });
     this.#context.metrics.gauge('routing_pops', pops.filter((pop) => pop.reachable).length);
   }
 
-  #pop(addresses: PopAddresses, reachable: boolean): RoutingPop {
-    const report = this.#reports.get(addresses.pop);
-    const fresh = report !== undefined && this.#context.clock.monotonic() - report.at < REPORT_VALID_MS;
-    const failsChecks = this.#checked && this.#services.get(addresses.pop)?.health !== 'up';
-    return {
-      id: addresses.pop,
-      name: addresses.name,
-      region: addresses.region,
-      addresses: { v4: addresses.addressesV4, v6: addresses.addressesV6 },
-      load: fresh ? report.capacities.load : MIDDLE_LOAD,
-      // Reports also show drains and readiness, but up to an epoch late.
-      state: failsChecks ? 'sick' : this.#deps.isAvoided(addresses.pop) ? 'drain' : 'up',
-      reachable,
-    };
+  /** Starts the handovers to this PoP. */
+  #takeOver(): void {
+    const { clock, pipe } = this.#context;
+    const own = [...this.#steering.handovers.values()].filter(({ to }) => to === this.#deps.self.pop);
+    for (const [pop, { isDone }] of this.#warmings)
+      if (isDone && !own.some(({ from }) => from === pop)) this.#warmings.delete(pop);
+    for (const handover of own) {
+      const weight = [...handover.sites.values()].reduce((sum, share) => sum + share, 0);
+      const last = this.#warmings.get(handover.from);
+      const isDue =
+        !last ||
+        (last.isDone && (weight > REWARM.growth * last.weight || clock.monotonic() > last.at + REWARM.ms));
+      if (!isDue) continue;
+      const warming = { at: clock.monotonic(), weight, isDone: false };
+      this.#warmings.set(handover.from, warming);
+      pipe(this.#deps.warm(handover), () => {
+        warming.isDone = true;
+        this.#report();
+      });
+    }
   }
 }

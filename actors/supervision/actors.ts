@@ -1,5 +1,9 @@
 import type { PresageError } from '../../protocol/core/errors.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
+import { fileOfHead } from '../../protocol/core/slices.ts';
+import type { Announcement } from '../../protocol/demand/announcement.ts';
+import { type Flow, mergeFlows } from '../../protocol/demand/flows.ts';
+import { HANDOVER_MS } from '../../protocol/routing/steering.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createAnnouncer } from '../placement/announcer.ts';
 import { createRouter } from '../routing/router.ts';
@@ -34,7 +38,7 @@ export async function startActors(
   const tree = system.group('pop', 'one-for-one', INTENSITY, [
     superviseStorage(system, actors, parts, world),
     superviseDemand(system, actors, parts, world),
-    system.run(actors.router, routerOf(parts)),
+    system.run(actors.router, routerOf(actors, parts)),
     system.run(actors.divider, dividerOf(parts, world)),
     system.run(actors.tracker, trackerOf(actors, parts)),
     system.run(actors.announcer, announcerOf(actors, parts, world)),
@@ -48,9 +52,11 @@ export async function startActors(
   return { ...actors, system, stop: () => system.stop(STOP_DEADLINE_MS) };
 }
 
-function routerOf(parts: PopParts) {
+function routerOf({ warmer, forecaster }: ActorReferences, parts: PopParts) {
   const { self, charter, network, storage } = parts;
   return createRouter({
+    ...parts.routing.port,
+    gossip: network.gossip,
     self,
     peers: network.peers,
     charter: () => charter.current(),
@@ -61,11 +67,15 @@ function routerOf(parts: PopParts) {
       const others = storage.replicas.holders(key16, network.peers.connected());
       return storage.replicas.catalogue.has(key16) ? [self.pop, ...others] : others;
     },
-    publish: (table) => parts.publish(table),
+    warm: (handover) =>
+      warmer
+        .ask<void>((reply) => ({ type: 'handover', handover, reply }), HANDOVER_MS)
+        .catch(() => undefined),
+    measured: (flows) => void forecaster.tell({ type: 'traffic', flows }),
   });
 }
 
-function announcerOf({ replicator }: ActorReferences, parts: PopParts, { demand }: World) {
+function announcerOf({ replicator, router }: ActorReferences, parts: PopParts, { demand }: World) {
   const { self, network, storage, resources } = parts;
   return createAnnouncer({
     self: self.pop,
@@ -74,9 +84,33 @@ function announcerOf({ replicator }: ActorReferences, parts: PopParts, { demand 
     names: resources.names,
     table: storage.announcements,
     popsFor: (region) => {
-      if (region !== undefined && region !== self.region) return 0;
+      const { upcoming } = parts.routing.current;
+      if (region !== undefined && region !== self.region)
+        return (
+          upcoming.find((flow) => flow.region === region && flow.shares.some(([pop]) => pop === self.pop))
+            ?.shares.length ?? 0
+        );
       return membersOf(parts).filter((member) => region === undefined || member.region === region).length;
+    },
+    due: (own) => {
+      const flows = mergeFlows(own.flatMap((one) => announcedFlows(one, parts, demand.speed)));
+      router.tell({ type: 'announced', flows: [...flows.values()] });
     },
     announced: (announced) => void replicator.tell({ type: 'announced', announced }),
   });
+}
+
+/** Returns the mean traffic in the first hour of an event. Its bytes are known once a PoP has the file. */
+function announcedFlows(
+  { key16, expect, region }: Announcement,
+  { charter, resources, storage }: PopParts,
+  speed: number,
+): Flow[] {
+  const site = resources.names.get(key16)?.site;
+  if (site === undefined) return [];
+  const regions = region === undefined ? charter.current().regions : [region];
+  const [replica] = storage.replicas.get(key16) ?? [];
+  const size = replica ? (fileOfHead(replica) ?? replica).size : (storage.replicas.sizeAtHolders(key16) ?? 0);
+  const requests = (expect * speed) / 3_600 / regions.length;
+  return regions.map((one) => ({ site, region: one, requests, bytes: requests * size }));
 }

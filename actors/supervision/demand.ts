@@ -3,6 +3,9 @@ import { BurstDetector, FAST_BURSTS } from '../../forecasting/signals/bursts.ts'
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { newestReplica } from '../../protocol/core/replica.ts';
+import { scaled } from '../../protocol/demand/flows.ts';
+import { HANDOVER_PROTOCOL } from '../../protocol/placement/demand-transfer.ts';
+import { loadOfSummary } from '../../protocol/routing/load-meter.ts';
 import { type ConsensusMachine, createConsensus } from '../demand/consensus.ts';
 import { createForecaster } from '../demand/forecaster.ts';
 import { createObserver } from '../demand/observer.ts';
@@ -10,7 +13,6 @@ import { createSentinel } from '../demand/sentinel.ts';
 import type { Supervisor } from '../kernel/supervisor.ts';
 import type { ActorSystem } from '../kernel/system.ts';
 import { createReplicator } from '../placement/replicator.ts';
-import { preferredKey } from '../routing/router.ts';
 import { INTENSITY } from './intensity.ts';
 import { type ConsensusMembership, membersOf, type PopParts } from './parts.ts';
 import type { ActorReferences } from './references.ts';
@@ -94,14 +96,12 @@ function forecasterOf(
     planner: () => planner.start(),
     neuralNetwork: () => planning.neuralNetwork(),
     members: () => membersOf(parts),
+    shares: () => parts.routing.current.upcoming,
     epochMs: charter.current().epochMs,
     ready: () => agreement.notify({ type: 'propose' }),
-    planned: ({ forecasts, preferred }) => {
+    planned: ({ forecasts, totals }) => {
       replicator.tell({ type: 'forecast', forecasts, horizonMs: charter.current().horizonMs });
-      router.tell({
-        type: 'preferred',
-        preferred: new Map(preferred.map(([site, region, pop]) => [preferredKey(site, region), pop])),
-      });
+      router.tell({ type: 'forecast', flows: totals.map((flow) => scaled(flow, demand.speed)) });
     },
   });
 }
@@ -191,7 +191,9 @@ function observerOf(
         summary: storage.utility.families.counted(summary),
       });
       replicator.tell({ type: 'summary', summary });
-      router.tell({ type: 'capacities', pop: summary.pop, capacities: summary.capacities });
+      // Handovers and routing reports came with the same release.
+      if (peers.connected().includes(summary.pop) && !network.streams.speaks(summary.pop, HANDOVER_PROTOCOL))
+        router.tell({ type: 'estimated', pop: summary.pop, load: loadOfSummary(summary, demand.speed) });
     },
     closed: (epoch) => forecaster.notify({ type: 'closed', epoch }),
   });

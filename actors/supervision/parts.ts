@@ -19,7 +19,6 @@ import type { ReplicaUtility } from '../../protocol/placement/replica-utility.ts
 import type { IssuedPurge } from '../../protocol/purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import type { Verify } from '../../protocol/purge/notices/notice.ts';
-import type { RoutingTable } from '../../protocol/routing/table.ts';
 import type { TextRecords } from '../../protocol/routing/text-record.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
 import type { Names } from '../../protocol/sites/resources.ts';
@@ -31,7 +30,8 @@ import type { OwnAnnouncement } from '../placement/announcer.ts';
 import type { StoredListing } from '../placement/new-files.ts';
 import type { OriginReply, WarmingSources } from '../placement/warming.ts';
 import type { PreloadsDeps } from '../preload/parts.ts';
-import type { PopAddresses } from '../routing/router.ts';
+import type { PopAddresses } from '../routing/members.ts';
+import type { Routing, RoutingPort } from '../routing/router.ts';
 import type { NoticeStore } from '../storage/notice-store.ts';
 import type { PurgeArchive } from '../storage/purge-archive.ts';
 import type { ReplicaStore } from '../storage/replicas.ts';
@@ -56,8 +56,7 @@ export interface PopParts {
   capacities(): Capacities;
   /** Receives purges that have just taken effect, before they are acknowledged. */
   purged(purges: readonly IssuedPurge[]): void;
-  /** Receives each new routing table. */
-  publish(table: RoutingTable): void;
+  readonly routing: { readonly port: RoutingPort; readonly current: Routing };
 }
 
 /** The charter, which may change while the PoP runs. */

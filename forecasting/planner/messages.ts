@@ -1,6 +1,7 @@
 import type { VectorRegion } from '../../protocol/consensus/decision/demand-vector.ts';
 import type { ConsensusStatus, DecidedResource } from '../../protocol/consensus/decision/participant.ts';
-import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
+import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
+import type { Flow, FlowShares } from '../../protocol/demand/flows.ts';
 import type { Capacities } from '../../protocol/demand/summary.ts';
 import type { Forecast } from '../../protocol/placement/replica-utility.ts';
 import type { Exclusion, Targets } from '../../protocol/placement/targets.ts';
@@ -8,6 +9,7 @@ import type { AccuracyChanges, AccuracyRow, AccuracyTally } from '../demand/accu
 import type { DemandForecast } from '../demand/history.ts';
 import type { Timeline } from '../demand/timeline.ts';
 import type { SignalRow } from '../signals/signals.ts';
+import type { RegionTotals } from './totals.ts';
 
 /** Messages between the actors and the planner, which runs in a thread of its own. */
 
@@ -30,6 +32,10 @@ export interface EpochInput {
   readonly windowMs: number;
   readonly capacities: Capacities;
   readonly members: readonly PlannerMember[];
+  /** Traffic of the cluster in the window, per second of demand time, if it was measured. */
+  readonly traffic?: readonly Flow[] | undefined;
+  /** The upcoming shares of the router. */
+  readonly shares?: readonly FlowShares[];
 }
 
 /** Summary of a new plan for the actors. */
@@ -43,8 +49,8 @@ export interface PlanSummary {
   readonly hash: string;
   /** Expected requests at this PoP. */
   readonly forecasts: readonly Forecast[];
-  /** The first target for each site and region, to which DNS sends clients. */
-  readonly preferred: readonly (readonly [site: SiteId, region: RegionId, pop: PopId])[];
+  /** The peak traffic of the next minutes, per second of demand time. */
+  readonly totals: readonly Flow[];
   /** Whether the decision was made under another charter than that of this PoP. */
   readonly charterDiffers: boolean;
 }
@@ -95,6 +101,7 @@ export interface PlannerStatus {
   readonly series: number;
   /** Estimated memory of the history. */
   readonly historyBytes: number;
+  readonly totals: readonly RegionTotals[];
   readonly forecastAccuracy: readonly AccuracyRow[];
   /** Number of series that are not forecast yet in this epoch, and of forecasts since the thread started. */
   readonly forecasting: { readonly pending: number; readonly done: number };

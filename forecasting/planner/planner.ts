@@ -19,8 +19,10 @@ import { RING_BYTES } from '../../protocol/demand/rings.ts';
 import type { Summary } from '../../protocol/demand/summary.ts';
 import type { Forecast } from '../../protocol/placement/replica-utility.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
+import { flowsOfSummary } from '../../protocol/routing/load-meter.ts';
 import { Accuracy } from '../demand/accuracy.ts';
 import type { DemandForecast, DemandHistory, DemandRequest } from '../demand/history.ts';
+import { NaiveGuard } from '../demand/naive-guard.ts';
 import { type Timeline, timelineOf } from '../demand/timeline.ts';
 import type { Series } from '../series/series.ts';
 import { BurstDetector, MINUTE_BURSTS } from '../signals/bursts.ts';
@@ -41,6 +43,7 @@ import type {
 } from './messages.ts';
 import { LEVEL, Outlook, pairOf } from './outlook.ts';
 import { proposedResources, type RegionForecast } from './region-forecast.ts';
+import { flowsOfTotals, isTotal, Totals } from './totals.ts';
 
 // From demand to a plan. One PoP sees only its own clients, so it cannot know what is about to become popular there.
 // The planner keeps the demand that all PoPs report, per resource and client region. Those with enough requests get a
@@ -94,6 +97,8 @@ export class Planner {
   readonly #history: History;
   readonly #reports = new ClusterReports();
   readonly #accuracy = new Accuracy(LEVEL);
+  readonly #guard = new NaiveGuard();
+  readonly #totals = new Totals();
   readonly #trends: SignalTrends;
   readonly #signals: Signals;
   #charter: Charter;
@@ -132,7 +137,10 @@ export class Planner {
 
   /** Restores a part of the history. Returns the number of damaged rows. */
   restoreRows(rows: readonly HistoryRow[]): number {
-    return this.#history.restore(rows);
+    const { totals = [], files = [] } = Object.groupBy(rows, ([key16]) =>
+      isTotal(key16) ? 'totals' : 'files',
+    );
+    return this.#history.restore(files) + this.#totals.history.restore(totals);
   }
 
   /** Restores the rest of the state, after the last `restoreRows`. */
@@ -144,17 +152,18 @@ export class Planner {
   }
 
   changedRowCount(): number {
-    return this.#history.changedCount;
+    return this.#history.changedCount + this.#totals.history.changedCount;
   }
 
   /** See `History.takeChanged`. */
   takeChangedRows(seriesMax: number): HistoryRow[] {
-    return this.#history.takeChanged(seriesMax);
+    const { history } = this.#totals.history.changedCount > 0 ? this.#totals : this.#outlook;
+    return history.takeChanged(seriesMax);
   }
 
   changes(): Changes {
     return {
-      gone: this.#history.takeEvicted(),
+      gone: [...this.#history.takeEvicted(), ...this.#totals.history.takeEvicted()],
       windows: this.#history.windows(),
       accuracy: this.#accuracy.takeChanged(),
       signals: this.#signals.snapshot(),
@@ -175,13 +184,18 @@ export class Planner {
     const participant = this.#participant;
     this.#reports.add(summary, participant && !participant.degraded ? participant.state.members.length : 1);
     this.#accuracy.addActuals(summary);
+    for (const { key16, regions } of summary.resources)
+      for (const { region, count } of regions) this.#guard.count(key16 + region, count);
     this.#signals.addActuals(summary);
     return this.#trends.add(summary).filter(({ key16 }) => !isFamily(key16));
   }
 
   /** Adds hours of old logs. */
   addPast(summaries: readonly Summary[]): void {
-    for (const summary of summaries) this.#outlook.addPast(summary);
+    for (const summary of summaries) {
+      this.#outlook.addPast(summary);
+      this.#totals.add(flowsOfSummary(summary), summary.from, summary.to);
+    }
   }
 
   /** Adds signals from outside the cluster. Returns how many were accepted. */
@@ -238,7 +252,9 @@ export class Planner {
     this.#epoch = input;
     this.#signals.evaluate(now);
     this.#reports.forget(now, windowMs);
-    this.#series = new Map(this.#nextForecasts.map((forecast) => [forecast.id, forecast]));
+    if (input.traffic) this.#totals.next(input.traffic, now, windowMs);
+    const guarded = this.#guard.guard(this.#nextForecasts, now, this.#charter.horizonMs);
+    this.#series = new Map(guarded.map((forecast) => [forecast.id, forecast]));
     this.#nextForecasts = [];
     this.#forecasts = this.#combined(now, windowMs);
     this.#accuracy.next(this.#forecasts, now, this.#charter.horizonMs);
@@ -275,7 +291,7 @@ export class Planner {
     const participant = this.#participant;
     if (!participant?.hasPlan) return undefined;
     const { state } = participant;
-    this.#plan = new Plan(state.vector, popsOf(state), this.#charter);
+    this.#plan = new Plan(state.vector, popsOf(state), this.#charter, this.#epoch?.shares);
     const charterDiffers = state.charter.version > 0 && state.charter.hash !== this.#charterHash;
     const epoch = this.#proposedIn.get(state.height);
     return this.#summary({ basis: 'agreed', epoch, height: state.height, charterDiffers });
@@ -287,6 +303,7 @@ export class Planner {
       resources: size,
       series: rings.size,
       historyBytes: rings.size * RING_BYTES + size * RESOURCE_BYTES,
+      totals: this.#totals.regions,
       forecastAccuracy: this.#accuracy.rows(),
       forecasting: { ...this.#progress },
       signals: this.#signals.rows(),
@@ -410,7 +427,7 @@ export class Planner {
         .filter(({ region }) => isOwn(region))
         .map(({ region, mean }) => ({ region, expected: mean })),
     }));
-    this.#plan = new Plan(resources, this.#reports.pops(members, now), this.#charter);
+    this.#plan = new Plan(resources, this.#reports.pops(members, now), this.#charter, this.#epoch?.shares);
     return this.#summary({ basis: 'own', epoch, height: 0, charterDiffers: false });
   }
 
@@ -419,7 +436,7 @@ export class Planner {
     const horizonS = this.#charter.horizonMs / 1_000;
     const { self } = this.#options;
     const served = Map.groupBy(
-      plan.targets.filter(({ pops }) => pops[0] === self),
+      plan.targets.filter((pair) => plan.sharesOf(pair).some(([pop]) => pop === self)),
       ({ site }) => site,
     );
     return {
@@ -429,13 +446,11 @@ export class Planner {
         const { key16, site, sizeClass } = resource;
         const regions = served.get(site)?.map(({ region }) => region) ?? [this.#options.region];
         const expected = plan.requestsAt(resource).get(self) ?? this.#borrowed(resource, regions);
-        return expected === 0
+        return expected === 0 || isTotal(key16)
           ? []
           : [{ key16, site, size: sizeOfClass(sizeClass), rate: expected / 1_000 / horizonS }];
       }),
-      preferred: plan.targets.flatMap(({ site, region, pops: [first] }) =>
-        first === undefined ? [] : [[site, region, first] as const],
-      ),
+      totals: flowsOfTotals(plan.resources),
     };
   }
 
@@ -465,7 +480,9 @@ export class Planner {
   }
 
   #proposed() {
-    return proposedResources(this.#forecasts, (key16) => this.#reports.shareOf(this.#history.get(key16)));
+    return proposedResources([...this.#totals.peaks, ...this.#forecasts], (key16) =>
+      this.#reports.shareOf(this.#history.get(key16)),
+    );
   }
 
   /** Expected requests within the horizon, without signals. */

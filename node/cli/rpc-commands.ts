@@ -21,7 +21,7 @@ const GROUPS: Readonly<Record<string, string>> = {
   front: 'Configure and test a cache in front of this PoP',
   certificate: 'List and renew automatic TLS certificates',
   token: 'Manage the tokens for remote purges',
-  dns: 'Manage short-lived DNS records',
+  dns: 'Inspect DNS, and manage short-lived records',
 };
 
 /** Values with units, by their placeholder. */

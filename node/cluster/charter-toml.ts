@@ -67,6 +67,7 @@ export const charterTable = v.strictObject({
   committee: v.optional(whole(0, COMMITTEE_MAX), COMMITTEE_SIZE),
   regions: v.pipe(listOf(region), v.minLength(1, 'expected at least one region')),
   defaultRegion: v.optional(region),
+  nearest: v.optional(v.boolean()),
   distances: v.optional(v.record(region, v.record(v.string(), whole(0, 60_000))), {}),
   countries: v.optional(
     v.record(textLike(/^[A-Z]{2}$/, 'a country code in capitals, such as DE'), region),
@@ -115,10 +116,14 @@ export function charterFromTable(
   previous?: Charter,
   directory?: string,
 ): Charter {
-  const { epoch, horizon, regions, defaultRegion, countries, networks, hours, sites, ...unchanged } =
+  const { epoch, horizon, regions, defaultRegion, nearest, countries, networks, hours, sites, ...unchanged } =
     readTable(charterTable, raw);
+  // A cluster from before this key keeps its routes.
+  const isNearestUsual =
+    defaultRegion === undefined && (previous ? previous.nearest : unchanged.version === 1);
   return {
     ...unchanged,
+    ...((nearest ?? isNearestUsual) && { nearest: true }),
     cluster,
     epochMs: epoch,
     horizonMs: horizon,

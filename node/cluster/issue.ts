@@ -4,6 +4,7 @@ import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { countryWarnings } from '../../protocol/cluster/charter/countries.ts';
 import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/cluster/charter/document.ts';
 import {
   type Certificate,
@@ -379,6 +380,7 @@ export async function createCharter(
     ...accessWarnings(charter, previous),
     ...secretWarnings(charter),
     ...siteWarnings(charter.sites),
+    ...countryWarnings(charter),
   ];
   return { path, version, changed, features: featuresNeeded(charter, document), warnings };
 }

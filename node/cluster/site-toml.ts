@@ -113,6 +113,7 @@ const FIELDS = {
   ),
   shareCookies: v.exactOptional(v.boolean()),
   warm: v.exactOptional(v.boolean()),
+  dnsPops: v.exactOptional(v.picklist([1, 2])),
   spotChecks: v.exactOptional(v.boolean()),
   private: v.optional(v.boolean(), false),
   accessKeys: v.exactOptional(listOf(accessKey, 16)),

@@ -251,8 +251,16 @@ export const KEYS = {
   ),
   'dns.check': key(
     KINDS.check,
-    'off',
-    'Health check of the addresses that DNS returns, at the ports in the certificates: tcp, http or https.',
+    'auto',
+    'Health check of the addresses that DNS returns. auto connects to the ports on which the PoPs listen; tcp, http and https use those in the certificates.',
+  ),
+  'capacity.requests': optional(
+    KINDS.positive,
+    'Requests per second that this PoP can serve. DNS fills it to three quarters. By default, estimated from its busy time.',
+  ),
+  'capacity.bandwidth': optional(
+    KINDS.rate,
+    'Rate at which this PoP can send. DNS fills it to three quarters. By default, the speed of its network interface, if Linux knows it.',
   ),
   'p2p.listen': key(
     KINDS.multiaddrs,
@@ -394,7 +402,11 @@ export const KEYS = {
   ),
   'geo.database': optional(
     KINDS.path,
-    'GeoIP country database (mmdb). Without it, only the networks of the charter determine the region of a client.',
+    'GeoIP database of countries or cities (mmdb), which goes before the bundled one. SIGHUP reloads it.',
+  ),
+  'geo.position': optional(
+    KINDS.position,
+    'Where this PoP is, in degrees north and east. By default, where the GeoIP database has its address.',
   ),
   'signals.mastodon': key(
     KINDS.urls,

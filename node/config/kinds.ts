@@ -43,6 +43,13 @@ const text = (raw: unknown): string => {
   return raw.trim();
 };
 
+function parsePosition(raw: unknown): readonly [latitude: number, longitude: number] {
+  const [, north, east] = /^(-?[\d.]+), *(-?[\d.]+)$/.exec(String(raw).trim())?.map(Number) ?? [];
+  if (north === undefined || east === undefined || !(Math.abs(north) <= 90 && Math.abs(east) <= 180))
+    throw new Error('expected degrees north and east, such as "40.7,-74.0"');
+  return [north, east];
+}
+
 const plain = (value: unknown) => String(value ?? '');
 
 const parseRegion = (raw: unknown): RegionId => {
@@ -203,5 +210,6 @@ export const KINDS = {
   front: oneOf(...FRONT_KINDS),
   toggle: oneOf('on', 'off'),
   clientAddress: oneOf('on', 'passed', 'off'),
-  check: oneOf('off', 'tcp', 'http', 'https'),
+  check: oneOf('auto', 'off', 'tcp', 'http', 'https'),
+  position: kind('LAT,LON', parsePosition, plain),
 } as const;

@@ -28,6 +28,7 @@ export class Capacity {
   readonly #utilization: () => number;
   readonly #state: () => Capacities['state'];
   #busy = 0;
+  #unread = { sum: 0, samples: 0 };
 
   constructor(
     options: { budgetBytes: number; bytesPerSecond: number },
@@ -44,7 +45,16 @@ export class Capacity {
 
   /** Updates the moving average of the load. Call it at regular intervals. */
   sample(): void {
-    this.#busy += (this.#utilization() - this.#busy) / 4;
+    const busy = this.#utilization();
+    this.#busy += (busy - this.#busy) / 4;
+    this.#unread = { sum: this.#unread.sum + busy, samples: this.#unread.samples + 1 };
+  }
+
+  /** Returns the mean of the samples since the previous call. */
+  takeBusy(): number {
+    const { sum, samples } = this.#unread;
+    this.#unread = { sum: 0, samples: 0 };
+    return samples > 0 ? sum / samples : this.#busy;
   }
 
   /** Share of time that this PoP has been busy lately, 0 … 1. */

@@ -27,9 +27,10 @@ import { type Identity, loadIdentity } from '../cluster/identity.ts';
 import { PurgeTokens } from '../cluster/purge-tokens.ts';
 import { type Config, type Endpoint, type Explained, isDefault } from '../config/config.ts';
 import { LogDemand } from '../http/demand.ts';
-import type { OriginClient } from '../http/origins/origin.ts';
 import { writeCertificate } from '../http/transfer/certificate.ts';
 import { demandClock, systemClock } from '../platform/clock.ts';
+import { bundledGeoip, openGeoip } from '../platform/geoip.ts';
+import { linkUse } from '../platform/link.ts';
 import { MemoryMonitor } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import { VERSION } from '../platform/version.ts';
@@ -52,10 +53,11 @@ import { migrateIndexes } from './migrations/indexes.ts';
 import { formerPeers } from './migrations/peers.ts';
 import { checkFormat, migrate } from './migrations/upgrade.ts';
 import { answerOperator } from './operator-calls.ts';
-import { openOrigins } from './origins.ts';
+import { type Origins, openOrigins } from './origins.ts';
 import { Outages } from './outages.ts';
 import { type OnClose, type Platform, type Pop, startPop } from './pop.ts';
 import { checkCombinations, checkOpenFiles, preflight } from './preflight.ts';
+import { networkProbes } from './probes.ts';
 import { blockingProblems, findProblems } from './problems.ts';
 import { openPurgeApi, openPurgeLog } from './purging.ts';
 import { type Phase, whyNotReady } from './readiness.ts';
@@ -156,7 +158,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     explained,
     identity,
     { database, trainer, operatorHandler },
-    origins.client,
+    origins,
     world,
   );
   onClose('memory monitor', () => platform.memory.close());
@@ -211,6 +213,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     failures: new SiteFailures({ ...pop, clock }),
   };
   const addresses: { http?: string | undefined; dns?: string; rpc: string[] } = { rpc: [] };
+  pop.routing.listening = addresses;
   let phase: Phase = 'starting';
   const examined = { ...parts, clock, origins, reloadProblems };
   const unready = () => whyNotReady(examined, phase);
@@ -276,7 +279,7 @@ async function openPlatform(
     trainer,
     operatorHandler,
   }: { database: Database; trainer: NetworkTrainer; operatorHandler: OperatorHandler },
-  origin: OriginClient,
+  { client: origin, health }: Origins,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor; readonly place: BlobPlace }> {
   const { config } = explained;
@@ -285,7 +288,10 @@ async function openPlatform(
     ...files,
     database,
     origin,
-    countries: await countries(config),
+    countries: config.geo.database === undefined ? undefined : await openGeoip(config.geo.database),
+    bundledCountries: bundledGeoip(),
+    ...(identity.membership && { probes: networkProbes(health) }),
+    linkUse,
     memory: new MemoryMonitor(config.memory.total, { clock, metrics }),
     connect: (known, operator) =>
       connect(explained, identity, known, operator, operatorHandler, files.place, {
@@ -393,10 +399,4 @@ async function connect(
     await Promise.all([network.close(), transfers.close()]);
   };
   return { ...network, transfers, close };
-}
-
-async function countries(config: Config) {
-  if (config.geo.database === undefined) return undefined;
-  const { openGeoip } = await import('../platform/geoip.ts');
-  return openGeoip(config.geo.database);
 }

@@ -1,21 +1,26 @@
 import { isHttpChallengeName } from '../../protocol/certificates/challenges.ts';
-import type { PopId } from '../../protocol/core/ids.ts';
 import { declareLimit } from '../../protocol/core/ports/metrics.ts';
+import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { printProblem } from '../../protocol/core/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
 import { type Config, type Explained, isDefault } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
-import { type CheckTarget, ServiceChecks } from '../dns/server/health-checks.ts';
 import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
+import { nameServersOf } from '../dns/zones/name-servers.ts';
+import type { ZoneConfig } from '../dns/zones/zone.ts';
 import { canSharePorts } from '../http/threads/addresses.ts';
+import { openGeoip } from '../platform/geoip.ts';
 import type { KeptSockets } from './kept-sockets.ts';
 import { isPortTaken } from './listen-error.ts';
 import type { OnClose, Pop } from './pop.ts';
 
 /** Longest wait for the first round of health checks, real ms. Many PoPs may be unreachable. */
 const FIRST_CHECKS_MS = 5_000;
+const CHECKED_MS = 50;
+/** Interval at which the name servers of the zones follow the cluster, real ms. */
+const SERVERS_MS = 2_000;
 
 /** Longest wait for the first peer, real ms. After that, the server starts without one. */
 const FIRST_PEER_MS = 2_000;
@@ -28,7 +33,16 @@ const TABLE_MS = 500;
 export interface DnsDeps
   extends Pick<
     Pop,
-    'operator' | 'geography' | 'sites' | 'zones' | 'store' | 'table' | 'network' | 'peers' | 'actors'
+    | 'operator'
+    | 'geography'
+    | 'sites'
+    | 'zones'
+    | 'store'
+    | 'table'
+    | 'routing'
+    | 'network'
+    | 'peers'
+    | 'actors'
   > {
   readonly config: Config;
   readonly explained: Explained;
@@ -44,8 +58,9 @@ export async function openDns(daemon: DnsDeps, onClose: OnClose): Promise<string
   // A port that is taken fails again below, where that is handled.
   const kept = await daemon.sockets.take('dns', wanted).catch(() => []);
   daemon.sockets.retain('dns', kept);
-  if (listen.length === 0) return undefined;
-  const server = await createServer(daemon, onClose);
+  const server = listen.length > 0 ? await createServer(daemon, onClose) : undefined;
+  followGeoDatabase(daemon, server, onClose);
+  if (!server) return undefined;
   onClose('dns', () => server.close());
   const addresses: string[] = [];
   for (const [at, { host, port }] of listen.entries()) {
@@ -106,9 +121,11 @@ async function createServer(daemon: DnsDeps, onClose: OnClose): Promise<DnsServe
     unwatch();
   });
   await waitForPeer(daemon);
-  await startChecks(daemon, onClose);
   // The first answer must already know the peers and their health.
+  const latest = clock.monotonic() + FIRST_CHECKS_MS;
   await daemon.actors.router.ask<void>((reply) => ({ type: 'rebuild', reply }), FIRST_TABLE_MS);
+  while (daemon.routing.current.isChecking && clock.monotonic() < latest) await sleep(clock, CHECKED_MS);
+  followNameServers(daemon, server, onClose);
   if (server instanceof DnsThreads) server.swap(daemon.table());
   return server;
 }
@@ -148,10 +165,11 @@ function reportZoneProblems({ world, zones }: Pick<DnsDeps, 'world' | 'zones'>):
 }
 
 /** Reloads the zones. Keeps the previous ones if their directory or a key cannot be read. */
-async function reloadZones({ world, zones }: DnsDeps, server: DnsServer): Promise<void> {
+async function reloadZones({ world, zones, routing }: DnsDeps, server: DnsServer): Promise<void> {
   const { log } = world;
   try {
-    server.setZones(await zones.renew());
+    await zones.renew();
+    server.setZones(withNameServers({ zones, routing }));
     reportZoneProblems({ world, zones });
     log.info('dns: zones reloaded', { problems: zones.problems.length });
   } catch (error) {
@@ -193,29 +211,46 @@ async function openThreads(
   return threads;
 }
 
-async function startChecks(daemon: DnsDeps, onClose: OnClose): Promise<void> {
-  const { config, identity, network, actors } = daemon;
-  const { clock, log, metrics } = daemon.world;
-  const { check } = config.dns;
-  const own = identity.membership?.own;
-  if (check === 'off' || !own) return;
-  const certificateOf = (pop: PopId): CheckTarget[] => {
-    const certificate = network?.certificateOf(pop);
-    return certificate ? [certificate] : [];
+function withNameServers({ zones, routing }: Pick<DnsDeps, 'zones' | 'routing'>): ZoneConfig[] {
+  const servers = nameServersOf(routing.current.members);
+  return zones.zones.map((zone) => (zone.name === '.' ? zone : { ...zone, servers }));
+}
+
+function followNameServers(daemon: DnsDeps, server: DnsServer, onClose: OnClose): void {
+  let known = '';
+  const follow = () => {
+    const servers = JSON.stringify(nameServersOf(daemon.routing.current.members));
+    if (servers === known) return;
+    known = servers;
+    try {
+      server.setZones(withNameServers(daemon));
+    } catch (error) {
+      daemon.world.log.error('dns: the name servers could not be listed; keeping the previous ones', {
+        error,
+      });
+    }
   };
-  const checks = new ServiceChecks(
-    { kind: check },
-    {
-      targets: () => [own, ...(network?.known() ?? []).flatMap(certificateOf)],
-      checked: (answered) => void actors.router.tell({ type: 'checked', answered }),
-      clock,
-      log,
-      metrics,
-    },
-  );
-  onClose('service checks', () => checks.close());
-  const { promise: late, resolve } = Promise.withResolvers<void>();
-  const cancel = clock.after(FIRST_CHECKS_MS, resolve);
-  await Promise.race([checks.start(), late]);
-  cancel();
+  follow();
+  const timer = setInterval(follow, SERVERS_MS);
+  onClose('name servers', () => clearInterval(timer));
+}
+
+/** Reads `geo.database` again at each SIGHUP. */
+function followGeoDatabase(
+  { config, geography, world }: DnsDeps,
+  server: DnsServer | undefined,
+  onClose: OnClose,
+): void {
+  const { database } = config.geo;
+  if (database === undefined) return;
+  const reload = async () => {
+    try {
+      geography.database = await openGeoip(database);
+      if (server instanceof DnsThreads) server.openDatabase(database);
+    } catch (error) {
+      world.log.error('geo.database could not be reloaded; keeping the previous one', { error });
+    }
+  };
+  process.on('SIGHUP', reload);
+  onClose('GeoIP database', () => void process.off('SIGHUP', reload));
 }

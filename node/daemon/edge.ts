@@ -121,7 +121,9 @@ export function createEdge(
       // A new replica without its first request would seem worthless, and a replica unused.
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
-      if (count > 0) pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));
+      if (count === 0) return;
+      pop.routing.meter.count(served.site.id, served.region, count, count * served.bytes);
+      pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));
     },
     waits: pop.waits,
     observeSlice: (seen) => void pop.observations.push(demandOfEdge(seen, names)),

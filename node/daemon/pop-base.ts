@@ -16,6 +16,7 @@ import type { ClusterDocuments } from '../cluster/documents.ts';
 import type { Network } from '../p2p/network/network.ts';
 import type { Store } from '../storage/storage.ts';
 import type { Capacity } from './capacity.ts';
+import type { OwnRouting } from './routing.ts';
 import type { Traffic } from './traffic.ts';
 
 /** The parts of a PoP on which its edge and its actors are built. */
@@ -34,6 +35,7 @@ export interface PopBase extends Estimates {
   readonly drains: Drains;
   readonly audience: Audience;
   readonly location: Location;
+  readonly routing: OwnRouting;
   readonly capacity: Capacity;
   readonly observations: ObservationBuffer;
   readonly traffic: Traffic;

@@ -3,7 +3,7 @@ import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { VoteGuard } from '../../actors/demand/vote-guard.ts';
 import { ActorSystem } from '../../actors/kernel/system.ts';
-import type { PopAddresses } from '../../actors/routing/router.ts';
+import type { PopAddresses } from '../../actors/routing/members.ts';
 import { WritePurger } from '../../actors/storage/write-purger.ts';
 import { type Actors, startActors } from '../../actors/supervision/actors.ts';
 import type {
@@ -30,7 +30,7 @@ import { HISTORY_BYTES } from '../../protocol/demand/history.ts';
 import { Location } from '../../protocol/placement/location.ts';
 import { newEstimates } from '../../protocol/placement/replica-utility.ts';
 import { Drains } from '../../protocol/routing/drains.ts';
-import { RoutingTable } from '../../protocol/routing/table.ts';
+import type { RoutingTable } from '../../protocol/routing/table.ts';
 import { Audience } from '../../protocol/sites/audience.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import { Names } from '../../protocol/sites/resources.ts';
@@ -74,6 +74,7 @@ import { WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
 import { wirePreloads } from './preloads.ts';
 import { createPuller, servePeers } from './replication.ts';
+import { OwnRouting, type RoutingMachine } from './routing.ts';
 import { ServedSites } from './served-sites.ts';
 import { Traffic } from './traffic.ts';
 import { openWatching } from './watching.ts';
@@ -82,12 +83,13 @@ import { openWatching } from './watching.ts';
  * The I/O of a PoP. The daemon provides libp2p, LevelDB, files, threads and sockets. The simulator
  * provides virtual ones, and runs the same code otherwise.
  */
-export interface Platform extends StoreFiles {
+export interface Platform extends StoreFiles, RoutingMachine {
   readonly database: Database;
   readonly origin: OriginClient;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
   readonly countries: CountryLookup | undefined;
+  readonly bundledCountries?: CountryLookup;
   /** Joins the network. Returns undefined for a standalone PoP. */
   connect(known: KnownPeers, operator: ClusterDocuments): Promise<PopConnection | undefined>;
   /** Returns the client that orders automatic certificates. */
@@ -123,7 +125,17 @@ export interface Pop extends PopBase {
 
 export type PopConfig = Pick<
   Config,
-  'dataDir' | 'storage' | 'mirror' | 'memory' | 'http' | 'cluster' | 'p2p' | 'dns' | 'front'
+  | 'dataDir'
+  | 'storage'
+  | 'mirror'
+  | 'memory'
+  | 'http'
+  | 'cluster'
+  | 'p2p'
+  | 'dns'
+  | 'geo'
+  | 'capacity'
+  | 'front'
 >;
 
 /** Registers a shutdown phase. Phases run in reverse order of registration. */
@@ -148,7 +160,7 @@ export async function startPop(
   const operator = await ClusterDocuments.open(config, identity, { database, log, metrics });
   const charter = operator.charters.current();
   const sites = new Sites(charter);
-  const geography = new Geography(charter, platform.countries);
+  const geography = new Geography(charter, platform.countries, platform.bundledCountries);
   const names = new Names(config.memory.history / HISTORY_BYTES);
 
   const known = await KnownPeers.open(database, { log });
@@ -196,7 +208,16 @@ export async function startPop(
   const observations = new ObservationBuffer(metrics);
   const traffic = new Traffic(store.utility, world.events);
   const waits = new WaitLedger();
+  const self = addressesOf(config, identity);
+  const routing = new OwnRouting(config, {
+    self,
+    geography,
+    machine: platform,
+    clock,
+    takeBusy: () => capacity.takeBusy(),
+  });
   const base = {
+    routing,
     operator,
     sites,
     geography,
@@ -244,8 +265,6 @@ export async function startPop(
   const releasing = wirePreloads(wired, config, identity, world);
   const watching = await openWatching({ ...wired, database, origin }, config, world);
 
-  const self = addressesOf(config, identity);
-  let table = RoutingTable.empty();
   const parts: PopParts = {
     self,
     charter: operator.charters,
@@ -264,9 +283,7 @@ export async function startPop(
       fronts.own?.purged(purges);
       fetchers.purged(purges);
     },
-    publish: (next) => {
-      table = next;
-    },
+    routing,
   };
   const actors: Actors = await startActors(system, world, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
@@ -291,7 +308,7 @@ export async function startPop(
     actors,
     hold,
     served: new ServedSites({ ...base, actors, edge, fronts }, log),
-    table: () => table,
+    table: () => routing.current.table,
   };
   servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
   followOperator(pop, world);

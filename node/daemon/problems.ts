@@ -42,6 +42,7 @@ export interface Examined
     | 'operator'
     | 'peers'
     | 'puller'
+    | 'routing'
     | 'sites'
     | 'store'
     | 'waits'
@@ -89,6 +90,7 @@ export function findProblems(pop: Examined, forecaster?: ForecasterStatus): Prob
     ...pop.origins.problems(pop.sites.all, pop.identity.name),
     ...pop.certificates.problems(),
     ...pop.zones.problems,
+    ...pop.routing.problems(pop.operator.charters.current()),
   ].sort((a, b) => PROBLEM_CODES.indexOf(a.code) - PROBLEM_CODES.indexOf(b.code));
 }
 

@@ -161,6 +161,24 @@ const KINDS = {
   NO_QUORUM: { meaning: 'The cluster has decided nothing for three epochs.', followsLoss: true },
   CHARTER_DIFFERS: { meaning: 'This PoP plans with another charter than the decided one.' },
   BODY_FORGED: { meaning: 'A peer has signed a body that the origin did not send.', subject: 'PoP' },
+  ADDRESS_CLOSED: {
+    meaning: 'Most PoPs that probe an address of this one cannot connect.',
+    subject: 'address',
+    effect: 'DNS leaves the address out.',
+  },
+  ORIGIN_CUT_OFF: {
+    meaning: 'This PoP cannot connect to an origin that its peers reach.',
+    subject: 'site',
+    effect: 'DNS sends the clients of the site to other PoPs.',
+  },
+  POP_UNROUTED: {
+    meaning: 'The map of clients leads none of them to this PoP.',
+    effect: 'It gets clients only while other PoPs fail or are full.',
+  },
+  REGION_TOO_WIDE: {
+    meaning: 'PoPs of one region are far apart.',
+    effect: 'Clients may get the farther one.',
+  },
   ZONE_FILE: { meaning: 'A zone file is refused, or has a warning.', subject: 'file' },
   OTHER: { meaning: 'A problem that another version reports.' },
 } satisfies Record<string, ProblemKind>;

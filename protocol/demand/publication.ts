@@ -32,7 +32,7 @@ export interface Listing extends PublishedFile {
 }
 
 /** End of the key16 of every family. */
-const FAMILY_MARK = 'fa3117e5';
+export const FAMILY_MARK = 'fa3117e5';
 
 /** The name of the series that counts the requests for all new files of an index. */
 export const familyOf = (index: ResourceKey, siteSecret: Uint8Array): Key16 =>

@@ -1,8 +1,10 @@
 import * as v from 'valibot';
-import { idBytes, type Key16 } from '../core/ids.ts';
+import { SITES_MAX } from '../cluster/charter/features.ts';
+import { idBytes, type Key16, type SiteId } from '../core/ids.ts';
 import { streamProtocol } from '../core/ports/streams.ts';
 import { messageCodec } from '../core/wire/codec.ts';
-import { key16, rows, uint } from '../core/wire/schemas.ts';
+import { within } from '../core/wire/limits.ts';
+import { key16, rows, siteId, uint } from '../core/wire/schemas.ts';
 import { SPEEDS } from './decaying-counts.ts';
 import { RATES } from './rate-weights.ts';
 
@@ -68,6 +70,37 @@ export const DEMAND_PROTOCOL = streamProtocol({
       weights,
       resources: listed.map(([key, size, silence, counts]) => ({ key16: key, size, silence, counts })),
     }),
+  ),
+});
+
+/** A stored resource, with the requests per second that its PoP expects. */
+export interface ServedResource {
+  readonly key16: Key16;
+  readonly site: SiteId;
+  readonly size: number;
+  readonly rate: number;
+}
+
+const DAY_S = 86_400;
+
+/** Asks a PoP whose clients the caller will take over what they want most of some sites. */
+export const HANDOVER_PROTOCOL = streamProtocol({
+  name: 'handover',
+  id: '/presage/handover/1',
+  concurrency: 1,
+  request: messageCodec(
+    'handover request',
+    rows(siteId, SITES_MAX),
+    (sites: readonly SiteId[]) => [...sites],
+    (sites) => sites,
+  ),
+  reply: messageCodec(
+    'handover reply',
+    within(4 << 20, rows(v.strictTuple([key16, siteId, uint(), uint(COUNT_MAX)]), TRANSFERRED_MAX)),
+    (served: readonly ServedResource[]) =>
+      served.map((one) => [idBytes(one.key16), one.site, Math.ceil(one.size), thousandths(DAY_S * one.rate)]),
+    (served) =>
+      served.map(([key, site, size, daily]) => ({ key16: key, site, size, rate: daily / MILLI / DAY_S })),
   ),
 });
 

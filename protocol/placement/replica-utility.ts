@@ -252,7 +252,7 @@ export class ReplicaUtility {
         randomStored: () => this.#randomStored(),
       },
     });
-    const use = (key16: Key16, size: number) => this.#use(key16, size);
+    const use = (key16: Key16, size: number, site?: SiteId) => this.#use(key16, size, site);
     this.warming = new ReplicaWarming({ ...this.#state, sites: this.#sites, use });
   }
 

@@ -1,6 +1,6 @@
 import type { Key16, SiteId } from '../core/ids.ts';
 import { SPEEDS } from './decaying-counts.ts';
-import { type LearnedDemand, TRANSFERRED_MAX } from './demand-transfer.ts';
+import { type LearnedDemand, type ServedResource, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
 import type { WarmKind } from './replication-accounts.ts';
 import type { ReplicationOrder } from './utility.ts';
@@ -20,7 +20,7 @@ export interface WarmOrder extends Pick<ReplicationOrder, 'chance'> {
 interface WarmingState extends UtilityState {
   readonly sites: readonly (SiteId | undefined)[];
   /** Tracks a resource, and returns its number. */
-  use(key16: Key16, size: number): number;
+  use(key16: Key16, size: number, site?: SiteId): number;
 }
 
 /** The part of `ReplicaUtility` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
@@ -102,6 +102,28 @@ export class ReplicaWarming {
         };
       });
     return { weights: [...weightsOf([utility.weights.sums])], resources };
+  }
+
+  /** Returns the resources with the most expected requests here, for a PoP that takes over clients. */
+  served(isWanted: (key16: Key16, site: SiteId) => boolean, now: number): ServedResource[] {
+    const { numbers, sizes, sites, utility } = this.#state;
+    return [...numbers.recent()]
+      .flatMap((resource) => {
+        const key16 = numbers.keyOf(resource)!;
+        const site = sites[resource];
+        if (site === undefined || !isWanted(key16, site)) return [];
+        return { key16, site, size: sizes[resource] ?? 0, rate: utility.expected(resource, now / 1000) };
+      })
+      .sort((a, b) => b.rate - a.rate)
+      .slice(0, TRANSFERRED_MAX);
+  }
+
+  /** Expects the requests of clients that move here. Returns what to fetch for them. */
+  inherit(served: readonly ServedResource[], now: number): WarmOrder[] {
+    const { utility, use } = this.#state;
+    for (const { key16, site, size, rate } of served.toReversed())
+      utility.inherit(use(key16, size, site), rate, now / 1000);
+    return this.choose('handover', new Map(served.map(({ key16 }) => [key16, 0])), now);
   }
 
   /** Takes over the demand that a cluster of `pops` had before this PoP joined. */

@@ -24,8 +24,8 @@ const PART_FACTORS: Partial<Record<ReplicationKind, number>> = {
 /**
  * Why a PoP replicates: co-requested files (`companions`), demand at other PoPs, an announcement, a peer's report of a
  * burst, the parts of a page, the next segments of a stream, a new file in an index, a purge, because it is new itself,
- * the dependencies of a package, the request sequence of an earlier visit (`trails`), or a forecast for a file without
- * recent requests.
+ * the dependencies of a package, the request sequence of an earlier visit (`trails`), a forecast for a file without
+ * recent requests, or clients that it takes over from another PoP.
  */
 export const REPLICATION_KINDS = [
   'companions',
@@ -40,14 +40,19 @@ export const REPLICATION_KINDS = [
   'dependencies',
   'trails',
   'forecast',
+  'handover',
 ] as const;
 export type ReplicationKind = (typeof REPLICATION_KINDS)[number];
 /** Kinds of prefetch, in which content names the files. Each site has its own account for them. */
 export type PartKind = Extract<ReplicationKind, 'parts' | 'segments' | 'dependencies'>;
 /** Kinds of warming. Their replicas arrive in bulk, long before their use, so trust cannot regulate them. */
-export type WarmKind = Extract<ReplicationKind, 'purge' | 'join'>;
+export type WarmKind = Extract<ReplicationKind, 'purge' | 'join' | 'handover'>;
 
-export const isWarming = (kind: ReplicationKind): kind is WarmKind => kind === 'purge' || kind === 'join';
+/** The kinds that follow from expected demand, and not from content, a single client or an operator. */
+export const FORECAST_KINDS: readonly ReplicationKind[] = ['forecast', 'demand', 'published'];
+
+export const isWarming = (kind: ReplicationKind): kind is WarmKind =>
+  kind === 'purge' || kind === 'join' || kind === 'handover';
 
 /** Trust before the first outcome. */
 const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
@@ -60,6 +65,7 @@ const FIRST_TRUST: Readonly<Record<ReplicationKind, number>> = {
   dependencies: 1,
   trails: 1,
   forecast: 1,
+  handover: 1,
   published: 1,
   purge: 1,
   join: 1,

@@ -79,6 +79,8 @@ const DISTRUSTED_MAX = 4_096;
 /** Recent requests up to which a resource is new at a PoP, and may begin to rise. */
 const NEW_REQUESTS_MAX = 2;
 
+/** Maximum number of resources with the demand of another PoP, and the half-life in which counts take its place, s. */
+const INHERITED = { max: 65_536, halfLifeS: 3_600 };
 /** Time without a request after which counts say little about the next hours, s, or the horizon if that is shorter. */
 const QUIET_S = 1_800;
 /** Requests within the horizon from which a forecast opens a claim, and from which that claim is in the sure class. */
@@ -177,6 +179,8 @@ export class Utility {
   readonly #forecasts: Float32Array;
   /** Requests per second that new files borrow from their families, until their first request here. */
   readonly #borrowed: Float32Array;
+  /** Requests per second of clients that move here from another PoP, and when they were expected. */
+  readonly #inherited = new BoundedMap<number, { readonly rate: number; readonly at: number }>(INHERITED.max);
   readonly #purges: PurgeHistory;
   readonly #visits = new Visits<number>();
   /** Announcements whose first request is awaited. */
@@ -228,6 +232,7 @@ export class Utility {
     this.#requests[resource] = 0;
     this.#forecasts[resource] = 0;
     this.trends.forget(resource);
+    this.#inherited.delete(resource);
     this.forecastCredit.forget(resource);
     this.uses.drop(resource);
     this.#borrowed[resource] = 0;
@@ -318,6 +323,11 @@ export class Utility {
     if (isPurged && !isLongAgo && !surroundings.nearestPeer(resource)) return undefined;
     const order = this.#demandOrder(resource, now);
     return this.#refusal(order) ? undefined : order;
+  }
+
+  /** Expects `rate` requests per second from the clients of another PoP. */
+  inherit(resource: number, rate: number, now: number): void {
+    this.#inherited.set(resource, { rate, at: now });
   }
 
   /** Records that a purge has removed a replica, or made it stale. */
@@ -465,7 +475,9 @@ export class Utility {
 
   /** Requests per second that are expected here. */
   expected(resource: number, now: number): number {
-    return Math.max(this.#counted(resource, now), this.anticipated(resource));
+    const moved = this.#inherited.get(resource);
+    const inherited = moved ? moved.rate * 2 ** ((moved.at - now) / INHERITED.halfLifeS) : 0;
+    return Math.max(this.#counted(resource, now), this.anticipated(resource), inherited);
   }
 
   /** Requests per second that only the forecast expects here, as far as it has credit. */

@@ -1,3 +1,62 @@
+import type { PopId, SiteId } from '../core/ids.ts';
+import type { RoutingReport } from './report.ts';
+
+// A PoP is healthy if it serves clients. Its peers probe its ports, and it reports itself if it cannot connect to an
+// origin. Every PoP derives the same verdicts from these reports. Health checks cause outages of their own, so:
+//
+// - An address is sick if most of those that probe it say so.
+// - A PoP is sick for a site only while most of the others that have tried can connect to its origin.
+// - Verdicts remove at most a third of the live PoPs, rounded up, and none if all fail.
+
+/** What is wrong with a PoP that responds to its peers. */
+export interface HealthVerdict {
+  /** Its addresses that clients cannot connect to. */
+  readonly addresses: readonly string[];
+  /** The sites whose origin it cannot reach. */
+  readonly sites: readonly SiteId[];
+}
+
+export interface LivePop extends Pick<RoutingReport, 'probed' | 'origins'> {
+  readonly id: PopId;
+  readonly addresses: readonly string[];
+}
+
+/** Returns the verdicts on the PoPs that have a fault. */
+export function judgeHealth(live: readonly LivePop[]): Map<PopId, HealthVerdict> {
+  const balances = new Map<string, number>();
+  for (const { probed, origins } of live) {
+    const votes = new Map<string, boolean>([
+      ...probed.map(([pop, address, isUp]) => [`${pop} ${address}`, isUp] as const),
+      ...origins,
+    ]);
+    for (const [subject, isGood] of votes)
+      balances.set(subject, (balances.get(subject) ?? 0) + (isGood ? 1 : -1));
+  }
+  const faults = live
+    .map(({ id, addresses, origins }) => ({
+      id,
+      addresses: addresses.filter((address) => (balances.get(`${id} ${address}`) ?? 0) < 0),
+      // The balance includes the failure of this PoP.
+      sites: [...new Map(origins)].flatMap(([site, isReached]) =>
+        !isReached && balances.get(site)! >= 0 ? [site] : [],
+      ),
+    }))
+    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const limit = Math.ceil(live.length / 3);
+  const closed = faults.filter(({ addresses }) => addresses.length > 0);
+  const verdicts = new Map<PopId, HealthVerdict>(
+    closed.slice(0, closed.length < live.length ? limit : 0).map(({ id, ...verdict }) => [id, verdict]),
+  );
+  const room = limit - verdicts.size;
+  const removed = new Map<SiteId, number>();
+  for (const fault of faults.filter(({ id }) => !verdicts.has(id))) {
+    const sites = fault.sites.filter((site) => (removed.get(site) ?? 0) < room);
+    for (const site of sites) removed.set(site, (removed.get(site) ?? 0) + 1);
+    if (sites.length > 0) verdicts.set(fault.id, { addresses: [], sites });
+  }
+  return verdicts;
+}
+
 export type RoutingHealth = 'up' | 'sick';
 
 export interface HysteresisOptions {

@@ -1,33 +1,37 @@
-import { type Charter, distanceMs } from '../cluster/charter/charter.ts';
+import type { Charter } from '../cluster/charter/charter.ts';
+import { type Position, roundTripsFrom } from '../cluster/charter/positions.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
-import { hash32, mix32 } from '../core/math/rendezvous.ts';
-import { nextControl, type OverflowState, smoothSchedule, spreadOverflow } from './overflow.ts';
+import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
+import {
+  type Flow,
+  type FlowShares,
+  type Flows,
+  flowKey,
+  NO_TRAFFIC,
+  type TrafficRate,
+} from '../demand/flows.ts';
+import { divide } from './shares.ts';
 
-// GeoDNS that knows the caches. The nearest PoP is not the best one if it is down, draining or overloaded, or if it
-// lacks a file that its neighbor stores. The table ranks the PoPs for each site and client region in advance.
+// The nearest PoP is not the best one if it is down, draining or full. The table ranks the PoPs for each site and client
+// region in advance, and holds the share of the clients that each of them gets (`shares.ts`).
 //
-// Clients in France are 10 ms from Paris and 25 ms from Frankfurt, so they get Paris. They get Frankfurt if the plan
-// prefers it for the site, or if the queried name identifies a resource that only Frankfurt stores. The clients of
-// overloaded and unavailable PoPs are spread over others (`overflow.ts`).
+// Clients in France are 10 ms from Paris and 25 ms from Frankfurt, so they get Paris. They get Frankfurt if Paris has
+// no room for them, or if the queried name identifies a resource that only Frankfurt stores.
 //
 // - Only PoPs that the site allows are returned.
-// - Detours are bounded: `PREFER_SHARE_MS` for a preferred PoP, and a further `PREFER_HOLDER_MS` for a holder.
-// - Routing fails open. Without an available PoP it uses draining ones, and then sick or unreachable ones.
+// - The detour to a holder is at most `PREFER_HOLDER_MS`.
+// - Routing fails open. Without an available PoP it uses draining ones, then sick ones, and then unreachable ones.
 // - A table is immutable and replaced as a whole.
 
 /** Maximum additional distance of a PoP that stores the resource, ms: about one fetch from a peer. */
 const PREFER_HOLDER_MS = 100;
-/** Maximum additional distance of the preferred PoP of a site, ms. */
-const PREFER_SHARE_MS = 30;
-/** Maximum additional distance of an IPv6 address over the IPv4 one, ms. Otherwise IPv4 is better for the client. */
-const FAMILY_DETOUR_MS = 50;
-/** Length of a schedule. Shares are accurate to 1/64. */
-const TURNS = 64;
+/** Maximum additional distance of an address that a client may prefer to its best one, ms: one for IPv6, or of a second PoP. */
+const DETOUR_MS = 50;
 /** Maximum number of PoPs with a replica that are considered for one resource. */
 const HOLDERS = 64;
 /** Maximum number of PoPs in a table. Their indices have 16 bits. */
 export const MAX_ROUTED_POPS = 4096;
-/** Fractional part of the golden ratio. Its multiples modulo 1 are evenly distributed. */
+/** Fractional part of the golden ratio. Its multiples modulo 1 are evenly distributed, also every second or third one. */
 const GOLDEN = 0.6180339887498949;
 
 /** Properties of a PoP that routing depends on. */
@@ -35,24 +39,23 @@ export interface RoutingPop {
   readonly id: PopId;
   readonly name: string;
   readonly region: RegionId;
-  /** Service addresses from its certificate, as text. */
+  /** Service addresses from its certificate, as text, without those that fail while others work. */
   readonly addresses: { readonly v4: readonly string[]; readonly v6: readonly string[] };
-  /** Sixteenths of its capacity in use, 0 … 15. */
-  readonly load: number;
+  readonly position?: Position | undefined;
+  readonly capacity: TrafficRate;
+  /** Sites for which it counts as sick. */
+  readonly sickFor?: readonly SiteId[];
   readonly state: 'up' | 'drain' | 'sick';
-  /** Whether this PoP is connected to it (true for itself). */
+  /** Whether it responds (true for this PoP). */
   readonly reachable: boolean;
 }
 
 export interface RoutingInput {
-  readonly charter: Pick<Charter, 'regions' | 'distances' | 'defaultRegion' | 'sites'>;
+  readonly charter: Pick<Charter, 'regions' | 'distances' | 'defaultRegion' | 'sites' | 'nearest'>;
   readonly pops: readonly RoutingPop[];
   /** PoPs that have a valid replica of a resource. Called for each DNS query, so it must be fast. */
   readonly holders: (key16: Key16) => readonly PopId[] | undefined;
-  /** The first target PoP for a site's expected demand in a region. */
-  readonly preferred: (site: SiteId, region: RegionId) => PopId | undefined;
-  /** Epoch of the load reports. Overload control changes only when it rises. */
-  readonly epoch: number;
+  readonly demand: Flows;
 }
 
 export type AddressFamily = 'v4' | 'v6';
@@ -68,7 +71,8 @@ export interface RoutingData {
   readonly pops: readonly RoutingPop[];
   readonly defaultRegion: RegionId;
   readonly rows: ReadonlyMap<string, ReadonlyMap<string, Row>>;
-  readonly overflow: OverflowState;
+  /** By PoP index, the smallest share that it has of a flow for which it is the first PoP. */
+  readonly kept: Float64Array;
 }
 
 interface Row {
@@ -80,15 +84,29 @@ interface Row {
   readonly available: number;
   /** Round trip from the region by PoP index, ms; infinite for PoPs that the site does not allow. */
   readonly distances: Float64Array;
-  readonly schedule?: Uint16Array;
+  /** Whether a PoP that is nearer than the first is unavailable. */
+  readonly isDisplaced: boolean;
+  /** Set unless the first PoP gets all clients. */
+  readonly shares?: readonly (readonly [pop: number, share: number])[];
+  /** Whether a response names a second PoP. */
+  readonly hasStandby?: boolean;
 }
 
 const distanceTo = (row: Row, pop: number): number => row.distances[pop]!;
 
+/** Returns the PoP in whose share a point of 0 … 1 lies. */
+function popAt(shares: NonNullable<Row['shares']>, point: number): number {
+  let end = 0;
+  for (const [pop, share] of shares) {
+    end += share;
+    if (point < end) return pop;
+  }
+  return shares[0]![0];
+}
+
 /** Decides to which PoP DNS sends each client. */
 export class RoutingTable {
   readonly pops: readonly RoutingPop[];
-  readonly overflow: OverflowState;
   readonly #index: ReadonlyMap<string, number>;
   readonly #rows: ReadonlyMap<string, ReadonlyMap<string, Row>>;
   readonly #defaultRegion: RegionId;
@@ -97,50 +115,45 @@ export class RoutingTable {
 
   private constructor(data: RoutingData, holders: RoutingInput['holders']) {
     this.pops = data.pops;
-    this.overflow = data.overflow;
     this.#index = new Map(data.pops.map(({ id }, at) => [id, at]));
     this.#rows = data.rows;
     this.#defaultRegion = data.defaultRegion;
     this.#holders = holders;
-    this.#keep = Float64Array.from(data.pops, ({ id }) => data.overflow.keep.get(id) ?? 1);
+    this.#keep = data.kept;
   }
 
-  /**
-   * Builds a table of at most `MAX_ROUTED_POPS` PoPs. Overload control continues from the previous table, if there is
-   * one. Takes time in proportion to sites × regions × PoPs.
-   */
-  static build(input: RoutingInput, previous?: RoutingTable): RoutingTable {
+  /** Builds a table of at most `MAX_ROUTED_POPS` PoPs. Takes time in proportion to sites × regions × PoPs. */
+  static build(input: RoutingInput): RoutingTable {
     const { pops, charter } = input;
     if (pops.length > MAX_ROUTED_POPS)
       throw new RangeError(`${pops.length} PoPs, at most ${MAX_ROUTED_POPS}`);
-    const candidates = pops.map((pop, index) => ({ index, pop, tier: tierOf(pop), hash: hash32(pop.id) }));
-    const seeds = seedsOf(input, candidates);
-    const available = candidates.map(({ pop: { id, load }, tier }) => ({ id, load, available: tier === 0 }));
-    const control = nextControl(available, input.epoch, previous?.overflow);
-    const { shares, received } = spreadOverflow(
-      available,
-      seeds.map(({ row, lost }) => ({
-        order: row.order.subarray(0, row.available),
-        distanceTo: (pop) => distanceTo(row, pop),
-        lost,
+    const ranked = rankedRows(input);
+    const canHelp = pops.map(({ addresses }) => addresses.v4.length + addresses.v6.length > 0);
+    const divided = divide(
+      ranked.map((one) => ({
+        demand: input.demand.get(flowKey(one)) ?? NO_TRAFFIC,
+        pops: one.row.order.filter((pop, rank) => rank < one.row.available && (rank === 0 || canHelp[pop])),
+        isDisplaced: one.row.isDisplaced,
       })),
-      control,
+      pops.map(({ capacity }) => capacity),
     );
     const rows = new Map<string, Map<string, Row>>();
-    seeds.forEach(({ site, region, row }, at) => {
-      const split = shares.get(at);
+    const kept = new Float64Array(pops.length).fill(1);
+    ranked.forEach(({ site, region, row }, at) => {
+      const shares = [...divided[at]!];
+      const [first = 0] = row.order;
+      const isSplit = shares.some(([pop]) => pop !== first);
+      if (isSplit) kept[first] = Math.min(kept[first]!, divided[at]!.get(first) ?? 0);
       const bySite = rows.get(site) ?? new Map<string, Row>();
       rows.set(site, bySite);
-      bySite.set(region, split ? { ...row, schedule: smoothSchedule(split, TURNS) } : row);
+      bySite.set(region, isSplit ? { ...row, shares } : row);
     });
-    const overflow = { ...control, received };
-    return new RoutingTable({ pops, defaultRegion: charter.defaultRegion, rows, overflow }, input.holders);
+    return new RoutingTable({ pops, defaultRegion: charter.defaultRegion, rows, kept }, input.holders);
   }
 
   /** The table as plain data for another thread, without `holders`. */
   toData(): RoutingData {
-    const { pops, overflow } = this;
-    return { pops, defaultRegion: this.#defaultRegion, rows: this.#rows, overflow };
+    return { pops: this.pops, defaultRegion: this.#defaultRegion, rows: this.#rows, kept: this.#keep };
   }
 
   static fromData(data: RoutingData, holders: RoutingInput['holders']): RoutingTable {
@@ -153,19 +166,18 @@ export class RoutingTable {
       charter: { regions: [], distances: {}, defaultRegion: 'none' as RegionId, sites: [] },
       pops: [],
       holders: () => undefined,
-      preferred: () => undefined,
-      epoch: 0,
+      demand: new Map(),
     });
   }
 
   /**
-   * Returns the PoPs for a client, best first. `turn` must rise with each response, so that overflow is spread. Unknown
+   * Returns the PoPs for a client, best first. `turn` must rise with each response, so that the shares are met. Unknown
    * regions use the default region. Unknown sites have no PoPs.
    */
   choose(region: RegionId, target: RoutingTarget, turn = 0): readonly RoutingPop[] {
     const row = this.#row(region, target.site);
     if (!row) return [];
-    const first = this.#first(row, target.key16, turn);
+    const first = this.#first(row, target.site, target.key16, turn);
     const rest = Array.from(row.order).filter((at) => at !== first);
     return (first < 0 ? rest : [first, ...rest]).map((at) => this.#pop(at));
   }
@@ -184,7 +196,7 @@ export class RoutingTable {
   ): number {
     const row = this.#row(region, site);
     if (!row) return -1;
-    const first = this.#first(row, key16, turn);
+    const first = this.#first(row, site, key16, turn);
     if (first < 0) return -1;
     const { addresses } = this.#pop(first);
     if (addresses[family].length > 0) return first;
@@ -195,8 +207,38 @@ export class RoutingTable {
       break;
     }
     if (nearest < 0 || family === 'v4' || addresses.v4.length === 0) return nearest;
-    if (tierOf(this.#pop(nearest)) > tierOf(this.#pop(first))) return -1;
-    return distanceTo(row, nearest) - distanceTo(row, first) <= FAMILY_DETOUR_MS ? nearest : -1;
+    if (tierOf(this.#pop(nearest), site) > tierOf(this.#pop(first), site)) return -1;
+    return distanceTo(row, nearest) - distanceTo(row, first) <= DETOUR_MS ? nearest : -1;
+  }
+
+  /** Returns the index of the PoP that a response names beside `first`, or −1. Clients use both alike, so it must be near. */
+  standby(region: RegionId, site: SiteId, family: AddressFamily, first: number): number {
+    const row = this.#row(region, site);
+    if (!row?.hasStandby) return -1;
+    const fits = (at: number, rank: number) =>
+      rank < row.available &&
+      at !== first &&
+      this.#keep[at] === 1 &&
+      this.#pop(at).addresses[family].length > 0;
+    const second = row.order.find(fits) ?? -1;
+    return second >= 0 && distanceTo(row, second) - distanceTo(row, first) <= DETOUR_MS ? second : -1;
+  }
+
+  sharesOf({ site, region }: Pick<Flow, 'site' | 'region'>): FlowShares['shares'] {
+    const row = this.#row(region, site);
+    const first = row?.order[0];
+    const shares = row?.shares ?? (first === undefined ? [] : [[first, 1] as const]);
+    return shares.map(([at, share]) => [this.#pop(at).id, share]);
+  }
+
+  /** Returns the PoP that would get all clients of a flow if it had room. */
+  nearest({ site, region }: Pick<Flow, 'site' | 'region'>): PopId | undefined {
+    return this.pops[this.#row(region, site)?.order[0] ?? -1]?.id;
+  }
+
+  /** Round trip from a region to a PoP, ms; infinite if the site does not allow it. */
+  distanceMs({ site, region }: Pick<Flow, 'site' | 'region'>, pop: PopId): number {
+    return this.#row(region, site)?.distances[this.#index.get(pop) ?? -1] ?? Number.POSITIVE_INFINITY;
   }
 
   /** PoPs that are known to have a resource. */
@@ -214,8 +256,8 @@ export class RoutingTable {
   }
 
   /** Index of the best PoP, or −1 if there is none. */
-  #first(row: Row, key16: Key16 | undefined, turn: number): number {
-    const ofSite = row.schedule ? row.schedule[turn % TURNS] : row.order[0];
+  #first(row: Row, site: SiteId, key16: Key16 | undefined, turn: number): number {
+    const ofSite = row.shares ? popAt(row.shares, (turn * GOLDEN) % 1) : row.order[0];
     if (ofSite === undefined) return -1;
     if (key16 === undefined || row.available === 0) return ofSite;
     const holders = this.#holders(key16);
@@ -227,7 +269,7 @@ export class RoutingTable {
       if (left === 0) break;
       left -= 1;
       const at = this.#index.get(holder);
-      if (at === undefined || distanceTo(row, at) > limit || tierOf(this.#pop(at)) !== 0) continue;
+      if (at === undefined || distanceTo(row, at) > limit || tierOf(this.#pop(at), site) !== 0) continue;
       // An overloaded PoP gets only a part of these requests too. The rest goes to the next one, or to the site's PoP.
       const keep = this.#keep[at] ?? 1;
       if (keep < 1 && (turn * GOLDEN) % 1 >= keep) continue;
@@ -237,121 +279,62 @@ export class RoutingTable {
   }
 }
 
-/** 0: available; 1: draining, used if no PoP is available; 2: sick or unreachable, used if there is no other. */
-type Tier = 0 | 1 | 2;
-
-function tierOf(pop: RoutingPop): Tier {
-  if (pop.state === 'sick' || !pop.reachable) return 2;
-  return pop.state === 'drain' ? 1 : 0;
+/** 0: available; 1: draining; 2: sick; 3: unreachable. Each gets clients only if there is no PoP of a lower tier. */
+function tierOf({ reachable, state, sickFor }: RoutingPop, site: SiteId): number {
+  if (!reachable) return 3;
+  if (state === 'sick' || sickFor?.includes(site)) return 2;
+  return state === 'drain' ? 1 : 0;
 }
 
-interface Candidate {
-  readonly index: number;
-  readonly pop: RoutingPop;
-  readonly tier: Tier;
-  readonly hash: number;
-}
-
-/** A row without a schedule. */
-interface Seed {
-  readonly site: SiteId;
-  readonly region: RegionId;
-  readonly row: Row;
-  /** The PoP that would be first if it were available. */
-  readonly lost: number | undefined;
-}
-
-function seedsOf(input: RoutingInput, candidates: readonly Candidate[]): Seed[] {
-  const { charter } = input;
-  const regions = new Set([...charter.regions, charter.defaultRegion]);
-  const byId = new Map<string, Candidate>(candidates.map((one) => [one.pop.id, one]));
-  // Most sites allow the same PoPs, so these rows are shared.
-  const bases = new Map<string, Row>();
-  // The same rows as if all PoPs were available. Only needed while one is not.
-  const healthy = candidates.map((one): Candidate => ({ ...one, tier: 0 }));
-  const healthyBases = candidates.some(({ tier }) => tier !== 0) ? new Map<string, Row>() : undefined;
-  return charter.sites.flatMap((site) => {
-    const allow = site.allow.includes('*') ? undefined : new Set(site.allow);
-    return [...regions].map((region): Seed => {
-      const key = `${region} ${allow ? [...allow].join(' ') : '*'}`;
-      const base = bases.get(key) ?? baseOf(charter, region, candidates, allow);
-      bases.set(key, base);
-      const preferred = byId.get(input.preferred(site.id, region) ?? '');
-      const order = orderOf(base, `${site.id} ${region}`, candidates, preferred);
-      let lost: number | undefined;
-      if (healthyBases && base.available > 0) {
-        const home = healthyBases.get(key) ?? baseOf(charter, region, healthy, allow);
-        healthyBases.set(key, home);
-        const [first] = orderOf(
-          home,
-          `${site.id} ${region}`,
-          healthy,
-          preferred && { ...preferred, tier: 0 },
-        );
-        if (first !== undefined && candidates[first]?.tier !== 0) lost = first;
-      }
-      return { site: site.id, region, row: { ...base, order }, lost };
+/** Returns the rows of all sites and regions, without shares. */
+function rankedRows({ charter, pops }: RoutingInput): { site: SiteId; region: RegionId; row: Row }[] {
+  const regions = [...new Set([...charter.regions, charter.defaultRegion])];
+  const roundTrips = regions.map((region) => roundTripsFrom(charter, region, pops));
+  const hashes = pops.map(({ id }) => hash32(id));
+  // Most sites have the same PoPs, so they are sorted once.
+  const bases = new Map<string, Row[]>();
+  return charter.sites.flatMap(({ id: site, allow, dnsPops }) => {
+    const tiers = pops.map((pop) =>
+      allow.includes('*') || allow.includes(pop.name) ? tierOf(pop, site) : undefined,
+    );
+    const rows = bases.get(tiers.join()) ?? roundTrips.map((ms) => baseOf(pops, tiers, ms));
+    bases.set(tiers.join(), rows);
+    const seed = hash32(site);
+    return rows.map((base, at) => {
+      // Sites are spread over equally near PoPs. Each stays with one of them, so that caches stay warm.
+      const order = base.order.slice();
+      const farther = order.findIndex(
+        (pop, rank) => rank >= base.available || distanceTo(base, pop) > distanceTo(base, order[0]!),
+      );
+      order
+        .subarray(0, farther < 0 ? undefined : farther)
+        .sort((a, b) => rendezvousWeight(seed, hashes[b]!) - rendezvousWeight(seed, hashes[a]!));
+      return { site, region: regions[at]!, row: { ...base, order, hasStandby: dnsPops === 2 } };
     });
   });
 }
 
-/** The PoPs for a region, by tier and distance. */
+/** Sorts PoPs by tier and distance. Those without a tier are not allowed. */
 function baseOf(
-  charter: RoutingInput['charter'],
-  region: RegionId,
-  candidates: readonly Candidate[],
-  allow: ReadonlySet<string> | undefined,
+  pops: readonly RoutingPop[],
+  tiers: readonly (number | undefined)[],
+  roundTrips: readonly number[],
 ): Row {
-  const seed = hash32(region);
-  const all = candidates.map(({ index, pop, tier, hash }) => {
-    const isAllowed = !allow || allow.has(pop.name);
-    const distance = isAllowed ? distanceMs(charter, region, pop.name, pop.region) : Number.POSITIVE_INFINITY;
-    return { index, id: pop.id, tier, distance, rank: mix32(hash ^ seed) };
-  });
-  const allowed = all.filter(({ distance }) => Number.isFinite(distance));
-  const usable = allowed.filter(({ tier }) => tier !== 2);
-  const chosen = usable.length > 0 ? usable : allowed;
-  chosen.sort(
-    (a, b) => a.tier - b.tier || a.distance - b.distance || a.rank - b.rank || (a.id < b.id ? -1 : 1),
-  );
+  const allowed = tiers
+    .flatMap((tier, index) =>
+      tier === undefined ? [] : [{ index, tier, ms: roundTrips[index]!, id: pops[index]!.id }],
+    )
+    .sort((a, b) => a.tier - b.tier || a.ms - b.ms || (a.id < b.id ? -1 : 1));
+  const { tier: best = 0, ms: bestMs = 0 } = allowed[0] ?? {};
   return {
-    order: Uint16Array.from(chosen, ({ index }) => index),
-    available: chosen.filter(({ tier }) => tier === 0).length,
-    distances: Float64Array.from(all, ({ distance }) => distance),
+    order: Uint16Array.from(
+      allowed.filter(({ tier }) => tier <= Math.max(1, best)),
+      ({ index }) => index,
+    ),
+    available: allowed.filter(({ tier }) => tier === 0).length,
+    distances: Float64Array.from(roundTrips, (ms, at) =>
+      tiers[at] === undefined ? Number.POSITIVE_INFINITY : ms,
+    ),
+    isDisplaced: allowed.some(({ ms }) => ms < bestMs),
   };
-}
-
-/**
- * The order for one site: the preferred PoP first, if it is near enough. Otherwise, the sites of a region are
- * distributed over equally near PoPs by a hash of `name`. Each site stays with one of them, so that caches stay warm.
- */
-function orderOf(
-  base: Row,
-  name: string,
-  candidates: readonly Candidate[],
-  preferred: Candidate | undefined,
-): Uint16Array {
-  const order = Uint16Array.from(base.order);
-  const [first] = order;
-  const nearest = first === undefined ? undefined : candidates[first];
-  if (!nearest) return order;
-  const distance = distanceTo(base, nearest.index);
-  let chosen = nearest.index;
-  if (preferred?.tier === nearest.tier && distanceTo(base, preferred.index) - PREFER_SHARE_MS <= distance) {
-    chosen = preferred.index;
-  } else {
-    const seed = hash32(name);
-    let least = Number.POSITIVE_INFINITY;
-    for (const index of order) {
-      const candidate = candidates[index];
-      if (candidate?.tier !== nearest.tier || distanceTo(base, index) !== distance) break;
-      const rank = mix32(candidate.hash ^ seed);
-      if (rank >= least) continue;
-      least = rank;
-      chosen = index;
-    }
-  }
-  order.copyWithin(1, 0, order.indexOf(chosen));
-  order[0] = chosen;
-  return order;
 }

@@ -39,6 +39,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   hostile: () => import('./hostile/hostile.ts'),
   replicate: () => import('./replicate.ts'),
   'first-requests': () => import('./first-requests.ts'),
+  steering: () => import('./steering/steering.ts'),
   foresight: () => import('./foresight.ts'),
   forecast: () => import('./forecast.ts'),
   indexes: () => import('./indexes/indexes.ts'),

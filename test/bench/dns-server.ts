@@ -3,6 +3,7 @@ import { createDnsServer } from '../../node/dns/server/server.ts';
 import { Geography } from '../../protocol/cluster/charter/geography.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../protocol/core/ids.ts';
 import { seededRandom } from '../../protocol/core/ports/random.ts';
+import { ASSUMED_CAPACITY } from '../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../protocol/routing/table.ts';
 import { CountingMetrics, silentLog } from '../support/step-clock.ts';
 
@@ -39,7 +40,7 @@ const pops = Array.from(
     name: `pop-${i}`,
     region: regions[i % REGIONS]!,
     addresses: { v4: [`192.0.2.${i + 1}`], v6: [`2001:db8::${i + 1}`] },
-    load: i % 10,
+    capacity: ASSUMED_CAPACITY,
     state: 'up',
     reachable: true,
   }),
@@ -52,8 +53,7 @@ const table = RoutingTable.build({
   charter,
   pops,
   holders: (key16) => held.get(key16),
-  preferred: () => undefined,
-  epoch: 1,
+  demand: new Map(),
 });
 const geography = new Geography(charter);
 const signed = process.argv.includes('--signed');

@@ -7,15 +7,17 @@ import { readLogFile } from '../../node/ingest/logs/log-reader.ts';
 
 export const POPS = 5;
 
+export const dataFile = (name: string): string =>
+  resolve(process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data'), name);
+
 /** Reads a real access log from the folder `PRESAGE_DATA`, and assigns its clients to the PoPs. */
 export async function readLog(
   file: string,
   nameOf: (url: string, at: number) => string = (url) => url,
   [labelOf, placed]: readonly [LabelOf, ReadonlyMap<string, number>?] = [topLevelDomain],
 ): Promise<Trace> {
-  const folder = process.env.PRESAGE_DATA ?? resolve(import.meta.dirname, '../../../shared/data');
   const builder = new TraceBuilder();
-  for await (const batch of readLogFile(resolve(folder, file), { host: 'site' })) {
+  for await (const batch of readLogFile(dataFile(file), { host: 'site' })) {
     for (const entry of batch) {
       const { at, client, method, host, url, status, bytes } = entry;
       if (method === 'GET' && status === 200 && bytes > 0)

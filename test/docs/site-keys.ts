@@ -50,6 +50,8 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   certificateNames: 'Further names of that certificate, also wildcards',
   watch: 'The [indexes](../guides/indexes.md) whose new files are replicated before their first request',
   watchInterval: 'Time between two checks of an index; by default `"1m"`',
+  dnsPops:
+    '`2` names [a second PoP](../guides/dns.md#health-checks) in each DNS response, so that browsers fail over by themselves',
   spotChecks: '`false` switches [spot checks](../guides/checks.md#spot-checks) off',
 };
 
@@ -108,11 +110,14 @@ const CHARTER: Meanings<typeof charterTable.entries> = {
   regions: 'Names of the regions in which your clients and PoPs are',
   defaultRegion: 'Region of clients that cannot be located; by default the first region',
   networks: 'Client networks by region: `[{ cidr = "203.0.113.0/24", region = "us" }]`',
-  countries: 'Regions by country: `{ DE = "eu", US = "us" }`. The PoPs then need `geo.database`.',
+  countries:
+    'Regions by country: `{ DE = "eu", US = "us" }`. Without `nearest`, the PoPs then need `geo.database`.',
   distances:
     'Round-trip times in ms, from clients of a region to a PoP or its region: `distances.eu = { eu = 10, us = 90 }`. Omitted ones are 5 within a region, and otherwise 300.',
   epoch: 'Time between two plans',
   horizon: 'How far the PoPs forecast',
+  nearest:
+    'Whether clients outside `networks` and `countries` get [the nearest region](../guides/dns.md#where-clients-go). By default `false` with a `defaultRegion`, else `true` in a new cluster, and then as in the previous version.',
   committee: 'Number of PoPs that forecast each resource, in clusters of 60 or more; 0 for all',
   hours: '[Off-peak windows and budgets](../guides/replication.md#limit-the-cost-of-traffic) by region',
   acme: 'The authority for [automatic certificates](../guides/certificates.md)',

@@ -3,6 +3,7 @@ import { readFaults, runClusters } from './cluster/run.ts';
 import { runConsensus } from './consensus/run.ts';
 import { runOperations } from './operations/run.ts';
 import { runRules } from './rules/run.ts';
+import { runSteering } from './steering/run.ts';
 
 const HELP = `npm run sim -- [options]
 
@@ -14,6 +15,7 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --max-pops N   Skip seeds that draw a larger cluster; one of 100 PoPs takes minutes
   --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
   --world NAME   Scope: cluster for whole PoPs (default), agreement for that protocol under attack,
+                 steering for DNS under overload and partial failures,
                  rules for the harm that a cluster could do to a site, or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
   --workers N    Number of processes (default: one per core)
@@ -58,6 +60,7 @@ const options = {
 };
 if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;
 else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
+else if (values.world === 'steering') process.exitCode = (await runSteering(options)) > 0 ? 1 : 0;
 else if (values.world === 'rules') {
   const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>
     fail(error.message),
@@ -77,4 +80,4 @@ else if (values.world === 'rules') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster, agreement, rules or operations');
+} else fail('--world must be cluster, agreement, rules, operations or steering');

@@ -56,6 +56,7 @@ function keysOf({ id: _id, rules = [], preset, trial, ...fields }: Site): Table 
     shareCookies: false,
     warm: true,
     spotChecks: true,
+    dnsPops: 1,
     httpsRedirect: false,
   };
   return {

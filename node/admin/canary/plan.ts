@@ -1,6 +1,7 @@
 import { changedSites } from '../../../protocol/admin/canary/canary-sites.ts';
 import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { countryWarnings } from '../../../protocol/cluster/charter/countries.ts';
 import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 import { accessWarnings } from '../../cluster/access-warnings.ts';
 import { secretWarnings } from '../../cluster/origin-toml.ts';
@@ -42,6 +43,7 @@ export function planOf(
       ...accessWarnings(after, before),
       ...secretWarnings(after),
       ...siteWarnings(after.sites),
+      ...countryWarnings(after),
       ...warnings,
     ],
     changesSites: changedSites(before.sites, after.sites).length > 0,

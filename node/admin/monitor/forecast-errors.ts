@@ -1,4 +1,5 @@
 import type { AccuracyRow, StepAccuracy } from '../../../forecasting/demand/accuracy.ts';
+import type { RegionTotals } from '../../../forecasting/planner/totals.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 
 /** Sums the errors of all models: for the horizon, or for the next window until a horizon has passed. */
@@ -6,7 +7,7 @@ export function forecastErrors(
   rows: readonly AccuracyRow[],
   horizonMs: number,
   windowMs: number,
-): Overview['forecasts'] {
+): Pick<Overview['forecasts'], 'aheadMs' | 'errors'> {
   const all = rows.flatMap(({ region, steps }) => steps.map((step) => ({ ...step, region })));
   const hasHorizon = all.some(({ step, sums }) => step === 'horizon' && sums.actual > 0);
   const steps = all.filter(({ step }) => step === (hasHorizon ? 'horizon' : 'next'));
@@ -25,4 +26,17 @@ function combine(region: string | null, steps: readonly StepAccuracy[]): Overvie
   return [
     { region, error, naiveError: total('scaled') > 0 ? (error * total('naive')) / total('scaled') : null },
   ];
+}
+
+/** Adds the errors to the totals of a region. Returns nothing before a forecast has met a request. */
+export function scoredTotals({ region, actual, expected }: RegionTotals): Overview['forecasts']['totals'] {
+  const errorOf = (forecast: (step: number) => number) =>
+    actual.reduce((sum, value, step) => (step > 0 ? sum + Math.abs(forecast(step) - value) : sum), 0);
+  const requests = errorOf(() => 0);
+  if (requests === 0) return [];
+  const [error, naiveError] = [
+    errorOf((step) => expected[step] ?? 0) / requests,
+    errorOf((step) => actual[step - 1] ?? 0) / requests,
+  ];
+  return [{ region, actual: [...actual], expected: [...expected], error, naiveError }];
 }

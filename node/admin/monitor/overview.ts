@@ -7,7 +7,7 @@ import { fileName } from '../../platform/wording.ts';
 import { ASK_MS } from '../rpc/methods/method.ts';
 import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
-import { forecastErrors } from './forecast-errors.ts';
+import { forecastErrors, scoredTotals } from './forecast-errors.ts';
 import type { MonitorParts } from './parts.ts';
 import type { MonitoredPopState } from './pops.ts';
 import { clusterProblems, headlineOf } from './problems.ts';
@@ -20,7 +20,7 @@ export async function overviewOf(
   recentOf: (name: string) => PopRow['recent'],
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
-  const [{ forecastAccuracy }, announced] = await Promise.all([
+  const [{ forecastAccuracy, totals }, announced] = await Promise.all([
     actors.forecaster.ask<ForecasterStatus>((reply) => ({ type: 'status', reply }), ASK_MS),
     announcements(parts),
   ]);
@@ -54,7 +54,12 @@ export async function overviewOf(
       .slice(0, ROWS_MAX),
     begun: describe(announced.filter(({ at }) => at <= now)),
     unusedShare: unusedShare(reports),
-    forecasts: forecastErrors(forecastAccuracy, horizonMs, epochMs * demand.speed),
+    forecasts: {
+      ...forecastErrors(forecastAccuracy, horizonMs, epochMs * demand.speed),
+      hits: reports.reduce((sum, { forecastHits = 0 }) => sum + forecastHits, 0),
+      stepMs: Math.round(epochMs * demand.speed),
+      totals: totals.flatMap(scoredTotals),
+    },
   };
 }
 

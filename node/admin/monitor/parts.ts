@@ -24,6 +24,7 @@ export interface MonitorParts extends World, Naming, Pick<MethodNeeds, 'census' 
   readonly actors: Actors;
   readonly audience: Audience;
   readonly capacity: { readonly busy: number };
+  readonly routing: { readonly meter: { readonly load: number } };
   readonly clocks: Pick<Clocks, 'reported'>;
   readonly edge: Pick<Edge, 'checks' | 'core' | 'parse' | 'responses'>;
   readonly events: EventHub;

@@ -68,7 +68,7 @@ function fallbackOf(
       .find((other) => other.id !== id && isServing(other.id));
     if (!next) continue;
     const extraMs =
-      distanceMs(charter, region, next.name, next.region) - distanceMs(charter, region, name, region);
+      table().distanceMs({ site: site.id, region }, next.id) - distanceMs(charter, region, name, region);
     return { name: next.name, extraMs: Math.max(0, extraMs) };
   }
   return null;

@@ -9,6 +9,7 @@ import {
   SUBJECT_MAX,
 } from '../../../protocol/admin/monitoring/messages.ts';
 import { PROBLEMS } from '../../../protocol/core/problems.ts';
+import { FORECAST_KINDS } from '../../../protocol/placement/replication-accounts.ts';
 import { asSentence } from '../../platform/wording.ts';
 import type { Result } from '../rpc/methods/methods.ts';
 import { upcomingOf } from './measurements.ts';
@@ -17,6 +18,7 @@ import type { MonitorParts } from './parts.ts';
 type Needs = Pick<
   MonitorParts,
   | 'capacity'
+  | 'routing'
   | 'clock'
   | 'edge'
   | 'measurements'
@@ -59,13 +61,17 @@ export class Reporter {
       version: status.version,
       startedAt: status.startedAt,
       rates: await this.#rates(),
-      load: Math.min(1, capacity.busy),
+      load: Math.min(1, Math.max(capacity.busy, this.#parts.routing.meter.load)),
       diskBytes: status.storage.diskBytes,
       diskBudget: status.storage.diskBudget,
       freeBytes,
       nearestMs: roundTrips.length > 0 ? Math.min(...roundTrips) : null,
       copiedBytes: status.mirror.pulledBytes,
       usedBytes: copies.reduce((sum, { usedBytes }) => sum + usedBytes, 0),
+      forecastHits: copies.reduce(
+        (sum, { kind, uses }) => sum + (FORECAST_KINDS.includes(kind) ? uses : 0),
+        0,
+      ),
       awaited: await this.#awaited(),
       problems: this.#problems,
       upcoming: upcomingOf(measured, status, growth)

@@ -89,7 +89,7 @@ export async function checkCharter(
   if (sites.some(({ zone }) => zone) && own.addressesV4.length + own.addressesV6.length === 0) {
     warn('DNS sends no clients to this PoP, because it has no address', `Run \`${renew} --address IP\`.`);
   }
-  if (Object.keys(countries).length > 0 && config.geo.database === undefined) {
+  if (Object.keys(countries).length > 0 && !charter.nearest && config.geo.database === undefined) {
     warn('its countries have no effect', 'Set geo.database to a GeoIP country database.');
   }
   // A running daemon reports them itself.

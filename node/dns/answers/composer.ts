@@ -44,7 +44,10 @@ export interface ComposerDeps {
   readonly resolution: Resolution;
   readonly table: () => RoutingTable;
   /** Region of an address of 4 or 16 bytes, of which `prefixLength` bits are known. */
-  readonly regionOf: (address: Uint8Array, prefixLength: number) => Pick<Located, 'region' | 'scope'>;
+  readonly regionOf: (
+    address: Uint8Array,
+    prefixLength: number,
+  ) => Pick<Located, 'region' | 'scope'> & Partial<Located>;
 }
 
 /** How to sign a response from a signed zone. With `cached`, a response that needs a new signature is truncated. */
@@ -63,7 +66,7 @@ export class Composer {
   readonly #deps: ComposerDeps;
   readonly #response: ResponseWriter;
   #table: RoutingTable | undefined;
-  /** Prepared address records of the table's PoPs: index × 2, plus 1 for IPv6. */
+  /** Prepared address records of the table's PoPs, by second PoP, first PoP and family. */
   #addresses: (RecordSet | undefined)[] = [];
   /** Address records by content. Reusing them for a new routing table keeps their cached signatures valid. */
   readonly #addressSets = new BoundedMap<string, RecordSet>(MAX_ADDRESS_SETS);
@@ -276,8 +279,12 @@ export class Composer {
       : query.subnetFamily === FAMILY_V4
         ? query.subnetV4
         : query.subnetV6;
-    const { region, scope } = regionOf(address, subnet ? query.subnetSource : address.length * 8);
-    if (subnet) this.scope = scope;
+    const located = regionOf(address, subnet ? query.subnetSource : address.length * 8);
+    if (subnet) this.scope = located.scope;
+    // The resolver is the next best clue to a subnet that no database knows, such as a private one.
+    const resolver =
+      subnet && located.by === 'default' ? regionOf(this.#client, this.#client.length * 8) : undefined;
+    const { region } = resolver?.by === 'position' ? resolver : located;
     const family = query.type === TYPE.A ? 'v4' : 'v6';
     // A signed response is composed twice. Both passes must choose the same PoP, so only the first one advances.
     if (this.#signing === 'no') this.#turn = (this.#turn + 1) & 0x3fff_ffff;
@@ -292,8 +299,11 @@ export class Composer {
       if (!there) return 'failed';
       return table.pops.some(({ addresses }) => addresses[family].length > 0) ? 'elsewhere' : 'none';
     }
-    const slot = pop * 2 + (family === 'v4' ? 0 : 1);
-    this.#addresses[slot] ??= this.#addressSet(query.type, table.pops[pop]!.addresses[family]);
+    const standby = found.key16 === undefined ? table.standby(region, site, family, pop) : -1;
+    const slot = ((standby + 1) * table.pops.length + pop) * 2 + (family === 'v4' ? 0 : 1);
+    this.#addresses[slot] ??= this.#addressSet(query.type, [
+      ...new Set([pop, standby].flatMap((at) => table.pops[at]?.addresses[family] ?? [])),
+    ]);
     this.#records(this.#addresses[slot], zone, key, owner);
     return 'answered';
   }

@@ -1,14 +1,18 @@
 import { parentPort } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
-import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
-import { type CountryLookup, Geography } from '../../../protocol/cluster/charter/geography.ts';
+import {
+  type ClientMap,
+  type CountryLookup,
+  Geography,
+} from '../../../protocol/cluster/charter/geography.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import { type RoutingData, RoutingTable } from '../../../protocol/routing/table.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { systemClock } from '../../platform/clock.ts';
+import { bundledGeoip, openGeoip } from '../../platform/geoip.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { type AskHolders, HolderCache } from '../answers/holders.ts';
 import type { ZoneConfig } from '../zones/zone.ts';
@@ -16,7 +20,7 @@ import { createDnsServer, type DnsListener, type DnsServer, type DnsServerOption
 import type { KeptPair } from './udp.ts';
 
 /** The part of the charter that a thread needs. It contains no secrets. */
-export interface ThreadCharter extends Pick<Charter, 'networks' | 'countries' | 'defaultRegion'> {
+export interface ThreadCharter extends ClientMap {
   readonly sites: readonly { readonly id: SiteId; readonly hosts: readonly string[] }[];
 }
 
@@ -41,9 +45,7 @@ export class DnsThread {
 
   async start({ server, geoDatabase, seed }: DnsThreadOptions, holders: AskHolders): Promise<void> {
     this.#held = new HolderCache(holders, () => systemClock.monotonic());
-    this.#countryOf = geoDatabase
-      ? await (await import('../../platform/geoip.ts')).openGeoip(geoDatabase)
-      : undefined;
+    if (geoDatabase) await this.openDatabase(geoDatabase);
     this.#server = createDnsServer(
       { ...server, reusePort: true },
       {
@@ -78,12 +80,19 @@ export class DnsThread {
     }
   }
 
+  async openDatabase(path: string): Promise<void> {
+    this.#countryOf = await openGeoip(path);
+    if (this.#geography) this.#geography.database = this.#countryOf;
+  }
+
   swap(data: RoutingData): void {
+    this.#geography?.place(data.pops);
     this.#table = RoutingTable.fromData(data, (key16) => this.#held?.get(key16));
   }
 
   setCharter(charter: ThreadCharter): void {
-    this.#geography = new Geography(charter, this.#countryOf);
+    this.#geography?.replace(charter);
+    this.#geography ??= new Geography(charter, this.#countryOf, bundledGeoip());
     this.#sites = new Sites(charter);
   }
 

@@ -109,6 +109,11 @@ export class DnsThreads implements DnsServer {
     void this.#broadcast((remote) => remote.setCharter(this.#charter));
   }
 
+  /** Lets every thread read the GeoIP database again. */
+  openDatabase(path: string): void {
+    void this.#broadcast((remote) => remote.openDatabase(path));
+  }
+
   async setText(name: string, value: string, expiresAtMs: number): Promise<void> {
     this.#texts.put(name, value, expiresAtMs, this.#zones, this.#deps.clock.now());
     await this.#broadcast((remote) => remote.setText(name, value, expiresAtMs));
@@ -191,8 +196,20 @@ export class DnsThreads implements DnsServer {
   }
 }
 
-function withoutSecrets({ networks, countries, defaultRegion, sites }: ThreadCharter): ThreadCharter {
-  return { networks, countries, defaultRegion, sites: sites.map(({ id, hosts }) => ({ id, hosts })) };
+function withoutSecrets({
+  networks,
+  countries,
+  defaultRegion,
+  nearest = false,
+  sites,
+}: ThreadCharter): ThreadCharter {
+  return {
+    networks,
+    countries,
+    defaultRegion,
+    nearest,
+    sites: sites.map(({ id, hosts }) => ({ id, hosts })),
+  };
 }
 
 async function listenOn(

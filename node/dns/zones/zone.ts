@@ -6,14 +6,16 @@ import { type NameKey, nameBytes, nameKey, parentAt } from '../records/name.ts';
 import { TYPE } from '../records/rdata.ts';
 import { type RecordSet, recordSet } from '../records/record-set.ts';
 import { ZoneSigner } from '../records/signer.ts';
+import { addressRecords, type NameServer } from './name-servers.ts';
 import { type RecordConfig, ZoneRecords } from './records.ts';
 
 /** Maximum number of static records in all zones together. */
 export const MAX_RECORDS = 1_000_000;
 
 /**
- * A zone for which this server is authoritative. The NS records default to `ns1` and `ns2`, which resolve to the
- * nearest and second nearest PoP. The default SOA record has a negative TTL of one minute.
+ * A zone for which this server is authoritative. The NS records default to the listed `servers`, or else to `ns1`
+ * and `ns2`, which resolve to the nearest and second nearest PoP.
+ * The default SOA record has a negative TTL of one minute.
  */
 export interface ZoneConfig {
   /** Apex, such as `cdn.example.`. The zone `.` covers every name, for a standalone PoP or the demo. */
@@ -21,24 +23,16 @@ export interface ZoneConfig {
   /** The site to whose PoPs the apex and `<label>.r.<apex>` resolve. */
   readonly site?: SiteId | undefined;
   readonly records?: readonly RecordConfig[] | undefined;
+  readonly servers?: readonly NameServer[];
   /** Private keys in PEM, ECDSA on P-256. The first one signs; the others are only published, for a key rollover. */
   readonly keys?: readonly string[] | undefined;
   /** Whether the zone's file was refused. Its names then get SERVFAIL, so that resolvers try another server. */
   readonly refused?: boolean;
 }
 
-const DEFAULT_NS: readonly RecordConfig[] = ['ns1', 'ns2'].map((value) => ({
-  name: '@',
-  type: 'NS',
-  ttl: 3600,
-  value,
-}));
-const DEFAULT_SOA: RecordConfig = {
-  name: '@',
-  type: 'SOA',
-  ttl: 3600,
-  value: 'ns1 hostmaster 1 3600 600 604800 60',
-};
+const ROUTED_SERVERS = ['ns1', 'ns2'];
+/** Maximum length of an apex below which the name of any PoP fits, bytes. */
+const SERVED_APEX_MAX = 188;
 
 /** A name that exists in a zone. */
 export interface ZoneNode {
@@ -142,8 +136,19 @@ export class Zones {
     for (const record of config.records ?? []) records.add(record);
     const { sets } = records;
     const ownServers = sets.get(apex)?.has(TYPE.NS);
-    if (!ownServers) for (const record of DEFAULT_NS) records.add(record);
-    if (!sets.get(apex)?.has(TYPE.SOA)) records.add(DEFAULT_SOA);
+    const isFree = ({ name }: NameServer) => !sets.has(nameKey(nameBytes(name, origin)));
+    const servers = ownServers || origin.length > SERVED_APEX_MAX ? [] : (config.servers ?? []);
+    for (const record of servers.filter(isFree).flatMap(addressRecords)) records.add(record);
+    const listed = servers.flatMap(({ name, isListed }) => (isListed ? [name] : []));
+    const names = listed.length > 0 ? listed : ROUTED_SERVERS;
+    if (!ownServers) for (const value of names) records.add({ name: '@', type: 'NS', ttl: 3600, value });
+    if (!sets.get(apex)?.has(TYPE.SOA))
+      records.add({
+        name: '@',
+        type: 'SOA',
+        ttl: 3600,
+        value: `${names[0]} hostmaster 1 3600 600 604800 60`,
+      });
     const soa = sets.get(apex)?.get(TYPE.SOA);
     const data = soa?.rdata[0];
     if (!data) throw fail('has no SOA record');
@@ -173,7 +178,7 @@ export class Zones {
     if (!apex.sets.has(TYPE.A) && !apex.sets.has(TYPE.AAAA)) apex.routed = { site, rank: 0 };
     this.#make(`\u0001r${zone.key}`, zone);
     if (!servers) return;
-    DEFAULT_NS.forEach(({ value }, rank) => {
+    ROUTED_SERVERS.forEach((value, rank) => {
       const node = this.#make(`\u0003${value}${zone.key}`, zone);
       if (node.sets.size === 0) node.routed = { site, rank };
     });

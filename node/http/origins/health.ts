@@ -44,6 +44,8 @@ export interface Failing {
 interface State {
   responses: number;
   goodResponses: number;
+  /** When the first and the last request without any response since were sent, monotonic ms. */
+  unanswered?: { readonly first: number; last: number } | undefined;
   /** Consecutive failures. */
   failures: number;
   failure: ServerHealth['failure'];
@@ -114,6 +116,17 @@ export class OriginHealth {
     return latest;
   }
 
+  /**
+   * Returns when the last request was sent, monotonic ms, if an origin has left all unanswered for `silentMs`. That
+   * includes requests whose clients left before any timeout.
+   */
+  unansweredAt(origin: string, silentMs: number): number | undefined {
+    const unanswered = this.#origins.get(origin)?.unanswered;
+    return unanswered && this.#deps.clock.monotonic() - unanswered.first >= silentMs
+      ? unanswered.last
+      : undefined;
+  }
+
   /** Whether the caller may try a skipped origin. One request in `SKIP_MS` may. */
   claimProbe(origin: string): boolean {
     const state = this.#stateOf(origin);
@@ -140,6 +153,8 @@ export class OriginHealth {
     const state = this.#stateOf(origin);
     const { responses, goodResponses } = state;
     const startedAt = clock.monotonic();
+    state.unanswered ??= { first: startedAt, last: startedAt };
+    state.unanswered.last = startedAt;
     // If other requests got a good response in the meantime, the fault lies with this one.
     const failed = (reason: string, hangs: boolean) => {
       if (state.goodResponses === goodResponses) this.#failed(state, reason, hangs);
@@ -197,6 +212,7 @@ export class OriginHealth {
   #responded(origin: string, state: State): void {
     const { clock, log } = this.#deps;
     state.responses += 1;
+    state.unanswered = undefined;
     if (!state.outage) return;
     const { since, failures } = state.outage;
     state.outage = undefined;

@@ -31,7 +31,7 @@ export interface KeepAliveDeps {
 }
 
 /** Measures round trips and detects peers that disappear without closing their connection. */
-export interface KeepAlive extends Pick<Peers, 'roundTripMs'> {
+export interface KeepAlive extends Required<Pick<Peers, 'roundTripMs' | 'isSilent'>> {
   /** Whether data from a peer is arriving as often as on a working connection. */
   isResponsive(peer: PopId): boolean;
   up(peer: PopId): void;
@@ -90,6 +90,8 @@ export function createKeepAlive(deps: KeepAliveDeps): KeepAlive {
     roundTripMs: (peer, kind) =>
       kind === 'without-stalls' ? samples.get(peer)?.withoutStallsMs : samples.get(peer)?.measuredMs,
     isResponsive: (peer) => clock.monotonic() - (deps.lastReceived(peer) ?? -SUSPECT_MS) < SUSPECT_MS,
+    isSilent: (peer) =>
+      clock.monotonic() - Math.max(deps.lastReceived(peer) ?? 0, since.get(peer) ?? 0) >= SUSPECT_MS,
     up(peer) {
       samples.set(peer, new RoundTrips());
       since.set(peer, clock.monotonic());

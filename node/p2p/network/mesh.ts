@@ -185,6 +185,7 @@ export class Mesh {
       self: identity.self,
       connected: () => [...this.#usable],
       roundTripMs: this.#keepAlive.roundTripMs,
+      isSilent: this.#keepAlive.isSilent,
       watch: (listener) => {
         this.#watchers.add(listener);
         return () => void this.#watchers.delete(listener);

@@ -17,7 +17,7 @@ import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
 import { SIGNAL_TOPIC } from '../../../protocol/demand/signal.ts';
 import { SUMMARY_TOPIC } from '../../../protocol/demand/summary.ts';
 import { WATCH_PROTOCOL } from '../../../protocol/demand/watch.ts';
-import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
+import { DEMAND_PROTOCOL, HANDOVER_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
 import { LOCATION_PROTOCOL } from '../../../protocol/placement/location-messages.ts';
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { PURGE_ARCHIVE_PROTOCOL } from '../../../protocol/purge/invalidation/batch.ts';
@@ -39,6 +39,7 @@ import {
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
+import { ROUTING_TOPIC } from '../../../protocol/routing/report.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [
@@ -56,6 +57,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   DOCUMENT_PROTOCOL,
   FAREWELL_PROTOCOL,
   GENERATION_PROTOCOL,
+  HANDOVER_PROTOCOL,
   LOCATION_PROTOCOL,
   NAME_PROTOCOL,
   NOTICES_PROTOCOL,
@@ -95,6 +97,7 @@ export const TOPICS: readonly GossipTopic[] = [
   NOTICES_TOPIC,
   BURST_TOPIC,
   REPORT_TOPIC,
+  ROUTING_TOPIC,
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];
@@ -104,6 +107,7 @@ export const DIRECT_TOPICS: readonly GossipTopic[] = [
   CATALOGUE_TOPIC,
   GENERATION_TOPIC,
   REPORT_TOPIC,
+  ROUTING_TOPIC,
 ];
 
 /**

@@ -57,6 +57,8 @@ export const popReport = v.object({
   nearestMs: v.nullable(amount),
   copiedBytes: amount,
   usedBytes: amount,
+  /** First requests since its start that were hits because of a forecast. Versions 1 and 2 lack it. */
+  forecastHits: v.optional(whole),
   /** PoPs that have not acknowledged the last purge of this PoP. */
   awaited: rows(popId, ROWS_MAX),
   problems: rows(v.object({ code: problemCode, subject: text(SUBJECT_MAX), ...problem1.entries }), ROWS_MAX),
@@ -78,7 +80,7 @@ export type PopReport = v.InferOutput<typeof popReport>;
 
 /** Reads a report of version 1, whose problems have no codes. */
 export const popReport1 = v.pipe(
-  v.object({ ...v.omit(popReport, ['at']).entries, problems: rows(problem1, ROWS_MAX) }),
+  v.object({ ...v.omit(popReport, ['at', 'forecastHits']).entries, problems: rows(problem1, ROWS_MAX) }),
   v.transform(
     (report): PopReport => ({
       ...report,
@@ -87,7 +89,7 @@ export const popReport1 = v.pipe(
   ),
 );
 
-export const asReport1 = ({ at, ...report }: PopReport): v.InferInput<typeof popReport1> => ({
+export const asReport1 = ({ at, forecastHits, ...report }: PopReport): v.InferInput<typeof popReport1> => ({
   ...report,
   problems: report.problems.map(({ effect, remedy, since, ...problem }) => ({
     what: writeProblem1(problem),
@@ -148,11 +150,17 @@ const REPORT_TOPIC_1 = gossipTopic<PopReport>({
   message: { ...mapCodec('report', popReport1, 64 * 1024), encode: (report) => encode(asReport1(report)) },
 });
 
-export const REPORT_TOPIC = gossipTopic({
+const REPORT_TOPIC_2 = gossipTopic<PopReport>({
   ...REPORT_TOPIC_1,
   id: 'report/2',
+  message: mapCodec('report', v.omit(popReport, ['forecastHits']), 72 * 1024),
+});
+
+export const REPORT_TOPIC = gossipTopic({
+  ...REPORT_TOPIC_1,
+  id: 'report/3',
   message: mapCodec('report', popReport, 72 * 1024),
-  older: [REPORT_TOPIC_1],
+  older: [REPORT_TOPIC_2, REPORT_TOPIC_1],
 });
 
 const firstCopyReport = v.object({ ...copyReport.entries, copied: copiedWith(FIRST_KINDS) });

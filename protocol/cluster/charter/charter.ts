@@ -37,6 +37,8 @@ export interface Charter {
   readonly networks: readonly { readonly cidr: string; readonly region: RegionId }[];
   /** Region of each ISO 3166 country code. */
   readonly countries: Readonly<Record<string, RegionId>>;
+  /** Whether further clients belong to the region of the nearest PoP, and positions stand in for missing distances. */
+  readonly nearest?: boolean;
   /** Region of all other clients. */
   readonly defaultRegion: RegionId;
   readonly hours?: readonly RegionHours[];
@@ -112,6 +114,8 @@ export interface Site {
   readonly cutOff: 'serve-stale' | 'revalidate';
   /** DNS zone of this site, whose responses depend on the client. */
   readonly zone?: string;
+  /** Number of PoPs in a DNS response. Default: 1. */
+  readonly dnsPops?: 1 | 2;
   /** The site's own rules. Settings that are written on the site itself form the last one, `SITE_RULE`. */
   readonly rules?: readonly Rule[];
   /** Rules that apply after the site's own. */

@@ -143,6 +143,8 @@ const SHIELDS = ['home', 'off'] as const;
 const AUTO_SHIELD = 'shield = auto';
 /** Another such entry. The flag for `prefetch` cannot tell, because releases have also set it for an absent key. */
 const STATED_PREFETCH = 'prefetch = true';
+/** `nearest` is encoded likewise, as a distance from the default region. */
+const NEAREST = 'nearest = true';
 const CUT_OFFS = ['serve-stale', 'revalidate'] as const;
 
 /** Signs a charter; see `issueTerms`. Throws `CHARTER_INVALID` if it is inconsistent. */
@@ -161,7 +163,7 @@ export function encodeCharter(
     charter.horizonMs,
     charter.committee,
     charter.regions,
-    Object.entries(charter.distances).map(([region, row]) => [region, Object.entries(row)]),
+    Object.entries(markedDistances(charter)).map(([region, row]) => [region, Object.entries(row)]),
     charter.networks.map(({ cidr, region }) => [cidr, region]),
     Object.entries(charter.countries),
     charter.defaultRegion,
@@ -228,6 +230,9 @@ function parts(encoded: Uint8Array): [signedTerms: Uint8Array, document: Uint8Ar
     throw new PresageError('CHARTER_INVALID', (error as Error).message, {}, error);
   }
 }
+
+const markedDistances = ({ distances, defaultRegion, nearest }: Charter): Charter['distances'] =>
+  nearest ? { ...distances, [defaultRegion]: { ...distances[defaultRegion], [NEAREST]: 0 } } : distances;
 
 function siteRow(s: Site): unknown[] {
   const { dropParameters, sortParameters, ignoreQuery } = s.normalise;
@@ -333,6 +338,7 @@ function parseAnyFormat(body: Uint8Array): Document {
 
 function documentOf(fields: v.InferOutput<typeof schema>): Document {
   const [, genesis, version, cluster, epochMs, horizonMs, committee, regions, distances, networks] = fields;
+  const isMark = ([to]: readonly [string, number]) => to === NEAREST;
   const charter: Charter = {
     version,
     cluster,
@@ -340,7 +346,12 @@ function documentOf(fields: v.InferOutput<typeof schema>): Document {
     horizonMs,
     committee,
     regions,
-    distances: record(distances.map(([region, row]) => [region, record(row)])),
+    distances: record(
+      distances
+        .filter(([, row]) => row.length !== 1 || !row.some(isMark))
+        .map(([region, row]) => [region, record(row.filter((entry) => !isMark(entry)))]),
+    ),
+    ...(distances.some(([, row]) => row.some(isMark)) && { nearest: true }),
     networks: networks.map(([cidr, region]) => ({ cidr, region })),
     countries: record(fields[10]),
     defaultRegion: fields[11],

@@ -167,6 +167,7 @@ const FEATURES: readonly CharterFeature[] = [
     v.union([v.literal(false), v.pipe(text(64), v.check(isAddress))]),
     (value) => value,
   ),
+  siteFeature('dnsPops', v.literal(2), (count) => (count === 1 ? undefined : count)),
 ];
 
 /** Names of the features that this release can read. */

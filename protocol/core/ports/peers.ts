@@ -9,6 +9,8 @@ export interface Peers {
    * `without-stalls`, a connected peer counts as near until measurements show that it is not.
    */
   roundTripMs(peer: PopId, kind?: 'without-stalls'): number | undefined;
+  /** Whether a connected peer has missed a ping, and has sent nothing else. If absent, none is silent. */
+  isSilent?(peer: PopId): boolean;
   /** Calls `listener` when a peer is admitted or lost. Returns a function that removes it. */
   watch(listener: (peer: PopId, up: boolean) => void): () => void;
 }

@@ -8,6 +8,7 @@ import { createDnsServer, type DnsListener, type DnsServer } from '../../../node
 import { Geography } from '../../../protocol/cluster/charter/geography.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
 import { installed } from '../../support/programs.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
@@ -31,7 +32,7 @@ const pops = [
   name,
   region: charter.regions[at]!,
   addresses: { v4: [`192.0.2.${n}`], v6: [`2001:db8:f::${n}`] },
-  load: 0,
+  capacity: ASSUMED_CAPACITY,
   state: 'up' as const,
   reachable: true,
 }));
@@ -39,8 +40,7 @@ const table = RoutingTable.build({
   charter,
   pops,
   holders: () => undefined,
-  preferred: () => undefined,
-  epoch: 1,
+  demand: new Map(),
 });
 const geography = new Geography(charter);
 

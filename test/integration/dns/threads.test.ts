@@ -5,6 +5,7 @@ import type { DnsListener } from '../../../node/dns/server/server.ts';
 import { DnsThreads, startDnsThread } from '../../../node/dns/server/threads.ts';
 import { systemClock } from '../../../node/platform/clock.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
@@ -15,12 +16,12 @@ const pop = (name: string, at: number, n: number, state: RoutingPop['state'] = '
   name,
   region: charter.regions[at]!,
   addresses: { v4: [`192.0.2.${n}`], v6: [] },
-  load: 0,
+  capacity: ASSUMED_CAPACITY,
   state,
   reachable: true,
 });
 const tableOf = (...pops: RoutingPop[]) =>
-  RoutingTable.build({ charter, pops, holders: () => undefined, preferred: () => undefined, epoch: 1 });
+  RoutingTable.build({ charter, pops, holders: () => undefined, demand: new Map() });
 
 describe('DnsThreads', () => {
   const metrics = new CountingMetrics();

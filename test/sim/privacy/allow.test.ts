@@ -12,7 +12,7 @@ import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/message
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
-import { DEMAND_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
+import { DEMAND_PROTOCOL, HANDOVER_PROTOCOL } from '../../../protocol/placement/demand-transfer.ts';
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
@@ -197,6 +197,11 @@ const QUESTIONS = [
     DEMAND_PROTOCOL,
     () => null,
     ({ resources }) => resources.some(({ key16 }) => key16 === key16At(POPULAR[0]!)),
+  ),
+  question(
+    HANDOVER_PROTOCOL,
+    () => [site().id],
+    (served) => served.length > 0,
   ),
   question(NAME_PROTOCOL, () => [key16At(POPULAR[0]!)]),
   question(ORIGIN_TIME_PROTOCOL, () => site().id, Boolean),

@@ -85,6 +85,7 @@ async function forecaster(options: {
     system.reference<ForecasterMessage>('forecaster', MAILBOX),
     createForecaster({
       ...standaloneNetwork(self),
+      shares: () => [],
       planner: () => {
         const members = [{ id: self, name: 'a', region }];
         const planner = {

@@ -1,9 +1,13 @@
 import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
 
+export interface RecordFields {
+  readonly [name: string]: string | number | RecordFields;
+}
+
 interface Entry {
   readonly network: string;
-  /** A country for a record like MaxMind's, or the fields of a flat record. */
-  readonly country: string | Readonly<Record<string, string>>;
+  /** A country for a record like MaxMind's, or the fields of any record. */
+  readonly country: string | RecordFields;
 }
 
 /** Builds a country database in MaxMind DB format 2.0, with 24-bit records and IPv4 under ::/96. */
@@ -27,10 +31,7 @@ export function mmdb(entries: readonly Entry[]): Buffer {
       if (nodes[node]![bit]! === -1) nodes[node]![bit] = nodes.push([-1, -1]) - 1;
       node = nodes[node]![bit]!;
     });
-    const record =
-      typeof country === 'string'
-        ? map([['country', map([['iso_code', text(country)]])]])
-        : map(Object.entries(country).map(([name, value]) => [name, text(value)]));
+    const record = encoded(typeof country === 'string' ? { country: { iso_code: country } } : country);
     data.push(record);
     dataBytes += record.length;
   }
@@ -63,6 +64,15 @@ export function mmdb(entries: readonly Entry[]): Buffer {
     Buffer.from('\xab\xcd\xefMaxMind.com', 'latin1'),
     metadata,
   ]);
+}
+
+function encoded(value: RecordFields[string]): Buffer {
+  if (typeof value === 'string') return text(value);
+  if (typeof value === 'object')
+    return map(Object.entries(value).map(([name, field]) => [name, encoded(field)]));
+  const double = Buffer.alloc(9, (3 << 5) | 8);
+  double.writeDoubleBE(value, 1);
+  return double;
 }
 
 const text = (value: string) => Buffer.concat([Buffer.from([(2 << 5) | value.length]), Buffer.from(value)]);

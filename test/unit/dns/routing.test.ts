@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { mergeFlows } from '../../../protocol/demand/flows.ts';
+import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingInput, type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 
 const region = (name: string) => name as RegionId;
@@ -17,7 +19,7 @@ function pop(name: string, at: RegionId, over: Partial<RoutingPop> = {}): Routin
     name,
     region: at,
     addresses: { v4: [`192.0.2.${name.length}`], v6: [`2001:db8::${name.length}`] },
-    load: 0,
+    capacity: ASSUMED_CAPACITY,
     state: 'up',
     reachable: true,
     ...over,
@@ -41,8 +43,7 @@ function input(pops: readonly RoutingPop[], over: Partial<RoutingInput> = {}): R
     },
     pops,
     holders: () => undefined,
-    preferred: () => undefined,
-    epoch: 1,
+    demand: new Map(),
     ...over,
   };
 }
@@ -78,8 +79,8 @@ describe('RoutingTable: choice of a PoP', () => {
         holders: () => ['id-berlin' as PopId],
       }),
     );
-    expect(chosen(table, eu, { site: other })).toEqual(['paris', 'boston']);
-    expect(chosen(table, eu, { site: other, key16: key })).toEqual(['paris', 'boston']);
+    expect(chosen(table, eu, { site: other })).toEqual(['paris']);
+    expect(chosen(table, eu, { site: other, key16: key })).toEqual(['paris']);
   });
 
   it('uses draining, sick and unreachable PoPs only as a last resort', () => {
@@ -95,11 +96,19 @@ describe('RoutingTable: choice of a PoP', () => {
     expect(chosen(allSick, eu)[0]).toBe('paris');
   });
 
-  it('prefers the PoP with the larger share of the regional demand, unless it is far', () => {
-    const near = RoutingTable.build(input(four(), { preferred: () => 'id-berlin' as PopId }));
-    expect(chosen(near, eu)[0]).toBe('berlin');
-    const far = RoutingTable.build(input(four(), { preferred: () => 'id-tokyo' as PopId }));
-    expect(chosen(far, eu)[0]).toBe('paris');
+  it('names a second PoP if the site wants one, and one is near', () => {
+    const base = input(four());
+    const table = RoutingTable.build({
+      ...base,
+      charter: { ...base.charter, sites: [{ ...siteOf(site, ['*']), dnsPops: 2 }] },
+    });
+    expect([table.standby(eu, site, 'v4', 0), table.standby(asia, site, 'v4', 3)]).toEqual([1, -1]);
+    expect(RoutingTable.build(base).standby(eu, site, 'v4', 0)).toBe(-1);
+  });
+
+  it('avoids a PoP only for the site for which it is sick', () => {
+    const table = RoutingTable.build(input(four({ paris: { sickFor: [site] } })));
+    expect([chosen(table, eu)[0], chosen(table, eu, { site: other })[0]]).toEqual(['berlin', 'paris']);
   });
 
   it('prefers the nearest holder of a resource, unless all are far, sick or draining', () => {
@@ -174,108 +183,56 @@ describe('RoutingTable: address families', () => {
   });
 });
 
-describe('RoutingTable: overload', () => {
-  const share = (table: RoutingTable, at: RegionId, turns = 640) => {
-    const counts: Record<string, number> = {};
-    for (let turn = 0; turn < turns; turn += 1) {
-      const name = table.pops[table.pick(at, site, undefined, 'v4', turn)]!.name;
-      counts[name] = (counts[name] ?? 0) + 1 / turns;
-    }
-    return counts;
+describe('RoutingTable: shares', () => {
+  const capacity = { requests: 100, bytes: 1e6 };
+  const build = (
+    requests: Record<string, number>,
+    over: Record<string, Partial<RoutingPop>> = {},
+    size = 0,
+  ) => {
+    const flows = Object.entries(requests).map(([at, rate]) => ({
+      site,
+      region: region(at),
+      requests: rate,
+      bytes: rate * size,
+    }));
+    const pops = four(over).map((one) => ({ ...one, capacity }));
+    return RoutingTable.build(
+      input(pops, { demand: mergeFlows(flows), holders: () => ['id-paris' as PopId] }),
+    );
+  };
+  /** Percent of the responses by PoP. Clients ask for both families, so only every second turn counts. */
+  const share = (table: RoutingTable, at: RegionId, key16?: Key16) => {
+    const picked = Array.from(
+      { length: 4_000 },
+      (_, turn) => table.pops[table.pick(at, site, key16, 'v4', 2 * turn)]!.name,
+    );
+    return Object.fromEntries(
+      [...Map.groupBy(picked, String)].map(([name, all]) => [name, Math.round(all.length / 40)]),
+    );
   };
 
-  it('diverts an evenly interleaved share to PoPs with spare capacity', () => {
-    const table = RoutingTable.build(input(four({ paris: { load: 15 }, berlin: { load: 14 } })));
-    const parts = share(table, eu);
-    expect(parts.berlin).toBeUndefined();
-    expect(parts.paris).toBeGreaterThan(0.7);
-    expect(parts.boston).toBeGreaterThan(parts.tokyo!);
-    const first = table.choose(eu, { site }, 0)[0]!.name;
-    const runs = Array.from({ length: 64 }, (_, turn) => table.choose(eu, { site }, turn)[0]!.name);
-    const longestAway = runs
-      .join(' ')
-      .split('paris')
-      .map((gap) => gap.trim().split(' ').filter(Boolean).length);
-    expect(first).toBe('paris');
-    expect(Math.max(...longestAway)).toBe(1);
+  it('fills the nearest PoPs to three quarters, in requests or bytes, after their own clients', () => {
+    expect(share(build({ eu: 70 }), eu)).toEqual({ paris: 100 });
+    expect(share(build({ eu: 10 }, {}, 1e5), eu)).toEqual({ paris: 75, berlin: 25 });
+    const table = build({ eu: 250, us: 25 });
+    expect(share(table, eu)).toEqual({ paris: 30, berlin: 30, boston: 20, tokyo: 20 });
+    expect(share(table, us)).toEqual({ boston: 100 });
   });
 
-  it('moves the clients of a lost PoP to the nearest PoPs with spare capacity', () => {
-    const before = RoutingTable.build(input(four({ paris: { load: 10 }, berlin: { load: 7 } })));
-    const over = { paris: { load: 0, reachable: false }, berlin: { load: 7 } };
-    const lost = { ...over, paris: { load: 10, reachable: false } };
-    const after = RoutingTable.build(input(four(lost)), before);
-    // Paris had ten units of load. Five belong to a site that excludes Berlin, which has room for four of the rest.
-    expect(share(after, eu)).toEqual({ berlin: expect.closeTo(0.8, 1), boston: expect.closeTo(0.2, 1) });
-    expect(share(after, us)).toEqual({ boston: expect.closeTo(1) });
-    // Nothing moves before the next reports, however often the table is built.
-    let again = after;
-    for (let i = 0; i < 5; i += 1) again = RoutingTable.build(input(four(over)), again);
-    expect(share(again, eu)).toEqual(share(after, eu));
-    // The next reports include the diverted load, which must not change the shares.
-    const told = { paris: over.paris, berlin: { load: 11 }, boston: { load: 6 } };
-    const settled = RoutingTable.build(input(four(told), { epoch: 2 }), again);
-    expect(share(settled, eu)).toEqual(share(after, eu));
-    // Paris recovers and gets all its clients back.
-    expect(share(RoutingTable.build(input(four(), { epoch: 3 }), settled), eu)).toEqual({
-      paris: expect.closeTo(1),
+  it('gives the clients of a lost PoP only the room that is left', () => {
+    const table = build({ eu: 50, us: 50 }, { boston: { reachable: false } });
+    expect([share(table, eu), share(table, us)]).toEqual([{ paris: 100 }, { paris: 50, berlin: 50 }]);
+  });
+
+  it('spreads more than all can serve evenly, but lets full PoPs swap no clients', () => {
+    expect(share(build({ eu: 1e6 }), eu)).toEqual({ paris: 25, berlin: 25, boston: 25, tokyo: 25 });
+    expect(share(build({ eu: 90, us: 90, asia: 90 }, { berlin: { state: 'drain' } }), eu)).toEqual({
+      paris: 100,
     });
   });
 
-  it('spreads the clients of a lost PoP evenly if all PoPs are full', () => {
-    const full = four().map((p) => ({ ...p, load: 12 }));
-    const before = RoutingTable.build(input(full));
-    const lost = full.map((p) => (p.name === 'paris' ? { ...p, state: 'sick' as const } : p));
-    const parts = share(RoutingTable.build(input(lost), before), eu);
-    for (const name of ['berlin', 'boston', 'tokyo']) expect(parts[name], name).toBeCloseTo(1 / 3, 1);
-  });
-
-  it('diverts nothing if all PoPs are overloaded', () => {
-    const table = RoutingTable.build(input(four().map((p) => ({ ...p, load: 15 }))));
-    expect(share(table, eu)).toEqual({ paris: expect.closeTo(1) });
-  });
-
-  it('adjusts the shares only once per epoch', () => {
-    const first = RoutingTable.build(input(four({ paris: { load: 15 } })));
-    const again = RoutingTable.build(input(four({ paris: { load: 15 } })), first);
-    expect(again.overflow).toEqual(first.overflow);
-    const next = RoutingTable.build(input(four({ paris: { load: 15 } }), { epoch: 2 }), first);
-    expect(next.overflow.keep.get('id-paris')).toBeLessThan(first.overflow.keep.get('id-paris')!);
-  });
-
-  it('diverts resource queries from an overloaded holder', () => {
-    let table = RoutingTable.build(
-      input(four({ berlin: { load: 15 } }), { holders: () => ['id-berlin' as PopId] }),
-    );
-    const kept = table.overflow.keep.get('id-berlin')!;
-    let there = 0;
-    for (let turn = 0; turn < 1000; turn += 1) {
-      if (table.choose(eu, { site, key16: key }, turn)[0]!.name === 'berlin') there += 1;
-    }
-    expect(there / 1000).toBeCloseTo(kept, 1);
-    table = RoutingTable.build(input(four({ berlin: { load: 5 } }), { epoch: 2 }), table);
-    expect(table.overflow.keep.get('id-berlin')).toBe(1);
-  });
-
-  it('settles below capacity after a regional surge, although load reports lag by an epoch', () => {
-    // Demand by region, in units of load. A PoP's load follows from its shares in the previous table.
-    const demand: Record<string, number> = { eu: 26, us: 3, asia: 2 };
-    let table = RoutingTable.build(input(four()));
-    let reported = new Map<string, number>();
-    const peaks: number[] = [];
-    for (let epoch = 2; epoch < 60; epoch += 1) {
-      const loads = new Map<string, number>();
-      for (const at of [eu, us, asia]) {
-        for (const [name, part] of Object.entries(share(table, at))) {
-          loads.set(name, (loads.get(name) ?? 0) + part * demand[at]!);
-        }
-      }
-      const pops = four().map((p) => ({ ...p, load: Math.min(15, Math.round(reported.get(p.name) ?? 0)) }));
-      reported = loads;
-      table = RoutingTable.build(input(pops, { epoch }), table);
-      if (epoch >= 30) peaks.push(Math.max(...loads.values()));
-    }
-    expect(Math.max(...peaks)).toBeLessThan(15);
-    expect(share(table, eu).paris).toBeGreaterThan(0.3);
+  it('diverts resource queries from a full holder', () => {
+    expect(share(build({ eu: 150 }), eu, key)).toEqual({ paris: 50, berlin: 50 });
   });
 });

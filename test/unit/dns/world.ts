@@ -9,6 +9,7 @@ import { addressBytes } from '../../../node/platform/address.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { Geography } from '../../../protocol/cluster/charter/geography.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 
 const region = (name: string) => name as RegionId;
@@ -66,7 +67,7 @@ function pop(name: string, at: string, n: number, over: Partial<RoutingPop> = {}
     name,
     region: region(at),
     addresses: { v4: [`192.0.2.${n}`], v6: [`2001:db8:f::${n}`] },
-    load: 0,
+    capacity: ASSUMED_CAPACITY,
     state: 'up',
     reachable: true,
     ...over,
@@ -108,8 +109,7 @@ export function createWorld(options: WorldOptions = {}) {
       charter,
       pops: over.noPops ? [] : [pop('paris', 'eu', 1, over.paris), pop('boston', 'us', 2, over.boston)],
       holders: (key16) => (key16 === heldInBoston ? ['id-boston' as PopId] : undefined),
-      preferred: () => undefined,
-      epoch: 1,
+      demand: new Map(),
     });
   const world = { table: build(options) };
   const responder = new Responder(

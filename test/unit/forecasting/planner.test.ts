@@ -184,7 +184,6 @@ describe('Planner', () => {
     const driver = new Driver();
     const plan = await busy(driver);
     expect(plan).toMatchObject({ basis: 'own', height: 0 });
-    expect(plan?.preferred).toEqual(members.map(({ id, region }) => [SITES[0], region, id]));
     // Of what only the other region has requested for an hour, little is expected at this PoP.
     const [own, borrowed] = plan?.forecasts ?? [];
     expect([own?.key16, borrowed?.key16]).toEqual([key(1), key(2)]);

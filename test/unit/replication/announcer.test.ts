@@ -31,6 +31,7 @@ async function startAnnouncer() {
   const announcer = system.run(
     system.reference<AnnouncerMessage>('announcer', MAILBOX),
     createAnnouncer({
+      due: () => undefined,
       self: SELF,
       gossip: {
         publish: async () => undefined,

@@ -1,9 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { ActorSystem } from '../../../actors/kernel/system.ts';
+import type { PopAddresses } from '../../../actors/routing/members.ts';
+import { type CheckMode, PROBE_MS } from '../../../actors/routing/prober.ts';
 import type { RouterMessage } from '../../../actors/routing/router.ts';
-import { createRouter, type PopAddresses } from '../../../actors/routing/router.ts';
+import { createRouter } from '../../../actors/routing/router.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { PopId, RegionId, SiteId } from '../../../protocol/core/ids.ts';
+import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { RoutingTable } from '../../../protocol/routing/table.ts';
 import { MAILBOX } from '../../support/mailbox.ts';
 import { CountingMetrics, StepClock, settled, silentLog } from '../../support/step-clock.ts';
@@ -16,8 +19,10 @@ const addressesOf = (name: string): PopAddresses => ({
   region: eu,
   addressesV4: ['192.0.2.1'],
   addressesV6: [],
+  ports: { http: name === 'near' ? 81 : 80, https: 0, dns: 53 },
 });
 const charter = {
+  epochMs: 30_000,
   regions: [eu],
   defaultRegion: eu,
   distances: { eu: { here: 10, near: 5 } },
@@ -25,7 +30,8 @@ const charter = {
 } as unknown as Charter;
 
 /** Starts a router on the PoP `here`. Its peer `near` is connected and closer to the clients. */
-async function router() {
+async function router(check: CheckMode = 'auto') {
+  const closed = new Set([81]);
   const clock = new StepClock();
   const connected = new Set<PopId>(['near' as PopId]);
   const certified = new Set(['here', 'near']);
@@ -40,6 +46,18 @@ async function router() {
     createRouter({
       charter: () => charter,
       self: addressesOf('here'),
+      check,
+      gossip: { publish: async () => undefined, subscribe: () => undefined },
+      probes: {
+        port: async ({ port }) => (closed.has(port) ? 'failed' : 'answered'),
+        origin: async () => true,
+        originFailedAt: () => undefined,
+      },
+      locate: () => undefined,
+      describe: () => ({ position: undefined, listeners: [], nameServers: [] }),
+      measure: () => ({ flows: [], capacity: ASSUMED_CAPACITY, isSaturated: false }),
+      measured: () => undefined,
+      warm: async () => undefined,
       holders: () => undefined,
       peers: {
         self: 'here' as PopId,
@@ -54,7 +72,7 @@ async function router() {
       follows: (pop) => !behind.has(pop),
       certificateOf: (pop) => (certified.has(pop) ? addressesOf(pop) : undefined),
       publish: (next) => {
-        table = next;
+        table = next.table;
         tables += 1;
       },
     }),
@@ -65,7 +83,7 @@ async function router() {
   );
   const chosen = () => table.choose(eu, { site }).map(({ name }) => name);
   const link = (pop: PopId, up: boolean) => linked(pop, up);
-  return { clock, connected, certified, behind, actor, link, chosen, metrics, tables: () => tables };
+  return { clock, connected, certified, behind, closed, link, chosen, metrics, tables: () => tables };
 }
 
 describe('Router', () => {
@@ -111,16 +129,12 @@ describe('Router', () => {
   });
 
   it('follows the first health check immediately, and later ones only after several in a row', async () => {
-    const { clock, actor, chosen, metrics } = await router();
+    const { clock, closed, chosen, metrics } = await router('http');
     const checked = async (near: boolean) => {
-      const answered = new Map([
-        ['here' as PopId, true],
-        ['near' as PopId, near],
-      ]);
-      actor.tell({ type: 'checked', answered });
-      await clock.advance(20);
+      closed[near ? 'delete' : 'add'](81);
+      await clock.advance(PROBE_MS);
     };
-    await checked(false);
+    await clock.advance(50);
     expect(chosen()).toEqual(['here']);
     await checked(true);
     await checked(true);
@@ -130,7 +144,13 @@ describe('Router', () => {
     expect(chosen()).toEqual(['near', 'here']);
     await checked(false);
     expect(chosen()).toEqual(['here']);
-    expect(metrics.counts.get('routing_health_changes_total service sick')).toBe(1);
+    expect(metrics.counts.get('routing_health_changes_total service sick')).toBe(2);
+  });
+
+  it('fails no PoP for a port that no certificate has', async () => {
+    const { clock, chosen } = await router('https');
+    await clock.advance(PROBE_MS);
+    expect(chosen()).toEqual(['near', 'here']);
   });
 
   it('publishes one table for many simultaneous changes', async () => {

@@ -1,24 +1,30 @@
 import type { Overview } from '../api.ts';
-import { duration, percent } from './format.ts';
+import { compact, duration, percent } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { type Column, marked, note, section, table } from './parts.ts';
-import { valueTicks } from './plot.ts';
-import { type Dot, dots, scale, topOf } from './shapes.ts';
+import { area, line, stretched, topOf } from './shapes.ts';
 
-/** The error of the forecasts, next to that of repeating the previous period. */
-export function forecastSection({ aheadMs, errors: [all, ...regions] }: Overview['forecasts']): Markup {
-  if (!all) return section('Forecasts', '', note('They are checked a few epochs after the first requests.'));
-  const top = topOf(regions.flatMap(({ error, naiveError }) => [error, naiveError]));
-  const ticks = valueTicks(top, 4).map((share) => ({ x: share / top, label: percent(share) }));
-  const rows = regions.map(({ region, error, naiveError }) => {
-    const points: Dot[] = [{ x: error / top, label: `forecast: ${percent(error)}` }];
-    if (naiveError !== null)
-      points.push({ x: naiveError / top, label: `repeating: ${percent(naiveError)}`, isOpen: true });
-    return { cells: [region, dots(ticks, points), percent(error)] };
+/** What forecasts have gained, and the requests of each region against their forecast. */
+export function forecastSection({ hits, stepMs, totals }: Overview['forecasts']): Markup {
+  if (totals.length === 0)
+    return section('Forecasts', '', note('They are checked a few epochs after the first requests.'));
+  const rows = totals.map(({ region, actual, expected, error, naiveError }) => {
+    const top = topOf([...actual, ...expected]);
+    const chart = stretched(actual.length, html`class="spark" aria-hidden="true"`, [
+      html`<path class="base" d="${area([], actual, top)}"/><path d="${line(actual, top)}"/>`,
+      html`<path class="ahead" d="${line(expected, top)}"/>`,
+    ]);
+    return { cells: [region, chart, percent(error), percent(naiveError ?? 0)] };
   });
-  const period = duration(aheadMs);
-  const answer = html`Error ${period} ahead: ${marked('held', percent(all.error))}.
-    ${all.naiveError !== null && html`Repeating the last ${period}: ${marked('open', percent(all.naiveError))}`}`;
-  const columns: Column[] = [['Region'], [scale('Comparison', ticks), 'strip'], ['Error', 'number']];
-  return section('Forecasts', answer, table('errors', columns, rows));
+  const columns: Column[] = [
+    ['Region'],
+    [`Requests, and forecast ${duration(stepMs)} before`, 'strip'],
+    ['Error', 'number'],
+    ['Naive', 'number'],
+  ];
+  return section(
+    'Forecasts',
+    html`First requests turned into hits: ${marked('held', compact(hits))}`,
+    table('errors', columns, rows),
+  );
 }

@@ -63,7 +63,7 @@ const forecast = v.object({
 const copies = v.object({
   kind: choice(
     REPLICATION_KINDS,
-    'Reason for replication: co-requested files, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, request sequences of earlier visits, or a forecast for a file without recent requests',
+    'Reason for replication: co-requested files, demand at other PoPs, an announcement, a burst at another PoP, parts of pages, segments of streams, new files of indexes, a purge, the joining of this PoP, dependencies of npm packages, request sequences of earlier visits, a forecast for a file without recent requests, or clients that move here from another PoP',
   ),
   copies: count('Responses replicated before a client requested them here'),
   bytes: count('Size of these replicas, bytes'),

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
+import { MEASURE_MS, type Routing } from '../../../../actors/routing/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
@@ -26,9 +27,16 @@ const DAY_MS = 86_400_000;
 /** Longest wait for the acknowledgments of other PoPs, real ms. */
 const ACKNOWLEDGE_MS = 10_000;
 const POLL_MS = 200;
+/** Longest wait until the PoPs that get the clients have copied their files, real ms. */
+const WARM_MS = 60_000;
+/** Time after the last report of a request from which a PoP has no clients, real ms. It includes a whole measurement. */
+const QUIET_MS = MEASURE_MS + 2_000;
+/** Longest wait for that after the TTL, real ms. An outside DNS needs its health checks and its own TTL. */
+const STRAGGLERS_MS = 300_000;
 
 interface Needs extends DeliveryNeeds {
-  readonly actors: Pick<Actors, 'notices' | 'replicator'>;
+  readonly actors: Pick<Actors, 'notices' | 'replicator' | 'router'>;
+  readonly routing: { readonly current: Routing };
   readonly edge: Pick<Edge, 'retireConnections' | 'unfinished'>;
   readonly network: Network | undefined;
   readonly sites: Sites;
@@ -46,7 +54,10 @@ export const drain = method({
     reason: v.optional(
       v.pipe(v.string(), v.maxLength(MAX_REASON_LENGTH), v.description('Text for `status` and `peers`')),
     ),
-    wait: v.optional(boolean('Whether to wait for the TTL, responses and transfers'), true),
+    wait: v.optional(
+      boolean('Whether to warm other PoPs first, and to wait for the last requests, responses and transfers'),
+      true,
+    ),
     timeoutMs: v.optional(integer(1, DAY_MS, 'Longest wait, ms'), 600_000),
   }),
   result: v.object({
@@ -59,6 +70,7 @@ export const drain = method({
     transfers: nullable(
       count('Transfers to or from other PoPs after the TTL; null before, and for another PoP'),
     ),
+    stragglers: boolean('Whether requests still arrived when the wait for them ended'),
     lastResortFor: list(
       v.string(),
       'Sites for which DNS still returns the PoP, because no other is available',
@@ -75,7 +87,7 @@ export const drain = method({
     },
     progress: ({ wait }) =>
       wait
-        ? `waiting for the TTL of DNS (${ANSWER_TTL_SECONDS} s), then for responses and transfers; Ctrl-C ends only the wait`
+        ? `warming other PoPs, waiting for the TTL of DNS (${ANSWER_TTL_SECONDS} s), then for requests, responses and transfers; Ctrl-C ends only the wait`
         : undefined,
     exit: ({ finished, complete }, { wait }) => (complete && (finished || !wait) ? 0 : 1),
   },
@@ -90,6 +102,10 @@ export const drain = method({
         `one PoP can drain only a third of the cluster: run the command on ${name} or on another PoP`,
       );
     const deadline = clock.monotonic() + params.timeoutMs;
+    // Warming and stragglers get only a part of the time that the TTL leaves, so that they cannot fail the command.
+    const spareMs = Math.max(0, params.timeoutMs - CLIENTS_LEAVE_MS);
+    if (params.wait && !drains.of(target))
+      await warmOthers(daemon, target, Math.min(WARM_MS, spareMs / 4), signal);
     const next = drains.notices.next(target, 'drained', clock.now());
     // Repeating the command continues the drain, so the TTL does not start again.
     const { since, reason } = drains.of(target)?.body ?? next;
@@ -100,7 +116,8 @@ export const drain = method({
       return !signal.aborted && clock.monotonic() < deadline && drains.of(target) !== undefined;
     };
     const clientsLeaveAt = since + delivered.tookMs + CLIENTS_LEAVE_MS;
-    const progress = params.wait ? await finish(daemon, target, clientsLeaveAt, keepWaiting) : UNFINISHED;
+    const times = { clientsLeaveAt, stragglersMs: Math.min(STRAGGLERS_MS, 0.6 * spareMs) };
+    const progress = params.wait ? await finish(daemon, target, times, keepWaiting) : UNFINISHED;
     return {
       name,
       drain: drainStateOf(daemon, target),
@@ -116,6 +133,8 @@ export const drain = method({
     const warnings = result.lastResortFor.map(
       (site) => `warning: DNS still returns ${name} for the site ${site}, because no other PoP is available`,
     );
+    if (result.stragglers)
+      warnings.push(`warning: ${name} still gets requests: check your outside DNS, anycast or load balancer`);
     return [deliveryTable(result), ...drainLines([result]), progressText(result), ...warnings].join('\n');
   },
 });
@@ -158,24 +177,44 @@ async function announce(daemon: Needs, body: Drain) {
   return (await deliver(daemon, [request], { wait: true, timeoutMs: ACKNOWLEDGE_MS })).delivery;
 }
 
+async function warmOthers(
+  { actors, clock }: Needs,
+  pop: PopId,
+  limitMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const until = clock.monotonic() + limitMs;
+  const areWarm = () =>
+    actors.router.ask<boolean>((reply) => ({ type: 'leaving', pop, reply }), ASK_MS).catch(() => false);
+  while (clock.monotonic() < until && !signal.aborted && !(await areWarm())) await sleep(clock, POLL_MS);
+}
+
 interface Progress {
+  readonly stragglers: boolean;
   readonly finished: boolean;
   readonly responses: number | null;
   readonly transfers: number | null;
 }
 
-const UNFINISHED: Progress = { finished: false, responses: null, transfers: null };
+const UNFINISHED: Progress = { stragglers: false, finished: false, responses: null, transfers: null };
 
-/** Waits until `clientsLeaveAt`, Unix ms, and then for the work that this PoP has in progress. */
+/** Waits until `clientsLeaveAt`, Unix ms, then until requests cease, and then for the work that this PoP has in progress. */
 async function finish(
   daemon: Needs,
   target: PopId,
-  clientsLeaveAt: number,
+  { clientsLeaveAt, stragglersMs }: Record<'clientsLeaveAt' | 'stragglersMs', number>,
   keepWaiting: () => Promise<boolean>,
 ): Promise<Progress> {
   const { actors, clock, edge, identity } = daemon;
   while (clock.now() < clientsLeaveAt) if (!(await keepWaiting())) return UNFINISHED;
-  if (target !== identity.self) return { ...UNFINISHED, finished: true };
+  if (target === identity.self) edge.retireConnections();
+  const until = clock.monotonic() + stragglersMs;
+  const hasClients = () =>
+    clock.monotonic() - (daemon.routing.current.members.get(target)?.requestedAt ?? -QUIET_MS) < QUIET_MS;
+  while (hasClients() && clock.monotonic() < until) if (!(await keepWaiting())) return UNFINISHED;
+  const stragglers = hasClients();
+  if (target !== identity.self) return { ...UNFINISHED, stragglers, finished: true };
+  // Connections that an outside DNS has caused since the TTL.
   edge.retireConnections();
   for (;;) {
     const replicator = await actors.replicator.ask<ReplicatorStatus>(
@@ -185,7 +224,7 @@ async function finish(
     const transfers = replicator.active + (await daemon.transfers.receivers());
     const responses = await edge.unfinished();
     const finished = responses + transfers === 0;
-    if (finished || !(await keepWaiting())) return { finished, responses, transfers };
+    if (finished || !(await keepWaiting())) return { stragglers, finished, responses, transfers };
   }
 }
 

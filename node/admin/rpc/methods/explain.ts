@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import type { ForecastExplanation, PlanState } from '../../../../actors/demand/forecaster.ts';
 import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
+import type { Routing } from '../../../../actors/routing/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
 import { isKey16, type PopId } from '../../../../protocol/core/ids.ts';
@@ -28,6 +29,7 @@ import { boolean, choice, instant, list, named, nullable, resource, text } from 
 import { keysOf, type Naming, popName, resourceOf, splitUrl, stampText } from '../results/names.ts';
 import { newFileStory } from '../results/new-files.ts';
 import { EXCLUSIONS, reasonOf } from '../results/reasons.ts';
+import { currentTargets } from '../results/routes.ts';
 import {
   type DescribedRequest,
   explainRules,
@@ -62,6 +64,7 @@ interface State {
 }
 
 interface Needs extends Naming {
+  readonly routing: { readonly current: Routing };
   readonly store: Pick<Store, 'replicas' | 'utility'>;
   readonly actors: Pick<Actors, 'forecaster' | 'replicator'>;
   readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
@@ -94,6 +97,9 @@ export const explain = method({
       actors.replicator.ask<ReplicatorStatus>((reply) => ({ type: 'status', key16, reply }), ASK_MS),
     ]);
     const nameOf = (pop: PopId) => popName(daemon, pop);
+    const targets = explanation.targets.map((one) =>
+      currentTargets(daemon.routing.current, one, identity.self),
+    );
     const replicas = await store.replicas.load(key16);
     const [held] = replicas;
     const keeping = await daemon.releases.keeping(replicas.map(({ id }) => id));
@@ -114,6 +120,7 @@ export const explain = method({
           ? `the preload ${release.id} keeps it until ${formatInstant(release.until)}`
           : reasonOf({
               ...explanation,
+              targets,
               source: standing === 'gone' ? undefined : held?.source,
               result,
               index: newFile?.rates && newFile.index,
@@ -129,7 +136,7 @@ export const explain = method({
         ...(newFile ? newFileSteps(newFile, daemon.demand.now()) : []),
         ...forecastSteps(explanation.forecasts),
         ...decisionSteps(explanation, state, nameOf),
-        ...targetSteps(explanation.targets, identity.self, nameOf),
+        ...targetSteps(targets, identity.self, nameOf),
         ...utilitySteps(utility, state),
         ...transferSteps(result),
         ...(held ? [servingStep(held, standing, store.replicas.catalogue.storedSlices(held))] : []),
@@ -304,6 +311,7 @@ export const REPLICATION_REASONS: Readonly<Record<ReplicationKind, string>> = {
   parts: 'a page that refers to it',
   dependencies: 'a package that needs it',
   forecast: 'a forecast',
+  handover: 'clients that move here from another PoP',
   trails: 'an earlier visit that a client repeats',
   segments: 'a stream that clients play',
   published: 'its appearance in an index',

@@ -6,6 +6,8 @@ import { applyConfirm, applyHold, applyPlan, applyRelease, applyTry } from './ap
 import { certificateList, certificateRenew } from './certificate.ts';
 import { checks } from './checks.ts';
 import { config } from './config.ts';
+import { dnsDelegation } from './dns-delegation.ts';
+import { dnsRoute } from './dns-route.ts';
 import { dnsSet } from './dns-set.ts';
 import { drain, undrain } from './drain.ts';
 import { epochs } from './epochs.ts';
@@ -78,6 +80,8 @@ export const METHODS = {
   'release.files': preloadFiles,
   'release.cancel': preloadCancel,
   'store.check': storeCheck,
+  'dns.route': dnsRoute,
+  'dns.delegation': dnsDelegation,
   'dns.set': dnsSet,
   'certificate.list': certificateList,
   'certificate.renew': certificateRenew,

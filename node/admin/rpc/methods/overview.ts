@@ -72,6 +72,13 @@ const forecastError = v.object({
   naiveError: nullable(number('Estimate of the same for repeating the previous period')),
 });
 
+const regionTotal = v.object({
+  ...forecastError.entries,
+  region: text('Region of the clients'),
+  actual: list(v.number(), 'Requests per second, oldest first'),
+  expected: list(nullable(v.number()), 'Their forecast, one epoch earlier'),
+});
+
 const result = v.object({
   name: text('Name of this PoP'),
   version: text('Version of Presage on this PoP'),
@@ -95,7 +102,15 @@ const result = v.object({
     aheadMs: count(
       'Period that the forecasts cover: the horizon, or an epoch until a horizon has passed, ms',
     ),
-    errors: list(forecastError, 'Errors of the forecasts of this PoP, first for all regions together'),
+    errors: list(
+      forecastError,
+      'Errors of the forecasts for single files, first for all regions together; mostly chance for files with few requests',
+    ),
+    hits: count(
+      'First requests that were hits because their PoP had expected them, since each PoP started: the kinds `forecast`, `demand` and `published`',
+    ),
+    stepMs: count('Time between two values of `totals`, ms'),
+    totals: list(regionTotal, 'All requests of each region in the last epochs'),
   }),
 });
 

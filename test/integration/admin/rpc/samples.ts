@@ -478,6 +478,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     finished: true,
     responses: 0,
     transfers: 0,
+    stragglers: false,
     lastResortFor: ['www'],
     ...delivered,
     complete: true,
@@ -504,6 +505,26 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   },
   'certificate.list': { certificates: [CERTIFICATE] },
   'certificate.renew': CERTIFICATE,
+  'dns.route': {
+    site: 'www',
+    country: 'DE',
+    position: [51, 10],
+    region: 'eu',
+    by: 'position',
+    pops: [
+      {
+        name: 'fra1',
+        addresses: ['192.0.2.1'],
+        position: null,
+        distanceMs: 5,
+        load: 0.1,
+        share: 1,
+        upcomingShare: 1,
+        reason: 'it is the nearest in service',
+      },
+    ],
+  },
+  'dns.delegation': { records: [{ name: 'cdn.example.', type: 'NS', value: 'fra1.ns.cdn.example.' }] },
   'dns.set': {
     name: '_acme-challenge.example.net',
     expiresAt: T,
@@ -558,7 +579,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     upcoming: [{ at: T, what: HOSTILE, detail: HOSTILE }],
     begun: [],
     unusedShare: null,
-    forecasts: { aheadMs: 30_000, errors: [] },
+    forecasts: { aheadMs: 30_000, errors: [], hits: 0, stepMs: 30_000, totals: [] },
   },
   checks: {
     trials: [],

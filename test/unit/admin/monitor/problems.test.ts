@@ -185,7 +185,7 @@ describe('Rewording a problem', () => {
 });
 
 describe('Problems for older releases', () => {
-  const [, { message } = REPORT_TOPIC] = versionsOf(REPORT_TOPIC);
+  const { message } = versionsOf(REPORT_TOPIC).at(-1)!;
   const row = (what: string) => ({
     what,
     effect: 'Clients are still served.',

@@ -61,6 +61,7 @@ describe('KeepAlive', () => {
     alive = false;
     await run(67_000);
     expect([keepAlive.isResponsive(PEER), dead]).toEqual([false, []]);
+    expect(keepAlive.isSilent(PEER)).toBe(true);
   });
   it('declares a peer dead only after twenty seconds of silence', async () => {
     let alive = true;

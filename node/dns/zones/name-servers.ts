@@ -1,0 +1,53 @@
+import { isIPv4 } from 'node:net';
+import { addressesOf } from '../../../actors/routing/members.ts';
+import type { Routing } from '../../../actors/routing/router.ts';
+import type { RecordConfig } from './records.ts';
+
+/** Maximum number of NS records. A referral with more of them would not fit into 512 bytes. */
+const LISTED_MAX = 6;
+
+/** A PoP under its fixed name in every zone. */
+export interface NameServer {
+  /** Relative to the apex. */
+  readonly name: string;
+  readonly addresses: readonly string[];
+  /** Whether the NS records name it. Other names resolve too, because the parent zone may still have them. */
+  readonly isListed: boolean;
+}
+
+/** Lists the PoPs that answer on port 53, from as many regions as possible. Their health does not matter. */
+export function nameServersOf(members: Routing['members']): NameServer[] {
+  // A PoP of an older release would deny the names.
+  const isUnderstood = [...members.values()].every(({ report }) => report);
+  const pops = [...members.values()]
+    .map(({ certificate, report }) => {
+      const all = addressesOf(certificate);
+      const label = certificate.name
+        .toLowerCase()
+        .replace(/[^a-z0-9]+/g, '-')
+        .slice(0, 63);
+      return {
+        name: `${label}.ns`,
+        region: certificate.region,
+        all,
+        open: all.filter((address) => report?.nameServers.includes(address)),
+      };
+    })
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+  const regions = Map.groupBy(
+    pops.filter(({ open }) => isUnderstood && open.length > 0),
+    ({ region }) => region,
+  );
+  const listed = [...regions.values()]
+    .flatMap((ofRegion) => ofRegion.map(({ name }, rank) => ({ name, rank })))
+    .sort((a, b) => a.rank - b.rank)
+    .slice(0, LISTED_MAX);
+  return pops.map(({ name, all, open }) => ({
+    name,
+    addresses: open.length > 0 ? open : all,
+    isListed: listed.some((one) => one.name === name),
+  }));
+}
+
+export const addressRecords = ({ name, addresses }: NameServer): RecordConfig[] =>
+  addresses.map((value) => ({ name, type: isIPv4(value) ? 'A' : 'AAAA', ttl: 3600, value }));
