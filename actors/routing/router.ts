@@ -86,8 +86,10 @@ export const MEASURE_MS = 10_000;
 const VALID_INTERVALS = 2.5;
 /** Time for which a `leaving` message counts, ms. */
 const LEAVING_MS = 5_000;
-/** A handover is repeated after this time, ms, or if its shares have grown by this factor. */
-const REWARM = { ms: 600_000, growth: 1.5 };
+/** A handover is repeated after this time, ms, sooner during a drain, or if its shares have grown by this factor. */
+const REWARM = { ms: 600_000, drainedMs: 5_000, growth: 1.5 };
+
+const weightOf = ({ sites }: Handover): number => [...sites.values()].reduce((sum, share) => sum + share, 0);
 
 /** Maintains the routing table from the reports of all PoPs, and sends that of this one. */
 export const createRouter =
@@ -105,8 +107,11 @@ class Router implements Behavior<Message> {
   readonly #expected: Record<'forecast' | 'announced', readonly Flow[]> = { forecast: [], announced: [] };
   /** Until when each PoP counts as leaving, monotonic ms. */
   readonly #leaving = new Map<PopId, number>();
-  /** The last handover from each PoP to this one. `weight` is the sum of its shares. */
-  readonly #warmings = new Map<PopId, { readonly at: number; readonly weight: number; isDone: boolean }>();
+  /** The last handover from each PoP to this one. */
+  readonly #warmings = new Map<
+    PopId,
+    { readonly at: number; readonly handover: Handover; isDone: boolean }
+  >();
   #load: LoadReport = { flows: [], capacity: ASSUMED_CAPACITY, isSaturated: false };
   /** The last report without its load, and the prospects of the last look ahead, as JSON. Empty if one is due. */
   #reported = '';
@@ -314,17 +319,25 @@ class Router implements Behavior<Message> {
   /** Starts the handovers to this PoP. */
   #takeOver(): void {
     const { clock, pipe } = this.#context;
+    const { isAvoided } = this.#deps;
     const own = [...this.#steering.handovers.values()].filter(({ to }) => to === this.#deps.self.pop);
-    for (const [pop, { isDone }] of this.#warmings)
-      if (isDone && !own.some(({ from }) => from === pop)) this.#warmings.delete(pop);
+    for (const [pop, { handover, isDone }] of this.#warmings) {
+      if (!isDone || own.some(({ from }) => from === pop)) continue;
+      // A drained PoP fetches further files until its last clients have left.
+      const requestedAt = this.#members.all.get(pop)?.requestedAt ?? Number.NEGATIVE_INFINITY;
+      if (isAvoided(pop) && clock.monotonic() - requestedAt < MEASURE_MS) own.push(handover);
+      else this.#warmings.delete(pop);
+    }
     for (const handover of own) {
-      const weight = [...handover.sites.values()].reduce((sum, share) => sum + share, 0);
       const last = this.#warmings.get(handover.from);
+      const pauseMs = isAvoided(handover.from) ? REWARM.drainedMs : REWARM.ms;
       const isDue =
         !last ||
-        (last.isDone && (weight > REWARM.growth * last.weight || clock.monotonic() > last.at + REWARM.ms));
+        (last.isDone &&
+          (weightOf(handover) > REWARM.growth * weightOf(last.handover) ||
+            clock.monotonic() > last.at + pauseMs));
       if (!isDue) continue;
-      const warming = { at: clock.monotonic(), weight, isDone: false };
+      const warming = { at: clock.monotonic(), handover, isDone: false };
       this.#warmings.set(handover.from, warming);
       pipe(this.#deps.warm(handover), () => {
         warming.isDone = true;

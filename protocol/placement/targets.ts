@@ -8,6 +8,8 @@ import type { AgreedCapacities } from '../demand/summary.ts';
 const REACH_MS = 250;
 /** Load at which a PoP takes no more demand. */
 const LOAD_FULL = 15;
+/** Load up to which a PoP is as good as an idle one. */
+const LOAD_FREE = 7;
 /** Penalty for each halving of a PoP's budget below the median, ms. */
 const SHORTAGE_MS = 5;
 /** Maximum number of targets per region and site. Further PoPs would hardly ever be needed. */
@@ -49,11 +51,11 @@ export function exclusionOf(
 }
 
 /**
- * Finds the targets for each pair of site and region, in the order of `pairs`. The best PoP is near, and not
+ * Finds the targets for each pair of site and region, in the order of `pairs`. The best PoP is near, idle, and not
  * short of bandwidth and storage. Sites are spread over equally good PoPs by a rendezvous hash.
  *
  * Every PoP must get the same result, so this function reads nothing that was not agreed on, computes in integers, and
- * does not depend on the order of `pops`.
+ * does not depend on the order of `pops`. The hash of a plan covers the result, so all releases must rank alike.
  */
 export function targetsOf(
   pairs: readonly SiteRegion[],
@@ -76,7 +78,7 @@ export function targetsOf(
 /** Equally good PoPs. */
 type Rank = readonly { readonly id: PopId; readonly hash: number }[];
 
-/** The PoPs for a pair, the best first: by distance and shortage together, ms. */
+/** The PoPs for a pair, the best first: by distance, load and shortage together, ms. */
 function ranksOf(
   pair: SiteRegion,
   pops: readonly TargetPop[],
@@ -86,9 +88,10 @@ function ranksOf(
   const ranks = new Map<number, { id: PopId; hash: number }[]>();
   for (const pop of pops) {
     if (exclusionOf(pop, pair, charter) !== undefined) continue;
-    const { id, name, region } = pop;
+    const { id, name, region, capacities } = pop;
     const distance = Math.trunc(distanceMs(charter, pair.region, name, region));
-    const cost = distance + (shortages.get(id) ?? 0);
+    const busy = capacities.load > LOAD_FREE ? 1 << (capacities.load - LOAD_FREE - 1) : 0;
+    const cost = distance + busy + (shortages.get(id) ?? 0);
     const rank = ranks.get(cost) ?? [];
     ranks.set(cost, rank);
     rank.push({ id, hash: hash32(id) });

@@ -79,7 +79,7 @@ describe('targetsOf', () => {
   const firstOf = (...list: TargetPop[]) =>
     targetsOf([{ site: OPEN, region: eu }], list, charter)[0]?.pops[0];
 
-  it('prefers the nearest PoP, however busy, unless it is short of bandwidth or storage', () => {
+  it('prefers the nearest PoP, unless it is busy or short of bandwidth or storage', () => {
     const near = popOf(0, eu);
     const busy = { storageBudgetMiB: 1000, fillKiBps: 10_000, load: 14, state: 'up' } as const;
     const nearby = { ...charter, distances: { eu: { us: 20 } } };
@@ -88,7 +88,7 @@ describe('targetsOf', () => {
         ?.pops[0];
     expect(firstOf(popOf(1, REGIONS[3]!), near)).toBe(near.id);
     expect(first({ load: 7 })).toBe('id-000');
-    expect(first(busy)).toBe('id-000');
+    expect(first(busy)).toBe('id-001');
     expect(first({ fillKiBps: 9_000 })).toBe('id-000');
     expect(first({ fillKiBps: 100 })).toBe('id-001');
     expect(first({ storageBudgetMiB: 10 })).toBe('id-001');
