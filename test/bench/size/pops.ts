@@ -22,6 +22,7 @@ const SECRET = randomBytes(32);
 const FILE_BYTES = 1_700;
 /** The budget at which a log is full, relative to its size: the evictor keeps two of 64 segments free. */
 const FULL = 1.033;
+const SHUFFLING_PRIME = 179_424_673;
 
 /** Writes every second file into the store of a stopped PoP, after the pattern of `first`. Returns the size of the log. */
 async function multiply(dataDir: string, first: number, files: number): Promise<number> {
@@ -39,7 +40,9 @@ async function multiply(dataDir: string, first: number, files: number): Promise<
   await store.loaded;
   const [entry] = await store.get(key16Of((HOST + pathOf(first)) as ResourceKey, SECRET));
   const pattern = REPLICA_RECORD.decode(entry!.record);
-  const paths = Array.from({ length: files - 1 }, (_, file) => pathOf(first + 2 * (file + 1)));
+  // In order, the most popular files would fill the oldest segment, which is evicted before any has a count.
+  const fileAt = (at: number) => 1 + ((at * SHUFFLING_PRIME) % (files - 1));
+  const paths = Array.from({ length: files - 1 }, (_, at) => pathOf(first + 2 * fileAt(at)));
   await forEachOf(paths, 256, (path) => {
     const [key, body] = [(HOST + path) as ResourceKey, bodyOf(path, 1)];
     const replica = {

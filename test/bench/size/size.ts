@@ -15,7 +15,7 @@ export const USAGE =
   'npm run bench -- size [--json]: two PoPs with full stores, under requests and purges, beside nginx';
 export const FLAGS = {
   files: 'Files at each PoP, one run for each number. Default: 100000,1000000, which needs 8 GB of disk.',
-  rate: 'Requests per second at each PoP. Default: 300',
+  rate: 'Requests per second at each PoP. Default: 100',
   seconds: 'Length of each phase: warm-up, without purges, with purges. Default: 20',
 };
 
@@ -90,7 +90,7 @@ async function measure(files: number, load: Load) {
 
 export async function run({ flags }: BenchOptions): Promise<BenchResult> {
   const sizes = (flags.files ?? '100000,1000000').split(',').map(Number);
-  const [requests, seconds] = [Number(flags.rate ?? 300), Number(flags.seconds ?? 20)];
+  const [requests, seconds] = [Number(flags.rate ?? 100), Number(flags.seconds ?? 20)];
   if (!(sizes.every((files) => files >= 10_000) && requests > 0 && seconds > 0))
     throw new Error('expected --files of at least 10000, and a positive --rate and --seconds');
   // Only a regular exit removes the files.
