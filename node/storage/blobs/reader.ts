@@ -26,8 +26,8 @@ import { VerifiedFiles } from './verified-files.ts';
 const MANIFEST_CHUNKS_MAX = 65_536;
 /** Maximum number of recently used blobs, of which the reader knows what it has verified. */
 const NAMES_MAX = 32_768;
-/** Memory for chunks that are being read in parts, and the time for which one waits for its next reader, ms. */
-const PARTLY_READ = { bytes: 32 * CHUNK_BYTES, idleMs: 10_000 };
+/** Chunks that are kept while they are read in parts: in all HTTP threads, at least in each, and for how long, ms. */
+const PARTLY_READ = { chunks: 32, least: 8, idleMs: 10_000 };
 /** Maximum length of an extent, bytes. Asking the kernel about the pages of a longer one would delay other clients. */
 const EXTENT_BYTES_MAX = 8 * CHUNK_BYTES;
 
@@ -60,18 +60,20 @@ export class BlobReader {
     sizeCalculation: (frame) => frame.chunks.length + 1,
   });
   /** Verified chunks that cannot be sent as extents. Each small range would otherwise read and hash a whole one. */
-  readonly #partlyRead = new LRUCache<string, Buffer>({
-    maxSize: PARTLY_READ.bytes,
-    sizeCalculation: ({ length }) => length,
-    ttl: PARTLY_READ.idleMs,
-    ttlAutopurge: true,
-    updateAgeOnGet: true,
-  });
+  readonly #partlyRead: LRUCache<string, Buffer>;
   /** A blob above `PIECE_BYTES` is cached in memory on its second complete read. */
   readonly #readOnce = new WeakSet<StoredBlob>();
 
   constructor(host: ReaderHost) {
     this.#host = host;
+    this.#partlyRead = new LRUCache({
+      maxSize:
+        CHUNK_BYTES * Math.max(PARTLY_READ.least, Math.floor(PARTLY_READ.chunks / (host.threads ?? 1))),
+      sizeCalculation: ({ length }) => length,
+      ttl: PARTLY_READ.idleMs,
+      ttlAutopurge: true,
+      updateAgeOnGet: true,
+    });
     this.#files = new VerifiedFiles(
       host.files,
       host.table.memory.diskReads,
