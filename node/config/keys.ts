@@ -157,8 +157,8 @@ export const KEYS = {
   ),
   'http.originMaxAge': key(
     KINDS.duration,
-    '60s',
-    'Age at which a connection to the origin gets no more requests, so that they follow a change in DNS.',
+    '1h',
+    'Age at which a connection to the origin gets no more requests. A change in DNS retires it earlier.',
   ),
   'http.idleTimeout': key(
     KINDS.duration,

@@ -2,6 +2,7 @@ import type { WritePurger } from '../../actors/storage/write-purger.ts';
 import type { Actors } from '../../actors/supervision/actors.ts';
 import { shareWithoutLifetime } from '../../protocol/admin/advice/advice.ts';
 import type { SiteRecord } from '../../protocol/admin/advice/ledger.ts';
+import type { SiteId } from '../../protocol/core/ids.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { sliceOf } from '../../protocol/core/slices.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../protocol/demand/sampler.ts';
@@ -9,15 +10,15 @@ import { resourceHosts } from '../../protocol/sites/resources.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
 import { type EdgeDependencies, edgeOptions } from '../http/cache/context.ts';
+import { serveChildren } from '../http/cluster/parents/children.ts';
+import { Parents } from '../http/cluster/parents/parents.ts';
 import { PeerSources } from '../http/cluster/peers.ts';
 import { removedAtPeers } from '../http/cluster/removed-at-peers.ts';
-import { Shields } from '../http/cluster/shield/shields.ts';
 import { usualHeadersAtPeers } from '../http/cluster/usual-headers.ts';
 import { demandOfEdge } from '../http/demand.ts';
 import { Edge } from '../http/edge.ts';
 import type { ClusterFronts } from '../http/front/cluster-fronts.ts';
 import { IndexUses } from '../http/watching/uses.ts';
-import type { Fetchers } from '../p2p/replication/fetchers.ts';
 import type { Puller } from '../p2p/replication/puller.ts';
 import { Markers } from '../storage/markers.ts';
 import type { PopBase } from './pop-base.ts';
@@ -46,7 +47,6 @@ export function createEdge(
   pop: PopBase & {
     readonly fronts: ClusterFronts;
     readonly puller: Puller;
-    readonly fetchers: Fetchers;
     readonly writes: WritePurger;
     readonly platform: Pick<EdgeDependencies, 'origin' | 'memory'> & { yieldTurn(): Promise<void> };
     actors(): Actors;
@@ -54,10 +54,20 @@ export function createEdge(
   world: World,
 ): Edge {
   const { clock, demand, random, log, metrics } = world;
-  const { store, sites, names, operator, geography, peers, puller, nameOf, audience } = pop;
+  const { store, sites, names, operator, geography, peers, puller, audience } = pop;
   const { origin, memory, yieldTurn } = pop.platform;
   const { replicas: index, blobs } = store;
-  const { fetchTimes, sizeGuesses } = pop;
+  const { fetchTimes, streams } = pop;
+  const { purges } = store;
+  const reconciled = () => store.notices.reconciled;
+  const parents = new Parents({
+    ...pop,
+    ...world,
+    purges,
+    reconciled,
+    replicas: index,
+    watchdog: puller.watchdog,
+  });
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   const indexUses = new IndexUses(clock, () => pop.actors().watcher);
   const logLifetimes = lifetimeLogger(log);
@@ -84,16 +94,12 @@ export function createEdge(
       usualHeaders: usualHeadersAtPeers(pop.streams, audience),
       removed: removedAtPeers({ streams: pop.streams, peers, audience, puller, catalogue: index.catalogue }),
       peers: new PeerSources({
-        sizeGuesses,
         fetchTimes,
-        clock,
         puller,
         peers,
         replicas: index,
         audience,
-        metrics,
-        fetchers: pop.fetchers,
-        reconciled: () => store.notices.reconciled,
+        reconciled,
         location: pop.location,
         passesThrough: (replica) => {
           if (sliceOf(replica.key) || store.utility.admitsSecondReplica(replica.key16, demand.now()))
@@ -102,17 +108,7 @@ export function createEdge(
           return !stored.file && stored.fresh(demand.now() + FRESH_MS);
         },
       }),
-      shields: new Shields({
-        sizeGuesses,
-        fetchTimes,
-        clock,
-        random,
-        metrics,
-        audience,
-        streams: pop.streams,
-        nameOf,
-        sizeAtHolders: (key16) => index.sizeAtHolders(key16),
-      }),
+      parents,
     },
     observe: (served) => {
       const now = clock.monotonic();
@@ -138,5 +134,16 @@ export function createEdge(
     },
   });
   store.utility.onAnticipated = (key16) => void edge.refresher.resume(key16);
+  const originFailed = (site: SiteId) => parents.times.tell(site);
+  serveChildren({
+    ...edge.forChildren,
+    streams,
+    sites,
+    audience,
+    purges,
+    originFailed,
+    region: home,
+    tracer: world.tracer,
+  });
   return edge;
 }

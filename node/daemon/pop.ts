@@ -53,7 +53,6 @@ import type { AcmeClientDeps } from '../http/tls/acme/client.ts';
 import { Census } from '../p2p/network/census.ts';
 import { incompatibilityOf } from '../p2p/network/incompatibility.ts';
 import type { Network } from '../p2p/network/network.ts';
-import { Fetchers } from '../p2p/replication/fetchers.ts';
 import type { Puller } from '../p2p/replication/puller.ts';
 import type { Memory } from '../platform/memory.ts';
 import { KnownPeers } from '../storage/known-peers.ts';
@@ -232,12 +231,6 @@ export async function startPop(
     ...connections,
   };
   const puller = createPuller(config, base, world);
-  const fetchers = new Fetchers({
-    self: identity.self,
-    streams: connections.streams,
-    clock,
-    watchdog: puller.watchdog,
-  });
   const fronts = createFronts(config, identity, base, world, onClose);
   const writes = new WritePurger({
     ...world,
@@ -254,7 +247,7 @@ export async function startPop(
   const edge: Edge = createEdge(
     config,
     identity,
-    { ...base, puller, fetchers, fronts, writes, platform, actors: () => actors },
+    { ...base, puller, fronts, writes, platform, actors: () => actors },
     world,
   );
   onClose('origin', () => origin.close());
@@ -279,11 +272,8 @@ export async function startPop(
     certifying,
     observations,
     capacities: () => capacity.report(),
-    purged: (purges) => {
-      fronts.own?.purged(purges);
-      fetchers.purged(purges);
-    },
     routing,
+    purged: (purges) => fronts.own?.purged(purges),
   };
   const actors: Actors = await startActors(system, world, parts, failed);
   onClose('actors', () => actors.stop(), 10_000);
@@ -310,7 +300,7 @@ export async function startPop(
     served: new ServedSites({ ...base, actors, edge, fronts }, log),
     table: () => routing.current.table,
   };
-  servePeers(pop, puller, fetchers, identity, { ...world, yieldTurn });
+  servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
   const sample = () => {
     capacity.sample();

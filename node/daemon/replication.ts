@@ -1,12 +1,11 @@
+import { grantClaims } from '../../protocol/core/legacy/claims.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../protocol/replication/client-headers.ts';
 import { REMOVAL_PROTOCOL } from '../../protocol/replication/removals.ts';
 import { hostName } from '../../protocol/sites/key.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Config } from '../config/config.ts';
-import { serveAsShield } from '../http/cluster/shield/carrier.ts';
 import type { Edge } from '../http/edge.ts';
-import type { Fetchers } from '../p2p/replication/fetchers.ts';
 import { OfferValidator } from '../p2p/replication/offer-validator.ts';
 import { Puller } from '../p2p/replication/puller.ts';
 import { serveReplicas } from '../p2p/replication/server.ts';
@@ -71,14 +70,12 @@ export function createPuller(
 export function servePeers(
   pop: PopBase & { readonly edge: Edge },
   puller: Puller,
-  fetchers: Fetchers,
   { self, privateKey }: Identity,
   { clock, demand, metrics, tracer, yieldTurn }: World & { yieldTurn(): Promise<void> },
 ): void {
-  const { store, streams, transfers, sites, names, edge, audience, fetchTimes } = pop;
+  const { store, streams, transfers, sites, names, edge, audience } = pop;
   const { replicas: index, blobs } = store;
-  const { origin } = edge.core.context.deps;
-  serveAsShield({ audience, streams, sites, origin, fetchTimes, clock });
+  grantClaims(streams);
   streams.handle(REMOVAL_PROTOCOL, async (from, key16) => {
     const replicas = await index.load(key16);
     const site = replicas[0] && sites.ofId(replicas[0].site);
@@ -105,11 +102,9 @@ export function servePeers(
     keyOf: (key16) => names.get(key16),
     arriving: (key16) => puller.arriving(key16),
     forwardable: (key16) => puller.forwardable(key16),
-    isFetcher: (file) => fetchers.isOwn(file),
     fetchSlice: (site, slice, { from, signal }, isReplication, headers) =>
       edge.replication.sliceOnBehalf(site, slice, { network: from, signal }, isReplication, headers),
     refresh: (site, name) => edge.refresher.refreshOnBehalf(site, name),
-    fetched: (key16, { from, signal }) => edge.fills.finish(key16, { network: from, signal }),
     isLocalOnly(replica) {
       const { isUnconfirmed, fitsRules, followsSidecar } = edge.parse(replica);
       return isUnconfirmed || !fitsRules || followsSidecar;

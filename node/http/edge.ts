@@ -15,6 +15,7 @@ import { Lookup } from './cache/lookup.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { Checks } from './checks/checks.ts';
+import type { ChildrenDeps } from './cluster/parents/children.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
@@ -33,7 +34,7 @@ import { UsualScheme } from './prefetch/usual-scheme.ts';
 import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { Reports, type RequestObservers } from './reports.ts';
-import { handle, type OnAdmitted, type Parts, receive } from './request-path.ts';
+import { handle, type OnAdmitted, type Parts, receive, replaced, replyToChild } from './request-path.ts';
 import type { EdgeTls } from './tls/certificates.ts';
 import type { SiteObserver } from './witness.ts';
 
@@ -121,6 +122,7 @@ export class Edge {
     );
     const misses = new Misses(context, cache, lookup, fills);
     const parts: Parts = {
+      context,
       admission,
       memory: new MemoryHits(context, lookup, encoded, reports.served, checks.picker),
       checks,
@@ -161,6 +163,15 @@ export class Edge {
       handle: this.handle,
       refused: reports.countRefusal,
     });
+  }
+
+  /** The parts of an edge that make it a parent. */
+  get forChildren(): Pick<ChildrenDeps, 'context' | 'quotas' | 'replyToChild' | 'replaced'> {
+    return {
+      ...this.core,
+      replyToChild: (exchange) => replyToChild(this.#parts, exchange),
+      replaced: (exchange, reply, failure) => replaced(this.#parts, exchange, reply, failure),
+    };
   }
 
   set recorder(recorder: RequestRecorder) {

@@ -1,6 +1,7 @@
 import type { Admission, AdmissionVerdict, Arrived, Refusal } from './admission/admission.ts';
-import type { Admitted } from './admission/exchange.ts';
-import type { Cache } from './cache/cache.ts';
+import type { Admitted, Exchange } from './admission/exchange.ts';
+import type { Cache, Found } from './cache/cache.ts';
+import type { EdgeContext } from './cache/context.ts';
 import type { PendingLease } from './cache/lease-issuer.ts';
 import { orElse, ownReply, type Reply } from './cache/reply.ts';
 import type { Checks } from './checks/checks.ts';
@@ -9,6 +10,7 @@ import { fixedReply, replyAboveRate } from './delivery/fixed-response.ts';
 import type { Exchanges, OpenExchange } from './exchanges.ts';
 import type { Confirmations } from './fills/confirmations.ts';
 import type { Misses } from './fills/misses.ts';
+import { resumed } from './fills/resumed-reply.ts';
 import type { Slices } from './fills/slices/slices.ts';
 import type { MemoryHits } from './memory-hits.ts';
 import type { ClientSocket } from './messages/messages.ts';
@@ -20,6 +22,7 @@ import type { Reports } from './reports.ts';
 // The story of a request, from top to bottom. First decide, then send: only `delivery` writes to the client.
 
 export interface Parts {
+  readonly context: EdgeContext;
   readonly admission: Admission;
   readonly memory: MemoryHits;
   readonly exchanges: Exchanges;
@@ -79,7 +82,7 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
 
 /** Finds the reply, without writing to the client. */
 async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
-  const { proxy, authorizer, cache, confirmations, misses, checks } = parts;
+  const { proxy, authorizer, misses, checks } = parts;
   const { request, resolved, action } = exchange;
   if (action?.kind === 'respond') return fixedReply(resolved, action);
   const limited = request.rate && replyAboveRate(request.rate);
@@ -91,8 +94,7 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   if (passed) return passed;
 
   // 4. Look up.
-  let found = await cache.lookUp(exchange);
-  if (found.stale?.stored.isUnconfirmed) found = await confirmations.resolve(exchange, found.stale);
+  const found = await lookUp(parts, exchange);
 
   // 5. Fetch: now, in the background, or if the stored body turns out to be lost.
   if (!found.reply) return misses.fetch(exchange, found);
@@ -101,13 +103,36 @@ async function choose(parts: Parts, exchange: OpenExchange): Promise<Reply> {
   return checks.sampled(exchange, hit, exchange.startedAt);
 }
 
+async function lookUp({ cache, confirmations }: Parts, exchange: Exchange): Promise<Found> {
+  const found = await cache.lookUp(exchange);
+  return found.stale?.stored.isUnconfirmed ? confirmations.resolve(exchange, found.stale) : found;
+}
+
+/** Gives a reply all the bytes that its request wants: those of a file that has grown, and those of its slices. */
+async function completed({ misses, slices }: Parts, exchange: Exchange, chosen: Reply): Promise<Reply> {
+  const reply = exchange.request.range === undefined ? chosen : await misses.growth.follow(exchange, chosen);
+  return reply.file ? slices.complete(exchange, reply) : reply;
+}
+
+/** Returns what to send in place of a reply whose body has failed. Throws that failure if there is nothing. */
+export async function replaced(
+  { slices }: Parts,
+  exchange: Exchange,
+  reply: Reply,
+  failure: unknown,
+): Promise<Reply> {
+  const other = await reply.fallback?.(failure);
+  if (!other) throw failure;
+  return slices.complete(exchange, other);
+}
+
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
-  const { misses, slices, delivery, reports } = parts;
-  let reply = await choose(parts, exchange);
-  if (exchange.request.range !== undefined) reply = await misses.growth.follow(exchange, reply);
+  const { context, delivery, reports } = parts;
+  let next = await completed(parts, exchange, await choose(parts, exchange));
   for (;;) {
-    if (reply.file) reply = await slices.complete(exchange, reply);
-    reply = reports.watched(exchange, reply);
+    const chosen = next;
+    const replace = (failure: unknown) => replaced(parts, exchange, chosen, failure);
+    const reply = reports.watched(exchange, resumed(context, chosen, replace));
 
     // 6. Deliver.
     const sent = await delivery.send(reply, exchange, exchange);
@@ -118,8 +143,15 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
     }
 
     // The body has failed before its first byte, so the client can still get another reply.
-    const other = await reply.fallback?.(sent.failure);
-    if (!other) throw sent.failure;
-    reply = other;
+    next = await replace(sent.failure);
   }
+}
+
+/** Phases 4 and 5 for the request of a child, which runs the others itself. A stale response would be of no use to it. */
+export async function replyToChild(parts: Parts, exchange: Exchange): Promise<Reply> {
+  const { misses } = parts;
+  const { reply, ...found } = await lookUp(parts, exchange);
+  const hit =
+    reply?.source.stored && reply.source.kind === 'hit' && orElse(reply, () => misses.fetch(exchange, found));
+  return completed(parts, exchange, hit || (await misses.fetch(exchange, found)));
 }

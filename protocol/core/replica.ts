@@ -32,7 +32,7 @@ export interface ReplicaSignature {
   readonly bytes: Uint8Array;
 }
 
-/** The PoPs that vouch for a replica from a peer, or through a shield. */
+/** The PoPs that vouch for a replica from a peer, or through a parent. */
 export interface Provenance {
   /** The PoP that fetched the body, then those that revalidated it. Each of them could have forged the replica. */
   readonly sources: readonly NamedPop[];
@@ -40,7 +40,7 @@ export interface Provenance {
   readonly witnesses: readonly NamedPop[];
   /** When this PoP verified the signature, real Unix ms. */
   readonly acceptedAt: number;
-  /** Signature of the last source. Undefined after a shield, or once this PoP has revalidated the replica, which it then signs itself. */
+  /** Signature of the last source. Undefined after a parent, or once this PoP has revalidated the replica, which it then signs itself. */
   readonly signature: ReplicaSignature | undefined;
 }
 

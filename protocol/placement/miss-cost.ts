@@ -13,8 +13,6 @@ const TRANSFER_ROUND_TRIPS = 3;
 export const NEAR_MS = 10;
 /** Share of the origin's time that a client may wait longer, if that can spare the origin a request. */
 const EXTRA_WAIT_SHARE = 0.1;
-/** Share of the origin's time to the first byte that the way through a shield may add. A small file gains nothing. */
-const DETOUR = 0.2;
 
 /** Another PoP or an origin, as a PoP sees it. Times are ms. */
 export interface FetchSource {
@@ -69,7 +67,7 @@ export const costMs = (source: FetchSource, size: number): number =>
   fetchMs(source, size) + priceOf(source, size);
 
 /** Returns how much longer than for the origin a client may wait to spare it, ms. */
-export const allowanceMs = (origin: FetchSource, size: number): number =>
+const allowanceMs = (origin: FetchSource, size: number): number =>
   EXTRA_WAIT_SHARE * fetchMs(origin, size) + priceOf(origin, size);
 
 /** Returns the source of a miss, given the nearest PoP that stores the response. */
@@ -81,39 +79,4 @@ export function sourceOfMiss(
   if (!holder) return origin;
   const delayMs = fetchMs(holder, size) - fetchMs(origin, size);
   return isNear(holder) || delayMs <= allowanceMs(origin, size) ? holder : origin;
-}
-
-/** Whether a miss waits for the home PoP to say who fetches the file. If not, it goes to the origin in the meantime. */
-export const waitsForHome = (roundTripMs: number, origin: FetchSource, size: number): boolean =>
-  roundTripMs <= Math.max(NEAR_MS, allowanceMs(origin, size));
-
-/** A PoP that may pass requests on to the origin: the way to it, and its own way from there. */
-export interface Shield {
-  readonly peer: FetchSource;
-  readonly origin: FetchSource;
-}
-
-/** Returns the expected time of a miss through a shield, which sends a body of up to one chunk when it has all of it. */
-export const shieldedMs = ({ peer, origin }: Shield, size: number): number =>
-  fetchMs(origin, size) + fetchMs(peer, size);
-
-/**
- * Returns the shield that is on the way, and faster than the direct way for a file with one of these sizes. It spares
- * a body the slow start over most of the distance.
- */
-export function fastestShield<One extends Shield>(
-  shields: readonly One[],
-  origin: FetchSource,
-  sizes: readonly number[],
-): One | undefined {
-  if (sizes.some((size) => size > CHUNK_BYTES)) return undefined;
-  const total = (msOf: (size: number) => number) => sizes.reduce((sum, size) => sum + msOf(size), 0);
-  let fastest: One | undefined;
-  let leastMs = total((size) => fetchMs(origin, size));
-  for (const shield of shields) {
-    if (isNear(shield.peer) || shieldedMs(shield, 0) > (1 + DETOUR) * origin.firstByteMs) continue;
-    const ms = total((size) => shieldedMs(shield, size));
-    if (ms < leastMs) [fastest, leastMs] = [shield, ms];
-  }
-  return fastest;
 }

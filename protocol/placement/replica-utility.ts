@@ -57,7 +57,7 @@ export interface Part {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
-  /** Whether the fetch must bypass the home PoP, because its URL may be personal. */
+  /** Whether the fetch must bypass the parent, because its URL may be personal. */
   readonly isLocal: boolean;
   /** The request headers by which the client that will request the part selects a variant. */
   readonly fields: Replica['headers'];
@@ -635,7 +635,7 @@ export class ReplicaUtility {
       this.#use(key16, size, site);
       return;
     }
-    if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(site, key, fileOfHead(replica)?.size ?? size);
+    if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(key, fileOfHead(replica)?.size ?? size);
     const resource = this.#use(key16, size, site);
     this.#storedAt[resource] = now;
     if (source === 'client') this.#uncounted.add(key16);

@@ -2,8 +2,8 @@ import { BoundedMap } from '../core/bounded-map.ts';
 import type { PopId } from '../core/ids.ts';
 
 /**
- * The work that a PoP does for others: offering stored responses, fetching for the cluster, sending large bodies,
- * forwarding slices that it is receiving, and answering claims as the home PoP.
+ * The work that a PoP does for others: offering stored responses, fetching as their parent, sending large bodies,
+ * and forwarding slices that it is receiving. `claims` is no longer used, but programs may know the name.
  */
 export const PEER_SERVICES = ['offers', 'fetches', 'transfers', 'relays', 'claims'] as const;
 export type PeerService = (typeof PEER_SERVICES)[number];
@@ -35,6 +35,13 @@ export class Breakers {
 
   succeeded(peer: PopId, service: PeerService): void {
     this.#failing.delete(keyOf(peer, service));
+  }
+
+  /** Skips a peer once, without waiting for further failures. Returns whether it was not skipped before. */
+  trip(peer: PopId, service: PeerService, now: number): boolean {
+    if (this.skips(peer, service, now)) return false;
+    this.#failing.set(keyOf(peer, service), { failures: FAILURES_MAX, retryAt: now + SKIP_MS });
+    return true;
   }
 
   /** Returns whether this failure has opened the breaker. */

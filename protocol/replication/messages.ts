@@ -62,20 +62,20 @@ export interface ReplicaRequest {
   readonly key16: Key16;
   /** If undefined, the newest variant is requested. */
   readonly variant: string | undefined;
-  /** Lets the receiver, which fetches the file for the cluster, request a slice or a refresh from the origin. */
+  /** Lets the receiver, as the parent of the file, request a slice or a refresh from the origin. */
   readonly fetchOnBehalf?: FetchOnBehalf | undefined;
   /** Index of a chunk from the receiver that did not match its hash. */
   readonly damaged?: number | undefined;
   /** Whether the receiver may offer a replica that it is still fetching. */
   readonly arriving?: boolean;
-  /** Maximum time since the origin sent or confirmed the replica, demand ms. A fetcher revalidates an older one. */
+  /** Maximum time since the origin sent or confirmed the replica, demand ms. A parent revalidates an older one. */
   readonly maxAgeMs?: number | undefined;
   /** Set if the request is part of a trace. */
   readonly traceparent?: string | undefined;
   /**
-   * - `range`: has no effect. PoPs without claims send it.
+   * - `range`: has no effect. PoPs of 0.1 send it.
    * - `copy`: a holder may delay its reply, so that the PoPs that replicate a file keep their order for all slices.
-   * - `relay`: a PoP that is pulling or fetching the replica replies when it can forward it.
+   * - `relay`: a PoP that is pulling the replica replies when it can forward it.
    */
   readonly purpose?: 'range' | 'copy' | 'relay' | undefined;
   /** Raises the size up to which the body is sent inline, to at most one chunk. It has no effect in a batch. */
@@ -156,7 +156,7 @@ export const isShareable = (fields: Replica['headers']): boolean =>
   fields.every(([name]) => name !== 'set-cookie');
 
 const stampSchema = v.strictTuple([uint(), uint(0xffff_ffff), popId]);
-const fenceSchema = rows(v.strictTuple([popId, uint()]), ISSUERS_MAX);
+export const fenceSchema = rows(v.strictTuple([popId, uint()]), ISSUERS_MAX);
 
 /**
  * `[sentAt, key, site, variant, status, headers, content, size, requestedAt, receivedAt, fence, tags, stamp, chunks,

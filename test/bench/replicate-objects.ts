@@ -121,10 +121,8 @@ export class ObjectPeer {
       }),
       audience: audienceOf('peer'),
       keyOf: () => undefined,
-      isFetcher: () => false,
       fetchSlice: async () => undefined,
       refresh: async () => undefined,
-      fetched: async () => undefined,
       isLocalOnly: () => false,
       isUncacheable: () => false,
     });

@@ -36,7 +36,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   prefetch:
     '`true` lets PoPs [prefetch](replication.md#prefetching) from the origin what pages, scripts and playlists name, as any preset does. Otherwise they replicate that only from each other. `false` ends that too, and the replication of co-requested files and request sequences.',
   shield:
-    'Whether a miss [waits so that one PoP fetches the file for all](misses.md#files-that-no-pop-has): `"auto"` if that costs little time, `"home"` always, `"off"` never. Despite the name of the key, only `"auto"` uses [origin shields](misses.md#origin-shields).',
+    'Whether a miss goes through a [parent](misses.md#parents), which fetches the file for all PoPs: `"auto"` if that costs little time, `"home"` always, `"off"` never.',
   cutOff:
     'What a PoP does while it may have missed purges, after a start or without peers: it serves stored content, or with `"revalidate"` asks the origin first',
   secret:

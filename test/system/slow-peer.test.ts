@@ -26,7 +26,7 @@ describe('A cluster with a frozen PoP', () => {
     for (const { status } of await Promise.all(Array.from({ length: 40 }, miss))) expect(status).toBe(200);
     await expect
       .poll(peer)
-      .toMatchObject({ state: 'connected', skipped: expect.arrayContaining(['claims']) });
+      .toMatchObject({ state: 'connected', skipped: expect.arrayContaining(['fetches']) });
     expect((await pop.rpc<{ lacks: string[] }>('status')).lacks.join()).toContain('pop1 is skipped');
 
     frozen.process.kill('SIGCONT');

@@ -1,16 +1,11 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import { mix32 } from '../../../protocol/core/math/rendezvous.ts';
-import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import {
   type FetchSource,
-  fastestShield,
   fetchMs,
   peerSource,
-  type Shield,
-  shieldedMs,
   sourceOfMiss,
-  waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
+import { rankParents, throughParent, whyParent } from '../../../protocol/placement/parents.ts';
 import { SIZES_MAX } from '../../../protocol/placement/size-guesses.ts';
 import { SimulatedCache } from './cache.ts';
 import { LeastRecentlyUsed } from './eviction-order.ts';
@@ -19,8 +14,7 @@ import { OriginWindows } from './origin-windows.ts';
 
 /** Mean time until a PoP tells its peers what it has stored, ms: half the interval of its catalogue. */
 const ANNOUNCE_MS = 100;
-/** Size above which one PoP fetches a new file for all, however far away it is, bytes. */
-const LARGE_BYTES = 8 * SLICE_BYTES;
+const RANKINGS = 64;
 
 export interface SourcesOptions extends Layout {
   /** Storage of each PoP, bytes. */
@@ -71,8 +65,11 @@ export class Sources {
   /** The peers of each PoP, nearest first. */
   readonly #neighbors: readonly (readonly Neighbor[])[];
   readonly #shield: SimulatedCache | undefined;
-  /** The PoPs through which each PoP could reach the origin. */
-  readonly #ways: readonly (readonly Shield[])[];
+  readonly #caches: readonly SimulatedCache[];
+  /** The PoP that has last requested each resource from the origin. */
+  readonly #fetchedBy: Uint16Array;
+  /** Orders in which the PoPs are parents. A resource takes one of them, as if by its hash. */
+  readonly #rankings: readonly (readonly number[])[];
   /** The sizes of the last misses. The daemon knows better, because it tells kinds of URLs apart. */
   readonly #sizes: number[] = [];
   readonly #windows = new OriginWindows();
@@ -100,11 +97,10 @@ export class Sources {
         .filter(({ cache }) => cache !== own)
         .sort((a, b) => a.source.roundTripMs - b.source.roundTripMs),
     );
-    this.#ways = caches.map((_, pop) =>
-      this.#origins
-        .map((origin, other) => ({ origin, peer: peerSource(distances[pop]?.[other] ?? 0, byteMs) }))
-        .filter((way) => fastestShield([way], this.origin(pop), [SLICE_BYTES])),
-    );
+    this.#caches = caches;
+    this.#fetchedBy = new Uint16Array(sizes.length);
+    const times = new Map(originMs.map((ms, pop) => [String(pop), ms]));
+    this.#rankings = Array.from({ length: RANKINGS }, (_, at) => rankParents(String(at), times).map(Number));
     if (upstream === 'shield')
       this.#shield = new SimulatedCache(sizes, storage, new LeastRecentlyUsed(sizes.length));
   }
@@ -131,35 +127,42 @@ export class Sources {
 
   fetch(need: Need): SimulatedDelivery {
     if (this.#shield) return this.#throughShield(need, this.#shield);
-    return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need, 0);
+    return this.#upstream === 'peers' ? this.#amongPeers(need) : this.#fromOrigin(need);
   }
 
   /** Asks the origin, whatever other caches have. */
   direct(need: Need): SimulatedDelivery {
-    return this.#fromOrigin(need, 0);
+    return this.#fromOrigin(need);
   }
 
-  #fromOrigin({ pop, size, at }: Need, delayMs: number, way?: Shield): SimulatedDelivery {
-    const expiresAt = at + delayMs / 1000 + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
-    const ms = way ? shieldedMs(way, size) : this.#windows.fetch(pop, this.origin(pop), size, at);
-    return { ms: delayMs + ms, asksOrigin: true, isFromCache: way !== undefined, expiresAt };
+  #fromOrigin({ pop, resource, size, at }: Need): SimulatedDelivery {
+    this.#fetchedBy[resource] = pop;
+    const expiresAt = at + (this.#options.lifetimeS ?? Number.POSITIVE_INFINITY);
+    const ms = this.#windows.fetch(pop, this.origin(pop), size, at);
+    return { ms, asksOrigin: true, isFromCache: false, expiresAt };
   }
 
-  /** Takes the way through another PoP if that is expected to be faster. */
-  #forClient(need: Need, delayMs: number, isHeld: boolean): SimulatedDelivery {
-    const { pop, size, prefersPeers } = need;
-    const usesShields = (this.#options.shield ?? 'auto') === 'auto';
-    if (prefersPeers || size === 0 || !usesShields) return this.#fromOrigin(need, delayMs);
-    const way = fastestShield(this.#ways[pop] ?? [], this.origin(pop), isHeld ? [size] : this.#sizes);
-    if (this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
-    return this.#fromOrigin(need, delayMs, way);
+  /** Returns the parent of a miss, if it has one. */
+  #parentOf({ pop, resource }: Need, isForced: boolean, sizes: readonly number[]): number | undefined {
+    const origin = this.origin(pop);
+    const first = this.#rankings[resource % RANKINGS]!.find((other) => {
+      if (isForced || other === pop) return true;
+      const peer = this.#peer(pop, other);
+      const through = throughParent(peer, origin, origin.firstByteMs - this.origin(other).firstByteMs);
+      return whyParent({ peer, through }, origin, sizes) !== undefined;
+    });
+    return first === pop ? undefined : first;
+  }
+
+  #peer(pop: number, other: number): FetchSource {
+    return peerSource(this.#options.distances[pop]?.[other] ?? 0, this.origin(pop).byteMs);
   }
 
   /** The shield saves the time that the origin takes, but not the way. As with nginx, the lifetime starts again. */
   #throughShield(need: Need, shield: SimulatedCache): SimulatedDelivery {
     const { pop, resource, at } = need;
     const { firstByteMs, roundTripMs } = this.origin(pop);
-    const direct = { ...this.#fromOrigin(need, 0), isFromCache: true };
+    const direct = { ...this.#fromOrigin(need), isFromCache: true };
     if (shield.has(resource) && at < shield.expiresAt(resource)) {
       shield.order.used(resource);
       return { ...direct, ms: direct.ms - (firstByteMs - roundTripMs), asksOrigin: false };
@@ -171,7 +174,7 @@ export class Sources {
 
   #amongPeers(need: Need): SimulatedDelivery {
     const { pop, resource, size, at } = need;
-    const { shield = 'auto', distances } = this.#options;
+    const { shield = 'auto' } = this.#options;
     const origin = this.origin(pop);
     const prefersPeers = need.prefersPeers || shield === 'home';
     const isWorthAsking = ({ source }: Neighbor) =>
@@ -182,24 +185,27 @@ export class Sources {
     const holder = fetchers.find(
       ({ cache, source }) => cache.readyAt(resource) + (ANNOUNCE_MS + source.roundTripMs / 2) / 1000 <= at,
     );
-    if (holder && isWorthAsking(holder)) return this.#fromPeer(need, holder, 0);
-    if (holder || shield === 'off') return this.#forClient(need, 0, holder !== undefined);
-    // The home PoP of the resource knows who is fetching it, but asking takes a round trip.
-    const homeMs = distances[pop]?.[mix32(resource) % distances.length] ?? 0;
-    const isLarge = size > LARGE_BYTES;
-    // A PoP only guesses the size of a new file, and guesses low.
-    if (!prefersPeers && !isLarge && !waitsForHome(homeMs, origin, 0)) return this.#forClient(need, 0, false);
-    const fetcher = isLarge
-      ? fetchers.sort((a, b) => a.cache.readyAt(resource) - b.cache.readyAt(resource))[0]
-      : fetchers.find(isWorthAsking);
-    return fetcher ? this.#fromPeer(need, fetcher, homeMs) : this.#forClient(need, homeMs, false);
-  }
-
-  /** A peer that is still fetching passes each slice on when it is complete. */
-  #fromPeer({ resource, size, at }: Need, { cache, source }: Neighbor, delayMs: number): SimulatedDelivery {
-    const readyMs = 1000 * (cache.readyAt(resource) - at) - source.roundTripMs / 2;
-    const lastSliceMs = readyMs + fetchMs(source, Math.min(size, SLICE_BYTES));
-    const ms = Math.max(delayMs + fetchMs(source, size), lastSliceMs);
-    return { ms, asksOrigin: false, isFromCache: true, expiresAt: cache.expiresAt(resource) };
+    const fromPeer = ({ cache }: Neighbor, ms: number) => ({
+      ms,
+      asksOrigin: false,
+      isFromCache: true,
+      expiresAt: cache.expiresAt(resource),
+    });
+    if (holder && isWorthAsking(holder)) return fromPeer(holder, fetchMs(holder.source, size));
+    const isDirect = shield === 'off' || (size === 0 && !need.prefersPeers);
+    const parent = isDirect ? undefined : this.#parentOf(need, prefersPeers, holder ? [size] : this.#sizes);
+    if (size > 0 && this.#sizes.push(size) > SIZES_MAX) this.#sizes.shift();
+    const { firstByteMs, byteMs } = this.#peer(pop, parent ?? pop);
+    // A parent shares what it is fetching for a child. The copy that it keeps afterwards is not simulated.
+    const isFetching = !holder && this.#fetchedBy[resource] === (parent ?? pop);
+    const shared = fetchers.find(({ cache }) => isFetching || cache === this.#caches[parent ?? pop]);
+    if (shared)
+      return fromPeer(
+        shared,
+        Math.max(firstByteMs + size * byteMs, 1000 * (shared.cache.readyAt(resource) - at)),
+      );
+    if (parent === undefined) return this.#fromOrigin(need);
+    const fetched = this.#fromOrigin({ ...need, pop: parent });
+    return { ...fetched, ms: firstByteMs + fetched.ms, isFromCache: true };
   }
 }

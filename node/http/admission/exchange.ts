@@ -1,4 +1,6 @@
 import type { Writable } from 'node:stream';
+import type { Replica } from '../../../protocol/core/replica.ts';
+import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
 import type { Action } from '../../../protocol/sites/actions.ts';
 import type { SignIn } from '../messages/sign-in.ts';
 import type { Fields } from '../semantics/fields.ts';
@@ -21,9 +23,18 @@ export interface Admitted extends ResolvedRequest {
   readonly signIn: SignIn | undefined;
 }
 
+/** Describes a request that another PoP has left to this one, as its parent. */
+export interface Child extends Pick<ChildRequest, 'isBackground' | 'stripped'> {
+  /** The value of Via for the origin. */
+  readonly via: string;
+  /** Called before the response includes bytes of a stored slice. */
+  reads(replica: Replica): void;
+}
+
 /** An admitted request whose turn has come. It gives no access to the client's connection. */
 export interface Exchange extends Admitted {
   readonly permit: Permit;
+  readonly child?: Child;
   readonly hasBody: boolean;
   /** Sends the request's body to `destination`, with backpressure. */
   pipeBody(destination: Writable): void;

@@ -1,9 +1,12 @@
-import type { Key16 } from '../../../protocol/core/ids.ts';
+import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
 import type { ArrivingReplica, NamedPop, ReplicaSource } from '../../../protocol/core/replica.ts';
+import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
+import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
 import type { Audits } from '../../../protocol/replication/provenance/audits.ts';
+import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { Signal } from '../messages/cancellation.ts';
-import type { OriginResponse } from '../origins/origin.ts';
+import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
 import type { Fields } from '../semantics/fields.ts';
 
 /** The other PoPs, as the edge uses them. `node/http/cluster/` implements this port. */
@@ -12,7 +15,7 @@ export interface EdgeCluster {
   hasPeers(): boolean;
   readonly peers: PeerFill;
   /** If absent, all requests go to the origin directly. */
-  readonly shields?: ShieldFinder;
+  readonly parents?: ParentFinder;
   /** If absent, no replica from a peer is audited. */
   readonly audits?: Audits;
   /** If absent, a PoP serves only the removed files that it stores itself. */
@@ -34,10 +37,9 @@ export type RemovedAtPeers = (
  * When a fill takes its response from another PoP.
  * - `if-faster`: if that is expected to be faster than the origin, because a client waits, or soon will.
  * - `preferred`: however long that takes.
- * - `always`: like `preferred`, and it waits for the fetcher even if the site has `shield = "off"`.
- * - `younger`: only from the fetcher, see `Younger`.
+ * - `younger`: only from the parent, see `Younger`.
  */
-export type PeerUse = 'if-faster' | 'preferred' | 'always' | 'younger';
+export type PeerUse = 'if-faster' | 'preferred' | 'younger';
 
 /** Restricts a fill from peers to a variant that the origin sent or confirmed at most `maxAgeMs` ago, demand time. */
 export interface Younger {
@@ -66,36 +68,52 @@ export interface PeerFill {
       readonly pace?: (bytes: number) => Promise<void>;
       /** Resolves when a client waits. */
       readonly awaited: Promise<void>;
-      /** Whether to ask only PoPs that store the resource, because they could not use this PoP's own response. */
-      readonly holdersOnly?: boolean;
-      /** The headers for the origin, in case the request is left to the fetcher. */
-      readonly headers?: Fields;
+      /** The way to the origin, if it is not the direct one. */
+      readonly otherwise?: FetchSource | undefined;
+      /** Set if parents should fetch what no PoP stores, with these headers for the origin. */
+      readonly onBehalf?: { readonly parents: readonly PopId[]; readonly headers: Fields } | undefined;
       /** See `Pull.isBulk`. */
       readonly isBulk?: boolean;
-      /** Whether this slice is part of the open response to the client's own request. */
-      readonly isArriving?: boolean;
-      /** Called if that response is no longer needed, because another PoP fetches the file. */
-      readonly superseded?: () => void;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */
       readonly onSlowerPeers?: (reserve: HedgedPull) => void;
-      /** Called if the fetcher has waited too long for the origin. Returns whether to wait for no other PoP. */
-      readonly overdue?: () => boolean;
-      /** The client's network, if quotas apply to it. */
-      readonly network?: string;
-      /** Charges the client for bytes that another PoP has fetched for it. See `Requester.received`. */
-      readonly charge?: (bytes: number) => Promise<void> | undefined;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
 }
 
-/** The route of one request to the origin, through another PoP. */
-export interface ShieldRoute {
-  readonly shield: NamedPop;
-  /** Returns `undefined` if the shield has failed before a response. Otherwise like `OriginClient.fetch`. */
-  fetch(signal: Signal): Promise<OriginResponse | undefined>;
+/** A GET that a fill leaves to its parents. */
+export interface ParentRequest extends Pick<ChildRequest, 'path' | 'headers' | 'isBackground' | 'stripped'> {
+  readonly requester: Requester;
+  readonly signal: Signal;
+  readonly interim: OriginRequest['interim'];
+  /** Sends it to the origin, with other headers, if the parents fail during the body. */
+  direct(headers: Fields): Promise<OriginResponse>;
 }
 
-export interface ShieldFinder {
-  /** Returns a route for a GET that is expected to be faster than the direct one, if there is any. */
-  routeFor(resolved: Resolved, headers: Fields): ShieldRoute | undefined;
+export interface FromParent {
+  readonly response: OriginResponse;
+  /** The PoPs through which the response has come. The list may grow while the body is read. */
+  readonly sources: readonly NamedPop[];
+  /** See `ParentHead.sharedForMs`. */
+  readonly sharedForMs: number | undefined;
+}
+
+/** The way of one fill to the origin, through the cache of another PoP. */
+export interface ParentRoute {
+  /** The parent, and the one that replaces it. */
+  readonly pops: readonly PopId[];
+  readonly source: FetchSource;
+  /**
+   * Like `OriginClient.fetch`. Returns `undefined` if the request must go directly. Throws `CONTENT_UNCACHEABLE` if the
+   * response to a background or stripped request is of no use. Absent if the site takes no byte before its hash.
+   */
+  fetch?(request: ParentRequest): Promise<FromParent | undefined>;
+}
+
+export interface ParentFinder {
+  /** Returns `undefined` if a request should go directly. */
+  routeFor(resolved: Resolved, headers: Fields, use: PeerUse): ParentRoute | undefined;
+  /** Returns the time that the first parent adds to an average miss of a site. */
+  detourMs(site: Resolved['site']): number;
+  /** Reports how long the origin has taken for a direct request. */
+  measured(site: SiteId, firstByteMs: number): void;
 }

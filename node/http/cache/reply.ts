@@ -17,6 +17,8 @@ export interface Reply {
   readonly source: Source;
   /** Replaces the Age in `fields`, seconds. */
   readonly age?: number | undefined;
+  /** When the origin sent a response that is not stored as a replica yet, demand ms. */
+  readonly receivedAt?: number;
   /** Fields for this client alone, such as the Set-Cookie of its revalidation. */
   readonly personal?: Fields | undefined;
   /** Set if the resource is a sliced file. Until `Slices` has completed the reply, the body is only its head. */
@@ -41,6 +43,8 @@ export interface BodySource {
   readonly whole?: Uint8Array | undefined;
   /** Whether the origin has already applied the client's conditions and range, and has stated the length. */
   readonly isPassed?: boolean;
+  /** Whether only the end of the origin's connection ends the body; see `OriginResponse.framed`. */
+  readonly isUnframed?: boolean;
   /** Returns what `read` would, if that is one place in a file, and needs no waiting. See `Blobs.extent`. */
   extent?(start?: number, end?: number): Extent | undefined;
   read(start?: number, end?: number): AsyncIterable<Piece>;

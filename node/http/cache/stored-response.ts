@@ -3,7 +3,6 @@ import {
   CLEARED_FIELD,
   type FetchTicket,
   isParticular,
-  type NamedPop,
   type Replica,
   SHARING_RULES,
 } from '../../../protocol/core/replica.ts';
@@ -26,6 +25,7 @@ import { type SearchVariance, searchVariance } from '../semantics/search-varianc
 import { clearanceOf } from '../semantics/unkeyed.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import { isHttpsVariant, preferredLanguage, type RequestLines, variantOf } from '../semantics/vary.ts';
+import type { FromParent } from './cluster.ts';
 
 /** The settings of a site that shape its stored responses. */
 export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
@@ -233,8 +233,8 @@ export const ageOf = ({ bornAt }: Aged, now: number): number =>
 export interface Fetched {
   readonly ticket: FetchTicket;
   readonly response: OriginResponse;
-  /** The PoP through which the response has come, if any. */
-  readonly shield?: NamedPop | undefined;
+  /** Set if the response has come through a parent. */
+  readonly parent?: Omit<FromParent, 'response'> | undefined;
   /** Demand ms. */
   readonly requestedAt: number;
   readonly receivedAt: number;

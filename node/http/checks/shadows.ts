@@ -150,7 +150,6 @@ export class Shadows {
     try {
       const found = await cluster?.peers.fill(name, {
         use: 'preferred',
-        holdersOnly: true,
         source: 'client',
         signal: timeout.signal,
         awaited: Promise.resolve(),

@@ -5,6 +5,7 @@ import { memoized } from '../../../protocol/core/memoized.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { unknownPartOf } from '../semantics/variants.ts';
 import type { FillRequest, Uncacheable } from './fill.ts';
+import { isHitForMiss, PASS_MS, type UrlRecords, VARIANTS_MAX } from './url-records.ts';
 
 // Hit-for-miss, and its extension to similar URLs. Collapsing only delays requests whose responses cannot be reused,
 // because they cannot be stored or have no lifetime. Prefetching them only loads the origin.
@@ -18,10 +19,7 @@ import type { FillRequest, Uncacheable } from './fill.ts';
 // - The response to a request with unknown headers stops collapsing only for requests with the same ones.
 // - Reusable responses are recorded too. They lengthen the lock timeout (`lock-timeout.ts`).
 
-/** Maximum number of resources, and of patterns, that are remembered. */
-const REMEMBERED_MAX = 16_384;
-/** How long requests for a resource bypass the cache after a response could not be reused, real ms. */
-const PASS_MS = 60_000;
+const PATTERNS_MAX = 16_384;
 /** How long a success that could not be reused is remembered, real ms. Unlike an error, it seldom ends soon. */
 const REMEMBER_MS = 3_600_000;
 /** Responses in a row that cannot be reused, after which URLs of their pattern are not prefetched, and not collapsed. */
@@ -30,6 +28,8 @@ const STREAK = { noPrefetch: 2, noCollapsing: 8 };
 const CREDIT = -64;
 /** Number of similar URLs in a row whose responses show how long a further one takes. */
 const SIMILAR_MIN = 3;
+/** The origin holds such a request until a playlist has the named part, so that caches can collapse it (Low-Latency HLS). */
+const BLOCKING_RELOAD = /[?&]_HLS_msn=/;
 
 /**
  * Stands for all unknown headers. Responses to them stop prefetches and replication, but not the collapsing of others.
@@ -49,50 +49,47 @@ interface Streak {
 /** Remembers which resources and URL patterns had reusable responses, and which did not. */
 export class Cacheability {
   readonly #clock: Clock;
-  readonly #reasons = new BoundedMap<Key16, Uncacheable>(REMEMBERED_MAX);
-  /** The last response that could not be reused, by resource and unknown request headers. Times are monotonic ms. */
-  readonly #last = new BoundedMap<
-    string,
-    { readonly site: SiteId; readonly at: number; readonly until: number }
-  >(REMEMBERED_MAX);
-  readonly #streaks = new BoundedMap<number, Streak>(REMEMBERED_MAX);
-  readonly #reusable = new BoundedMap<Key16, SiteId>(REMEMBERED_MAX);
+  readonly #records: UrlRecords;
+  readonly #streaks = new BoundedMap<number, Streak>(PATTERNS_MAX);
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, records: UrlRecords) {
     this.#clock = clock;
+    this.#records = records;
   }
 
   /** Records why the last response for a resource could not be stored, or that it could. */
   explain(key16: Key16, why: Uncacheable | undefined): void {
-    if (why) this.#reasons.set(key16, why);
-    else this.#reasons.delete(key16);
+    if (why || this.whyUncacheable(key16)) this.#records.edit(key16).whyUncacheable = why;
   }
 
   whyUncacheable(key16: Key16): Uncacheable | undefined {
-    return this.#reasons.get(key16);
+    return this.#records.get(key16).whyUncacheable;
   }
 
   /** Forgets which responses of a site could be reused, and which could not. */
   forget(site: SiteId): void {
-    for (const [id, last] of this.#last) if (last.site === site) this.#last.delete(id);
     for (const [pattern, streak] of this.#streaks) if (streak.site === site) this.#streaks.delete(pattern);
-    for (const [key16, id] of this.#reusable) if (id === site) this.#reusable.delete(key16);
+    for (const record of this.#records.ofSite(site))
+      [record.notReusable, record.wasReusable] = [undefined, false];
   }
 
   /** Records a response that others may reuse. `ms` is the time that the origin took to show that. */
   reusable(request: KeyedRequest, status: number, ms: number): void {
     const { resolved } = request;
     const before = this.#timesOf(resolved);
-    const isSample = status < 400 && !this.#reusable.has(resolved.key16);
-    this.#last.delete(idOf(request));
-    this.#last.delete(resolved.key16 + ANY_HEADERS);
+    const { wasReusable, notReusable } = this.#records.get(resolved.key16);
+    const isSample = status < 400 && !wasReusable;
+    notReusable?.delete(unknownPartOf(request.lines));
+    notReusable?.delete(ANY_HEADERS);
     this.#setStreak(resolved, CREDIT, isSample ? [...before.slice(1 - SIMILAR_MIN), ms] : before);
     this.wasReusable(resolved);
   }
 
   /** Records that a resource has had a response that others could reuse, which need not be its last one. */
   wasReusable({ key16, site }: KeyedRequest['resolved']): void {
-    this.#reusable.set(key16, site.id);
+    const record = this.#records.edit(key16);
+    record.site = site.id;
+    record.wasReusable = true;
   }
 
   /**
@@ -100,7 +97,10 @@ export class Cacheability {
    * poll may resemble such resources, so they justify no more than the time that the fastest of them took.
    */
   expectedMs(resource: Resource): number {
-    if (this.#reusable.has(resource.key16)) return Number.POSITIVE_INFINITY;
+    const isShareable =
+      this.#records.get(resource.key16).wasReusable ||
+      (BLOCKING_RELOAD.test(resource.key) && this.#streakOf(resource) <= 0);
+    if (isShareable) return Number.POSITIVE_INFINITY;
     const times = this.#timesOf(resource);
     return times.length < SIMILAR_MIN ? 0 : Math.min(...times);
   }
@@ -108,41 +108,40 @@ export class Cacheability {
   /** Records a response that the origin does not let others reuse. Its effect is limited to requests like `request`. */
   notReusable(request: KeyedRequest, status: number): void {
     const at = this.#clock.monotonic();
-    const id = idOf(request);
-    const site = request.resolved.site.id;
+    const unknownPart = unknownPartOf(request.lines);
+    const record = this.#records.edit(request.resolved.key16);
+    record.site = request.resolved.site.id;
+    record.notReusable ??= new BoundedMap(VARIANTS_MAX);
     // Any client can provoke errors, with URLs that do not exist.
     const isSuccess = status < 400;
-    this.#last.set(id, { site, at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
+    record.notReusable.set(unknownPart, { at, until: at + (isSuccess ? REMEMBER_MS : PASS_MS) });
     if (!isSuccess) return;
-    if (id === request.resolved.key16) this.refused(request.resolved);
-    else this.#last.set(request.resolved.key16 + ANY_HEADERS, { site, at, until: at + REMEMBER_MS });
+    if (unknownPart === '') this.refused(request.resolved);
+    else record.notReusable.set(ANY_HEADERS, { at, until: at + REMEMBER_MS });
   }
 
   /** Counts a response against the pattern of its URL. */
   refused(resolved: KeyedRequest['resolved']): void {
-    this.#reusable.delete(resolved.key16);
+    this.#records.edit(resolved.key16).wasReusable = false;
     this.#setStreak(resolved, Math.min(STREAK.noCollapsing, this.#streakOf(resolved) + 1), []);
   }
 
-  /** Whether a recent response to such a request could not be reused (hit-for-miss in Varnish). */
-  isPassed(request: KeyedRequest): boolean {
-    const last = this.#last.get(idOf(request));
-    return last !== undefined && this.#clock.monotonic() < last.at + PASS_MS;
-  }
-
-  /** Whether the last response for a similar URL could be reused. */
-  resemblesShareable(resource: Resource): boolean {
-    return this.#streakOf(resource) === CREDIT;
+  /** Whether so many similar URLs had no reusable response that this one is not collapsed. */
+  resemblesPersonal(resource: Resource): boolean {
+    return this.#streakOf(resource) >= STREAK.noCollapsing;
   }
 
   /** Whether a request probably could not use the response to another one. */
   skipsCollapsing(request: KeyedRequest): boolean {
-    return this.#isRemembered(idOf(request)) || this.#streakOf(request.resolved) >= STREAK.noCollapsing;
+    return (
+      this.#isRemembered(request.resolved.key16, unknownPartOf(request.lines)) ||
+      this.resemblesPersonal(request.resolved)
+    );
   }
 
   /** Whether the last response for a resource could not be reused. */
   wasNotReusable(key16: Key16): boolean {
-    return this.#isRemembered(key16);
+    return this.#isRemembered(key16, '');
   }
 
   /** Whether the response to a background request would probably not be reusable. */
@@ -150,13 +149,13 @@ export class Cacheability {
     const { key16 } = resource;
     return (
       this.wasNotReusable(key16) ||
-      this.#isRemembered(key16 + ANY_HEADERS) ||
+      this.#isRemembered(key16, ANY_HEADERS) ||
       this.#streakOf(resource) >= STREAK.noPrefetch
     );
   }
 
-  #isRemembered(id: string): boolean {
-    return (this.#last.get(id)?.until ?? 0) > this.#clock.monotonic();
+  #isRemembered(key16: Key16, unknownPart: string): boolean {
+    return isHitForMiss(this.#records.get(key16), unknownPart, this.#clock.monotonic());
   }
 
   #setStreak({ key, site }: KeyedRequest['resolved'], length: number, times: Streak['times']): void {
@@ -171,8 +170,6 @@ export class Cacheability {
     return this.#streaks.get(patternOf(key))?.length ?? 0;
   }
 }
-
-const idOf = ({ resolved, lines }: KeyedRequest): string => resolved.key16 + unknownPartOf(lines);
 
 /**
  * Returns a hash that similar URLs share. A URL with a query resembles those with the same path. Any other resembles those

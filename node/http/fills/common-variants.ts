@@ -35,7 +35,7 @@ export class CommonVariants {
   readonly #complete: (request: FillRequest) => Promise<Replica | undefined>;
   readonly #constant: ConstantHeaders;
   /** Bodies for which the request is in progress, or got another response. */
-  readonly #shadowed = new BoundedMap<string, true>(TRIED_MAX);
+  readonly #tried = new BoundedMap<string, true>(TRIED_MAX);
 
   /** `complete` runs a fill without a client. */
   constructor(context: EdgeContext, complete: (request: FillRequest) => Promise<Replica | undefined>) {
@@ -100,14 +100,14 @@ export class CommonVariants {
       commonVariant(model.replica.variant),
       model.bodyId,
     ].join();
-    if (this.#shadowed.has(id)) return undefined;
-    this.#shadowed.set(id, true);
+    if (this.#tried.has(id)) return undefined;
+    this.#tried.set(id, true);
     deps.metrics.count('edge_refetched_total');
     const outgoing = backgroundRequest(via, resolved.site, resolved, fields);
     const request = fillFor('commonVariant', detached(outgoing, requester.network), { model, clearance });
     // The origin client counts failures.
     const common = await this.#complete(request).catch(() => undefined);
-    if (common) this.#shadowed.delete(id);
+    if (common) this.#tried.delete(id);
     return common !== undefined;
   }
 }

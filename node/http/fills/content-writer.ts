@@ -3,27 +3,44 @@ import {
   type BlobWriter,
   chunkHashOf,
   type Follower,
+  PIECE_BYTES,
   type StoreOptions,
 } from '../../../protocol/core/ports/blobs.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
 import type { FetchedResponse } from '../../../protocol/core/replica.ts';
+
+/**
+ * Time for which bytes in the middle of a body wait for more, real ms. Each write wakes all readers, and a socket delivers
+ * only a few packets at a time. The first and the last bytes never wait, nor does a body of unknown length.
+ */
+const GATHER_MS = 20;
 
 /** Collects a response body for the store: in memory up to `MAX_BODY_BYTES`, otherwise as a blob. */
 export class ContentWriter {
   readonly #blobs: Pick<Blobs, 'create'>;
   readonly #options: StoreOptions;
   readonly #follower: Follower | undefined;
-  readonly #isLarge: boolean;
+  readonly #clock: Clock;
+  readonly #size: number;
   #pieces: Uint8Array[] = [];
   #length = 0;
+  #written = 0;
+  #cancelFlush: (() => void) | undefined;
   #blob: BlobWriter | undefined;
 
   /** `size` is that of the body, if it is known. */
-  constructor(blobs: Pick<Blobs, 'create'>, options: StoreOptions, size = 0, follower?: Follower) {
+  constructor(
+    { blobs, clock }: { readonly blobs: Pick<Blobs, 'create'>; readonly clock: Clock },
+    options: StoreOptions,
+    size = 0,
+    follower?: Follower,
+  ) {
     this.#blobs = blobs;
     this.#options = options;
     this.#follower = follower;
-    this.#isLarge = size > MAX_BODY_BYTES;
+    this.#clock = clock;
+    this.#size = size;
   }
 
   /** Whether the bytes go to a file that the follower can read. */
@@ -34,20 +51,31 @@ export class ContentWriter {
   /** See `BlobWriter.write`. */
   write(bytes: Uint8Array): Promise<void> | undefined {
     this.#length += bytes.length;
-    if (this.#blob) return this.#blob.write(bytes);
     this.#pieces.push(bytes);
-    if (this.#length <= MAX_BODY_BYTES && !this.#isLarge) return undefined;
+    if (Math.max(this.#length, this.#size) <= MAX_BODY_BYTES) return undefined;
+    const isDue = !this.isFollowed || this.#length >= Math.min(this.#size, this.#written + PIECE_BYTES);
+    if (isDue) return this.#flush();
+    // The next write reports a failure again.
+    this.#cancelFlush ??= this.#clock.after(GATHER_MS, () => void this.#flush()?.catch(() => undefined));
+    return undefined;
+  }
+
+  #flush(): Promise<void> | undefined {
+    this.#cancelFlush?.();
+    this.#cancelFlush = undefined;
+    this.#written = this.#length;
     try {
-      this.#blob = this.#blobs.create(this.#options, this.#follower);
+      this.#blob ??= this.#blobs.create(this.#options, this.#follower);
     } catch (error) {
       return Promise.reject(error);
     }
-    const pieces = this.#pieces.splice(0);
-    return this.#blob.write(pieces.length === 1 ? bytes : Buffer.concat(pieces));
+    const pauses = this.#pieces.splice(0).flatMap((piece) => this.#blob?.write(piece) ?? []);
+    return pauses.length > 0 ? Promise.all(pauses).then(() => undefined) : undefined;
   }
 
   async finish(): Promise<Pick<FetchedResponse, 'content' | 'size' | 'body'>> {
     if (this.#blob) {
+      await this.#flush();
       const { hash: content, size } = await this.#blob.finish();
       return { content, size };
     }
@@ -58,6 +86,7 @@ export class ContentWriter {
 
   /** Never rejects. */
   async abort(): Promise<undefined> {
+    this.#cancelFlush?.();
     await this.#blob?.abort().catch(() => undefined);
   }
 }

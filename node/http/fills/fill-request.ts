@@ -1,6 +1,11 @@
+import type { OriginResponse } from '../origins/origin.ts';
+import { retryDelayMs } from '../semantics/date.ts';
+import { firstOf } from '../semantics/fields.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { PeerUse } from '../cache/cluster.ts';
+import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
+import { FACTS } from '../semantics/variants.ts';
 import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
 import { PURPOSES, type Purpose, type PurposeTraits } from './purposes.ts';
 
@@ -22,11 +27,12 @@ export function fillFor(
     needsForwardAuth: request.needsForwardAuth,
     directives: request.directives,
     isBackground: request.isBackground,
+    isForChild: request.isForChild,
     isRestored: request.isRestored,
     uncollapsed: request.uncollapsed || PURPOSES[purpose].collapsing === 'off',
     stored: undefined,
     staleIfError: false,
-    source: 'client',
+    source: request.isForChild && request.isBackground && purpose !== 'renewal' ? 'plan' : 'client',
     skipsPeers: false,
     interim: undefined,
     stripped: undefined,
@@ -50,10 +56,35 @@ export function isSolitary(request: FillRequest): boolean {
 }
 
 /** Returns how a fill uses other PoPs, or `undefined` if it does not. */
-export function peerUseOf({ purpose, skipsPeers }: FillRequest): PeerUse | undefined {
+export function peerUseOf({ purpose, skipsPeers, isForChild, resolved }: FillRequest): PeerUse | undefined {
   const { peers } = PURPOSES[purpose];
-  return peers === 'never' || skipsPeers ? undefined : peers;
+  if (peers === 'never' || skipsPeers || isForChild) return undefined;
+  // A registry counts each GET of a manifest as a pull.
+  return peers === 'if-faster' && isRegistryManifest(resolved) && namedHashOf(resolved.key)
+    ? 'preferred'
+    : peers;
 }
+
+/** Whether the requests of other PoPs could share the response to a fill. A preload has chosen who fetches it. */
+export function mayUseParent({
+  purpose,
+  resolved,
+  lines,
+  uncollapsed,
+  isRestored,
+  replication,
+}: FillRequest): boolean {
+  if (uncollapsed || isRestored || replication?.isLocal || replication?.isPeersOnly) return false;
+  // A query in a feed may identify its subscriber.
+  if (purpose === 'published' && resolved.hasQuery) return false;
+  // A tag is resolved with HEAD, and its manifest then requested by its hash.
+  if (purpose !== 'refresh' && isRegistryManifest(resolved) && !namedHashOf(resolved.key)) return false;
+  return purpose !== 'release' && purpose !== 'resolution' && lines(FACTS.unknown).length === 0;
+}
+
+/** Whether a parent stores the response first. PoPs that pull the same slices relay them, which spares its uplink. */
+export const isPulledFromParent = ({ purpose, resolved, replication }: FillRequest): boolean =>
+  purpose === 'refresh' || (replication !== undefined && sliceOf(resolved.key) !== undefined);
 
 /** Whether Presage sends a request on its own. An audit does so even if it needs the headers of a client. */
 export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
@@ -63,14 +94,15 @@ export const isOwnRequest = ({ isBackground, purpose }: FillRequest): boolean =>
 export function requiredStatusOf({
   purpose,
   needsForwardAuth,
+  isBackground,
   stored,
   model = stored,
 }: FillRequest): number | undefined {
   const { status } = PURPOSES[purpose];
   // These are background requests. The origin may refuse them and still serve clients.
   if (status === 'same') return model && !isRefusal(model.status) ? model.status : 200;
-  // Any other status may be due to the credentials of this client.
-  return status === 200 || needsForwardAuth ? 200 : undefined;
+  // Any other status may be due to the credentials of this client, or to the lack of a client.
+  return status === 200 || isBackground || needsForwardAuth ? 200 : undefined;
 }
 
 export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'], 'same'> {
@@ -80,4 +112,9 @@ export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'],
   // A sliced file is revalidated through its head.
   if (model?.file || isSliced) return 'head';
   return extent === 'same' ? 'whole' : extent;
+}
+
+/** Tells a replication how the origin has responded. */
+export function reportResponse({ replication }: FillRequest, { status, headers, receivedAt }: OriginResponse, firstByteMs: number): void {
+  replication?.responded?.({ status, firstByteMs, retryAfterMs: retryDelayMs(firstOf(headers, 'retry-after'), receivedAt) });
 }

@@ -67,6 +67,8 @@ export class FillWriter {
       status,
       received: notes.length > 0 ? [...headers, ...notes] : headers,
       length,
+      isFromPeer: fetched.parent?.sharedForMs !== undefined,
+      receivedAt: fetched.receivedAt,
       body,
       stored: this.#pump(fill, request, fetched, metadata, body).catch(() => undefined),
       ...metadata,
@@ -77,18 +79,23 @@ export class FillWriter {
   async #pump(
     fill: Fill,
     { resolved, lines, source, beforeStore, model }: FillRequest,
-    { response, ticket, shield, requestedAt, receivedAt }: Fetched,
+    { response, ticket, parent, requestedAt, receivedAt }: Fetched,
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
-    const { blobs, index, clock, fetchTimes } = this.#context.deps;
+    const { index, clock, fetchTimes } = this.#context.deps;
     const startedAt = clock.monotonic();
     const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
     // The readers of a live stream must not wait for the disk.
     const follower = end === 'certain' ? body : undefined;
     const options = { encrypted: resolved.site.private };
-    let writer: ContentWriter | undefined = new ContentWriter(blobs, options, response.length, follower);
+    let writer: ContentWriter | undefined = new ContentWriter(
+      this.#context.deps,
+      options,
+      response.length,
+      follower,
+    );
     let aborted: Promise<undefined> | undefined;
     const stopStoring = (error?: unknown): void => {
       if (error) this.notStored(resolved, error);
@@ -144,7 +151,7 @@ export class FillWriter {
     fill.waiters.retain();
     if (!response.length) this.#backlog.add(body.length, fill.done);
     if (!writer) return aborted;
-    if (!isPaced && !shield)
+    if (!isPaced && !parent)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
     if (fill.invalidated && body.fitsMemory) {
@@ -168,10 +175,10 @@ export class FillWriter {
         source,
         clientHeaders: sliceOf(resolved.key) ? undefined : clientHeadersOf(lines),
         tags: surrogateKeysOf(headers),
-        provenance: shield && {
-          sources: [shield],
+        provenance: parent && {
+          sources: [...parent.sources],
           witnesses: [],
-          acceptedAt: Math.floor(response.receivedAt),
+          acceptedAt: Math.floor(clock.now()),
           signature: undefined,
         },
       });

@@ -10,10 +10,10 @@ import {
   UNKEYED_FIELD,
 } from '../../../protocol/core/replica.ts';
 import type { SlicedFile } from '../../../protocol/core/slices.ts';
-import type { Marker } from '../../storage/markers.ts';
+import type { Discarded, Stripped } from '../../../protocol/replication/parent-messages.ts';
 import type { Requester } from '../admission/quotas.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { Younger } from '../cache/cluster.ts';
+import type { ParentRoute, Younger } from '../cache/cluster.ts';
 import type { Content } from '../cache/reply.ts';
 import type { Aged, Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { OriginRequest } from '../origins/origin.ts';
@@ -43,6 +43,8 @@ export class Fill {
   invalidated = false;
   /** Whether no client has sent the request. */
   isOwnRequest = false;
+  /** Set if the fill may wait for a parent. */
+  route: ParentRoute | undefined;
   /** Whether the response head has arrived. Requests that join later must check the age of the response. */
   headReceived = false;
   /** Whether the body is complete and only remains to be stored. */
@@ -108,24 +110,13 @@ export interface UpstreamRequest {
   readonly directives: Directives;
   /** Whether no client has sent this request. */
   readonly isBackground: boolean;
+  /** Whether another PoP has left the request to this one, which then must not wait for any PoP. */
+  readonly isForChild?: boolean | undefined;
   /** True if no other request may share this response, for example because the client sent `Authorization`. */
   readonly uncollapsed: boolean;
   /** See `StoringRequest.isRestored`. */
   readonly isRestored?: boolean | undefined;
 }
-
-/** Describes a client's request that goes without its cookies; see `stripping.ts`. */
-export interface Stripped {
-  /** See `hasPersonalCookies`. */
-  readonly isPersonal: boolean;
-  /** The response that it must get, unless the URL has been shared before or `stripCookies` applies. */
-  readonly expected?: Marker['withheld'][number];
-}
-
-/**
- * Why the response to a stripped request is of no use: it cannot be shared, differs from the marker, or proves nothing.
- */
-export type Discarded = 'refused' | 'different' | 'inconclusive';
 
 /** The circumstances of one fill, which its purpose cannot know. */
 export interface FillDetails {
@@ -142,8 +133,6 @@ export interface FillDetails {
   readonly isAfterRefusal: boolean;
   /** The client's own range and conditions, while the response may turn out to be its only one. */
   readonly ownRange?: Fields;
-  /** See the options of `PeerFill.fill`. */
-  readonly isArriving?: boolean;
   /** Whether other PoPs have sliced the file. */
   readonly isSliced?: boolean;
   /** Set for replication and prefetches, for which no client waits. */
@@ -209,6 +198,10 @@ export interface Streaming extends Aged {
   readonly rule: string | undefined;
   /** See `isReusable`. */
   readonly isReusable: boolean;
+  /** Whether a parent has spared the origin this request. */
+  readonly isFromPeer: boolean;
+  /** Demand ms. */
+  readonly receivedAt: number;
   readonly end: End;
   readonly body: StreamingBody;
   readonly length: number | undefined;

@@ -1,4 +1,3 @@
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { BriefMap } from '../../../protocol/core/brief-map.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
@@ -8,8 +7,9 @@ import { exceeds } from '../../../protocol/core/ports/metrics.ts';
 import { type FetchTicket, isParticular, type Replica } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { areStorable, TAGS_LENGTH_MAX, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
+import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { Exchange } from '../admission/exchange.ts';
-import { ABANDONED, type Requester } from '../admission/quotas.ts';
+import { ABANDONED } from '../admission/quotas.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { heldAfterFailure } from '../cache/lookup.ts';
 import {
@@ -31,7 +31,7 @@ import { Cacheability } from './cacheability.ts';
 import { CommonVariants } from './common-variants.ts';
 import { endOf } from './endless.ts';
 import { Fill, type FillOutcome, type FillRequest, type Uncacheable, type Unfilled } from './fill.ts';
-import { fillFor, isOwnRequest, requiredStatusOf } from './fill-request.ts';
+import { fillFor, isOwnRequest, reportResponse, requiredStatusOf } from './fill-request.ts';
 import { FillWriter } from './fill-writer.ts';
 import { LockTimeout } from './lock-timeout.ts';
 import { Manifests } from './manifests.ts';
@@ -42,6 +42,7 @@ import { clientRequest, detached } from './requests.ts';
 import { headFields, Slicer } from './slices/slicer.ts';
 import { Stripping } from './stripping.ts';
 import { type Obtained, Upstream } from './upstream.ts';
+import { UrlRecords } from './url-records.ts';
 import { Waiters } from './waiters.ts';
 import { dropIfWithdrawn } from './withdrawals.ts';
 
@@ -58,8 +59,6 @@ import { dropIfWithdrawn } from './withdrawals.ts';
 // - A request with Authorization or `no-store` is not collapsed, and cannot turn collapsing off for other clients.
 // - A fill belongs to all that wait for it, and continues if its leader leaves (`waiters.ts`).
 
-/** Maximum number of resources whose Vary names are remembered. */
-const REMEMBERED_MAX = 16_384;
 /** Number of groups of resources whose last change is remembered. */
 const CHANGE_GROUPS = 4_096;
 /** Fields without which a head cannot name its slices. */
@@ -67,6 +66,7 @@ const VERSION_FIELDS = new Set(['etag', 'last-modified', 'content-encoding', 'va
 
 /** The fills in progress. Collapses requests for the same resource and variant. */
 export class Fills {
+  readonly records = new UrlRecords();
   readonly slicer: Slicer;
   readonly cacheability: Cacheability;
   readonly manifests: Manifests;
@@ -79,7 +79,6 @@ export class Fills {
   readonly #writer: FillWriter;
   readonly #running = new BriefMap<string, Fill>();
   readonly #all = new BriefMap<Key16, readonly Fill[]>();
-  readonly #varyNames = new BoundedMap<Key16, readonly string[]>(REMEMBERED_MAX);
   /** The number of changes by unsafe requests, and its value at the last one of each group of resources. */
   #changes = 0;
   readonly #changedAt = new Float64Array(CHANGE_GROUPS);
@@ -87,20 +86,20 @@ export class Fills {
   constructor(context: EdgeContext) {
     this.#context = context;
     this.slicer = new Slicer(context);
-    this.cacheability = new Cacheability(context.deps.clock);
+    this.cacheability = new Cacheability(context.deps.clock, this.records);
     this.stripping = new Stripping(context, this.cacheability);
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));
     this.manifests = new Manifests(context, this);
-    this.pauses = new Pauses(context.deps.clock);
-    this.#upstream = new Upstream(context, this.slicer, auditor, this.manifests, this.pauses);
+    this.pauses = new Pauses(context.deps.clock, this.records);
+    this.#upstream = new Upstream(context, this, auditor);
     this.#writer = new FillWriter(context, this.cacheability, (fill) => this.withdraw(fill));
   }
 
   /** Returns the names in Vary of the last storable response for a resource. */
   varyNamesOf(key16: Key16): readonly string[] {
-    return this.#varyNames.get(key16) ?? [];
+    return this.records.get(key16).varyNames ?? [];
   }
 
   /** Whether a request would probably join a fill instead of starting one. */
@@ -109,11 +108,11 @@ export class Fills {
   }
 
   #noteVary(key16: Key16, names: readonly string[]): void {
-    if (names.length > 0 || this.#varyNames.has(key16)) this.#varyNames.set(key16, names);
+    if (names.length > 0 || this.records.get(key16).varyNames) this.records.edit(key16).varyNames = names;
   }
 
   #nameOf({ resolved: { key16 }, lines, stored }: FillRequest): string {
-    const names = this.#varyNames.get(key16);
+    const names = this.records.get(key16).varyNames;
     return key16 + variantOf(names ?? stored?.names ?? [], lines) + unknownPartOf(lines);
   }
 
@@ -126,6 +125,7 @@ export class Fills {
       // A request that arrives after a purge or a change of rules must not share a response that was requested before it.
       if (
         !running.waiters.signal.aborted &&
+        !(request.isForChild && running.route) &&
         running.ticket.configHash === request.resolved.effectiveRules.configHash &&
         !this.#context.deps.index.purgedSince(running.ticket, running.tags)
       ) {
@@ -136,14 +136,8 @@ export class Fills {
       this.withdraw(running);
     }
     const ticket = this.#upstream.ticket(request.resolved);
-    const fill = this.#begin(request, ticket, async (begun) => {
-      const obtained = await this.removed.inPlaceOf(
-        await this.#upstream.obtain(begun, request),
-        begun,
-        request,
-      );
-      return this.#validate(begun, request, obtained);
-    });
+    const fill = this.#begin(request, ticket, (begun) => this.#run(begun, request));
+    fill.route = this.#upstream.routeOf(request);
     if (!request.replication) fill.hurry();
     if (!request.uncollapsed) this.#publish(fill, name);
     return { fill, leader: true };
@@ -191,31 +185,10 @@ export class Fills {
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
+    // Warming must back off and try again, whoever has sent the request that has failed.
+ else if (outcome.kind === 'uncacheable') reportResponse(request, outcome.response, fill.lockTimeout.elapsedMs);
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
-  }
-
-  /**
-   * Waits for a peer until the fills of a resource that others may share have ended. Throws `ORIGIN_TIMEOUT` if the peer's
-   * client should send its own request instead.
-   */
-  async finish(key16: Key16, peer: Requester): Promise<void> {
-    const running = this.#of(key16).filter((fill) => fill.names.length > 0 || fill.ending);
-    await Promise.all(
-      running.map(async (fill) => {
-        fill.waiters.add(peer);
-        fill.hurry();
-        const outcome = await fill.lockTimeout.within(fill.outcome);
-        const mayBeEndless =
-          outcome?.kind === 'streaming' && (outcome.end === 'doubtful' || outcome.lifetimeMs === 0);
-        if (!outcome || (mayBeEndless && !(await fill.provesFinite()))) {
-          fill.waiters.remove(peer);
-          throw new PresageError('ORIGIN_TIMEOUT', 'the response may be for one client only');
-        }
-        if (outcome.kind === 'streaming') outcome.body.hurry();
-        await fill.done;
-      }),
-    );
   }
 
   /** Stores the response to a POST, unless the resource is invalidated in the meantime. */
@@ -295,6 +268,27 @@ export class Fills {
     return isShareable ? Number.POSITIVE_INFINITY : this.cacheability.expectedMs(resolved);
   }
 
+  async #run(fill: Fill, request: FillRequest): Promise<FillOutcome> {
+    try {
+      const obtained = await this.removed.inPlaceOf(
+        await this.#upstream.obtain(fill, request),
+        fill,
+        request,
+      );
+      return await this.#validate(fill, request, obtained);
+    } catch (error) {
+      const byParent = coded(error).data.discarded as Discarded | undefined;
+      if (!byParent) throw error;
+      return this.#discard(fill, this.stripping.discarded(request, byParent));
+    }
+  }
+
+  #discard(fill: Fill, why: Discarded): FillOutcome {
+    this.withdraw(fill);
+    this.cacheability.explain(fill.key16, 'cookie');
+    return { kind: 'discarded', why };
+  }
+
   async #validate(fill: Fill, request: FillRequest, obtained: Obtained): Promise<FillOutcome> {
     const { stripped } = request;
     if (!stripped || obtained.kind === 'stored') return this.#conclude(fill, request, obtained);
@@ -306,10 +300,8 @@ export class Fills {
         ...obtained,
         fetched: { ...obtained.fetched, response: validated },
       });
-    this.withdraw(fill);
-    this.cacheability.explain(fill.key16, 'cookie');
     if (validated === 'refused') dropIfWithdrawn(this.#context, request, response.status);
-    return { kind: 'discarded', why: validated };
+    return this.#discard(fill, validated);
   }
 
   /** Returns the stored response for a client whose fill has got an error. */
@@ -394,7 +386,7 @@ export class Fills {
     // The origin wants a credential, which no request without a client has.
     if (request.isBackground && (status === 401 || status === 403)) cacheability.refused(resolved);
     // Do not record a 408, 429 or 5xx as uncacheable, or waiting peers would give up the URL.
-    if (request.purpose === 'warming' && isDistress(status))
+    if ((request.purpose === 'warming' || (request.isBackground && request.isForChild)) && isDistress(status))
       return { ...fetched, kind: 'uncacheable', why: 'status' };
     if (status !== (requiredStatusOf(request) ?? status))
       return uncacheable(status === 206 ? 'partial' : 'status');
@@ -407,7 +399,9 @@ export class Fills {
     const why =
       whyNotStored(request, policy) ??
       // An audit must not repeat a request that may be valid only once, and a 304 would confirm a forged body.
-      (fetched.shield && policy.lifetimeMs === 0 ? 'freshness' : undefined) ??
+      (fetched.parent && policy.lifetimeMs === 0 && !request.isBackground && !isSlice
+        ? 'freshness'
+        : undefined) ??
       (!framed ? 'framing' : length > options.maxObjectBytes ? 'size' : undefined);
     if (why) {
       this.#notStorable(request, status, why);

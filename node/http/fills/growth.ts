@@ -1,4 +1,3 @@
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
@@ -10,6 +9,7 @@ import type { StoredResponse } from '../cache/stored-response.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { parseRanges, reachesPast } from '../semantics/ranges.ts';
 import { rangesOf, rangesToSend } from '../semantics/requested-ranges.ts';
+import { type GrowthChecks, growingSizeOf, type UrlRecords } from './url-records.ts';
 
 /** Checks of one file at the origin. Any client can cause them. */
 const CHECKS = { perSecond: 1, burst: 4 };
@@ -17,17 +17,6 @@ const CHECKS = { perSecond: 1, burst: 4 };
 const GROWING_COST = 1 / 4;
 /** How long a file counts as growing after its size has changed, real ms. */
 const GROWING_MS = 60_000;
-const FILES_MAX = 16_384;
-
-/** The checks of one file. */
-interface Checks {
-  readonly bucket: TokenBucket;
-  running?: Promise<unknown> | undefined;
-  /** The last one: its place among the arrivals of requests, and the size that the origin stated. */
-  last?: { readonly turn: number; readonly size: number };
-  /** Monotonic ms. */
-  growsUntil?: number;
-}
 
 export interface GrowthDeps {
   /** Finds the reply to a request again, as if it had just arrived. */
@@ -43,18 +32,18 @@ export interface GrowthDeps {
 export class Growth {
   readonly #context: EdgeContext;
   readonly #deps: GrowthDeps;
-  readonly #files = new BoundedMap<Key16, Checks>(FILES_MAX);
+  readonly #records: UrlRecords;
   #turns = 0;
 
-  constructor(context: EdgeContext, deps: GrowthDeps) {
+  constructor(context: EdgeContext, records: UrlRecords, deps: GrowthDeps) {
+    this.#records = records;
     this.#context = context;
     this.#deps = deps;
   }
 
   /** Returns the last size of a file that has recently changed it. */
   growingSize(key16: Key16): number | undefined {
-    const { growsUntil = 0, last } = this.#files.get(key16) ?? {};
-    return growsUntil > this.#context.deps.clock.monotonic() ? last?.size : undefined;
+    return growingSizeOf(this.#records.get(key16), this.#context.deps.clock.monotonic());
   }
 
   /** Returns `found`, or a newer reply if the request has a range past its end. Throws `HTTP_*` or `ORIGIN_*`. */
@@ -74,11 +63,11 @@ export class Growth {
       const isGrowing = this.growingSize(resolved.key16) !== undefined;
       const size = this.#unverifiedSize(exchange, reply, isGrowing);
       if (size === undefined) return reply;
-      const checks = this.#files.get(resolved.key16) ?? {
+      const checks = this.#records.get(resolved.key16).growth ?? {
         bucket: new TokenBucket(CHECKS, clock.monotonic()),
       };
       const { bucket, running, last } = checks;
-      this.#files.set(resolved.key16, checks);
+      this.#records.edit(resolved.key16).growth = checks;
       const isAnswered =
         last && (last.size === size || parseRanges(request.range ?? '', last.size)?.length === 0);
       if (isAnswered && last.turn > arrival) return reply;
@@ -113,7 +102,7 @@ export class Growth {
     return isSent && source.isCollapsed && !isGrowing ? undefined : size;
   }
 
-  #inTurn(checks: Checks, cost: number, check: () => Promise<Reply>): Promise<Reply> {
+  #inTurn(checks: GrowthChecks, cost: number, check: () => Promise<Reply>): Promise<Reply> {
     checks.bucket.spend(this.#context.deps.clock.monotonic(), cost);
     const checking = check().finally(() => {
       checks.running = undefined;
@@ -122,7 +111,7 @@ export class Growth {
     return checking;
   }
 
-  async #check(exchange: Exchange, { source }: Reply, known: number, checks: Checks): Promise<Reply> {
+  async #check(exchange: Exchange, { source }: Reply, known: number, checks: GrowthChecks): Promise<Reply> {
     const turn = ++this.#turns;
     const reply = await this.#deps.check(exchange, source.stored);
     const size = sizeIn(reply) ?? known;

@@ -18,8 +18,7 @@ export class LockTimeout {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #expectedMs: () => number;
-  /** Times are monotonic ms. */
-  readonly #createdAt: number;
+  /** Monotonic ms. */
   #startedAt: number | undefined;
   /** Most fills have no further request, and need no timer. */
   #over: PromiseWithResolvers<undefined> | undefined;
@@ -30,7 +29,6 @@ export class LockTimeout {
     this.#clock = clock;
     this.#timeoutMs = timeoutMs;
     this.#expectedMs = expectedMs;
-    this.#createdAt = clock.monotonic();
   }
 
   /** Time since the origin was asked, real ms. */
@@ -52,13 +50,6 @@ export class LockTimeout {
   start(at = this.#clock.monotonic()): void {
     this.#startedAt ??= at;
     this.#schedule();
-  }
-
-  /** Reports that the lock timeout has expired at another PoP. Returns false if this fill should wait for it anyway. */
-  spentAtPeer(): boolean {
-    this.#startedAt ??= this.#createdAt;
-    this.#schedule();
-    return Number.isFinite(this.#leftMs);
   }
 
   /** Returns the result of `work`, or `undefined` if the time is over before. */

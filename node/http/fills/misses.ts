@@ -1,6 +1,5 @@
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
-import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { originsOf } from '../../../protocol/sites/origins.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
@@ -23,27 +22,24 @@ import { fillFor, isSolitary } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { Growth } from './growth.ts';
 import { type Miss, Outcomes } from './outcomes.ts';
+import { isAsItCame, type MissPlan, planMiss } from './plan-miss.ts';
 import { clientRequest, detached, unchangedRequest } from './requests.ts';
 import type { Way } from './stripping.ts';
 
 // The path of a miss. To get a response for everyone, a cache removes a request's conditions, and lets it wait for
 // other requests. But only the response shows whether it can be shared. So a miss is a loop of attempts. Each attempt
-// shapes the upstream request, starts or joins a fill, and lets `outcomes.ts` decide whether this client may use the
-// result.
+// is planned from the request and the record of its URL (`plan-miss.ts`), starts or joins a fill, and lets `outcomes.ts`
+// decide whether this client may use the result.
 //
 // A German client joins the fill of an English one, and the response has `Vary: Accept-Language`. Its first attempt
 // ends without a reply. The second collapses only with other German requests. `Miss` carries the state between
 // attempts.
 //
-// - After `ATTEMPTS_MAX` attempts, the request is proxied.
+// - After three attempts, the request is proxied.
 // - A request that must not be reshaped, such as one for an event stream, is proxied at once (`canFill`).
 // - A request that keeps unkeyed cookies never carries the validator of a stored response. Two users' files may have
 //   the same validator, so a 304 would prove nothing.
 // - Joining a fill is free. Only starting one counts against the miss rate of the client's network.
-
-/** Maximum number of fills that a request tries before it is proxied. */
-const ATTEMPTS_MAX = 3;
-const VIDEO_PATH = /\.(?:mp4|m4v|mov|webm|mkv|ogv)$/i;
 
 /** Finds the reply to a GET or HEAD that the store cannot answer: from peers or the origin, shared with other requests. */
 export class Misses {
@@ -62,7 +58,7 @@ export class Misses {
     this.#lookup = lookup;
     this.#fills = fills;
     this.#outcomes = new Outcomes(context, cache, fills);
-    this.growth = new Growth(context, {
+    this.growth = new Growth(context, fills.records, {
       find: (exchange) => this.#afterDelay(exchange),
       check: (exchange, stored) => this.#pastEnd(exchange, stored),
     });
@@ -182,16 +178,16 @@ export class Misses {
   /** Starts or joins one fill. Returns `undefined` if the request cannot use its outcome. */
   async #attempt(miss: Miss): Promise<Reply | undefined> {
     const { exchange, why } = miss;
-    const { request, resolved, permit } = exchange;
+    const { permit } = exchange;
+    this.#returnToChild(miss);
     // The last attempt may have brought a stale response from a peer.
     const meanwhile = miss.attempts > 0 && miss.stale && this.#whileOriginHangs(exchange, miss.stale);
     if (meanwhile) return meanwhile;
-    const isPassed = this.#fills.cacheability.isPassed({ resolved, lines: request.lines });
-    const isNarrowed = request.conditional || request.range !== undefined;
-    if ((isPassed && isNarrowed && !miss.stale) || miss.attempts >= ATTEMPTS_MAX)
-      return this.#forward(exchange, why, undefined);
+    const way = await this.#wayOf(miss);
+    const plan = this.#plan(miss, way);
+    if (plan === 'proxy') return this.#forward(exchange, why, undefined);
     miss.attempts += 1;
-    const wanted = this.#fillFor(miss, await this.#wayOf(miss), isPassed);
+    const wanted = this.#fillFor(miss, way, plan);
     const delay =
       miss.isDelayed || miss.discarded || this.#fills.isRunning(wanted) ? undefined : permit.beforeFetch();
     if (delay) return delay.then(() => this.#afterDelay(exchange));
@@ -204,6 +200,13 @@ export class Misses {
       : this.#outcomes.replyWithoutFill(miss, wanted, result);
   }
 
+  /** Throws `CONTENT_UNCACHEABLE` if a child must add its client's cookies, or would have no use for the response. */
+  #returnToChild({ exchange: { child, resolved }, discarded }: Miss): void {
+    const isFutile = child?.isBackground && this.#fills.cacheability.wasNotReusable(resolved.key16);
+    if (isFutile || (child && discarded))
+      throw new PresageError('CONTENT_UNCACHEABLE', undefined, { discarded });
+  }
+
   /** The response may have been stored in the meantime. */
   async #afterDelay(exchange: Exchange): Promise<Reply> {
     const found = await this.#cache.lookUp(exchange);
@@ -213,6 +216,7 @@ export class Misses {
   }
 
   async #wayOf({ exchange, stale, discarded, uncollapsed, isPastEnd }: Miss): Promise<Way> {
+    if (exchange.child) return exchange.child.stripped ?? 'keyed';
     if (discarded) return 'unchanged';
     const way = await this.#fills.stripping.wayOf(
       exchange,
@@ -222,77 +226,48 @@ export class Misses {
     return (uncollapsed || isPastEnd) && way !== 'keyed' ? 'alone' : way;
   }
 
-  #fillFor(miss: Miss, way: Way, isPassed: boolean): FillRequest {
-    const { exchange } = miss;
-    const { request, resolved } = exchange;
-    const { cacheability } = this.#fills;
+  #plan(miss: Miss, way: Way): MissPlan | 'proxy' {
+    const { request, resolved } = miss.exchange;
+    const { records, cacheability } = this.#fills;
+    const stored = miss.stale?.stored;
+    return planMiss(
+      {
+        method: request.method,
+        range: miss.isPastEnd ? 'past-end' : request.range === undefined ? 'none' : 'some',
+        isConditional: request.conditional,
+        hasAuthorization: request.hasAuthorization,
+        hasNoStore: request.directives.has('no-store'),
+        unknownPart: unknownPartOf(request.lines),
+        way,
+        stale: stored && { lifetimeMs: stored.lifetimeMs, showsEachChange: showsEachChange(stored) },
+        resemblesPersonal: cacheability.resemblesPersonal(resolved),
+        attempts: miss.attempts,
+        needsOwn: miss.uncollapsed,
+        hasAskedPeers: !miss.askPeers || miss.discarded !== undefined,
+      },
+      records.get(resolved.key16),
+      this.#context.deps.clock.monotonic(),
+    );
+  }
+
+  #fillFor({ exchange, stale, discarded }: Miss, way: Way, plan: MissPlan): FillRequest {
+    const { request, interim } = exchange;
     const stripped = typeof way === 'object' ? way : undefined;
-    const isUnchanged = way === 'unchanged' || way === 'alone';
-    const whole = (isUnchanged ? unchangedRequest : clientRequest)(this.#context, exchange);
-    const outgoing = stripped ? withoutCookies(whole) : whole;
-    // A 304 does not prove that this client would get the body that another one has got.
-    const mayDiffer =
-      isUnchanged || stripped?.expected || (request.hasAuthorization && miss.stale?.stored.lifetimeMs === 0);
-    const stale = mayDiffer ? undefined : miss.stale;
-    const isShared = !outgoing.uncollapsed;
-    const unsliced = this.#outcomes.unsliced.get(resolved.key16);
-    const growingSize = this.growth.growingSize(resolved.key16);
-    // A file that keeps growing would be fetched whole again and again.
-    const takesWhole = unsliced === 'fetch' && isShared && (growingSize ?? 0) <= SLICE_BYTES;
-    const isFirstRange = request.range !== undefined && !stale && (!takesWhole || isUnchanged);
-    // Skip peers if this exact URL was just uncacheable. They may have an older replica.
-    const isWithdrawn = isPassed || cacheability.isPassed({ resolved, lines: () => [] });
-    const isAlone =
-      way === 'alone' ||
-      miss.uncollapsed ||
-      cacheability.skipsCollapsing(outgoing) ||
-      (isFirstRange && unsliced === 'pass');
-    const own = isAlone ? { ...outgoing, uncollapsed: true } : outgoing;
-    const details = {
-      stored: stale?.stored,
-      staleIfError: this.#context.stalePolicy.allows(miss.stale?.stored, request.lines),
-      skipsPeers:
-        !miss.askPeers ||
-        !isShared ||
-        !!miss.stale ||
-        !!miss.discarded ||
-        miss.uncollapsed ||
-        !!growingSize ||
-        isWithdrawn,
-      interim: exchange.interim,
+    const whole = (isAsItCame(way) ? unchangedRequest : clientRequest)(this.#context, exchange);
+    const outgoing = { ...(stripped ? withoutCookies(whole) : whole), uncollapsed: !plan.collapses };
+    const wanted = fillFor(plan.purpose, outgoing, {
+      stored: plan.revalidates ? stale?.stored : undefined,
+      staleIfError: this.#context.stalePolicy.allows(stale?.stored, request.lines),
+      skipsPeers: !plan.asksPeers,
+      interim,
       stripped,
-      isAfterRefusal: miss.discarded === 'refused',
-    };
-    if (request.method === 'HEAD') return fillFor('resolution', own, details);
-    const isNarrowed = request.conditional || request.range !== undefined;
-    const ownRange = isNarrowed ? endToEnd(request.raw).filter(([name]) => NARROWING.has(name)) : [];
-    if (!isFirstRange && !miss.isPastEnd) {
-      // Conditions are removed only to get a response for the store. A poll may use them as its position.
-      const isForStore = !isUnchanged && (stale || stripped || !cacheability.wasNotReusable(resolved.key16));
-      if (isForStore || !request.conditional || request.range !== undefined)
-        return fillFor('client', own, details);
-      return fillFor(
-        'client',
-        { ...own, headers: [...own.headers, ...ownRange], uncollapsed: true },
-        details,
-      );
-    }
-    if (miss.isPastEnd) {
-      const stored =
-        !request.conditional && stale && showsEachChange(stale.stored) ? stale.stored : undefined;
-      return fillFor('growth', own, { ...details, stored, ownRange });
-    }
-    // The client's own range is safer, because the origin may answer only once.
-    const mayBeUncacheable =
-      cacheability.whyUncacheable(resolved.key16) || !cacheability.resemblesShareable(resolved);
-    // With the open range of a player, the origin would fill all buffers for it.
-    const opensVideo =
-      !isUnchanged &&
-      opensRuledVideo(exchange) &&
-      miss.attempts === 1 &&
-      !own.uncollapsed &&
-      !mayBeUncacheable;
-    return fillFor('range', own, opensVideo ? details : { ...details, ownRange });
+      isAfterRefusal: discarded === 'refused',
+    });
+    if (!plan.isNarrowed) return wanted;
+    const narrowing = endToEnd(request.raw).filter(([name]) => NARROWING.has(name));
+    return request.range === undefined
+      ? { ...wanted, headers: [...wanted.headers, ...narrowing] }
+      : { ...wanted, ownRange: narrowing };
   }
 }
 
@@ -316,17 +291,6 @@ function canFill(request: EdgeRequest, stale: Selected | undefined): boolean {
   return (
     stale !== undefined || (conditions.ifMatch === undefined && conditions.ifUnmodifiedSince === undefined)
   );
-}
-
-/** Whether a request that identifies no client asks for the rest of a video to which a rule gives a lifetime. */
-function opensRuledVideo({ request, resolved }: Exchange): boolean {
-  const { range = '', conditional, conditions, needsForwardAuth, lines, raw } = request;
-  const isRuled =
-    VIDEO_PATH.test(resolved.verbatim) && (resolved.effectiveRules.settings.lifetime?.[200] ?? 0) > 0;
-  if (!isRuled || !/^bytes=\d+-$/.test(range) || conditional || conditions.ifRange !== undefined)
-    return false;
-  const hasCookie = endToEnd(raw).some(([name]) => name === 'cookie');
-  return !hasCookie && !needsForwardAuth && !resolved.hasQuery && unknownPartOf(lines) === '';
 }
 
 /** Clients of a registry resolve tags with HEAD, and often need no GET afterwards. */

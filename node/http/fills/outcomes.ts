@@ -1,8 +1,7 @@
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import { coded, type ErrorCode } from '../../../protocol/core/errors.ts';
-import type { Key16 } from '../../../protocol/core/ids.ts';
 import { bytesOf } from '../../../protocol/core/ports/extents.ts';
 import { commonVariant, isParticular } from '../../../protocol/core/replica.ts';
+import type { Discarded } from '../../../protocol/replication/parent-messages.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { EdgeRequest } from '../admission/request.ts';
 import type { Cache } from '../cache/cache.ts';
@@ -24,7 +23,7 @@ import { NARROWING } from '../semantics/request-fields.ts';
 import { evaluate, revalidationFields } from '../semantics/validators.ts';
 import { mayServeCommon, variantFor } from '../semantics/variants.ts';
 import { variantOf } from '../semantics/vary.ts';
-import type { Discarded, Fill, FillOutcome, FillRequest, Streaming, Unfilled } from './fill.ts';
+import type { Fill, FillOutcome, FillRequest, Streaming, Unfilled } from './fill.ts';
 import { extentOf } from './fill-request.ts';
 import type { Fills } from './fills.ts';
 import { WINDOW_BYTES } from './streaming-body.ts';
@@ -43,8 +42,6 @@ import { WINDOW_BYTES } from './streaming-body.ts';
 
 /** Maximum distance of a range from the bytes that a fill has received. Ranges further ahead are fetched separately. */
 const AHEAD_MAX_BYTES = 4 * 1024 * 1024;
-/** Maximum number of resources that are remembered because they could not be sliced. */
-const UNSLICED_MAX = 16_384;
 /** Maximum number of uncacheable responses that are held in memory for scanning. */
 const RECORDINGS_MAX = 32;
 
@@ -93,8 +90,6 @@ type Of<Kind extends FillOutcome['kind']> = Extract<FillOutcome, { kind: Kind }>
 
 /** Turns the outcome of a fill into the reply for one of its requests. */
 export class Outcomes {
-  /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
-  readonly unsliced = new BoundedMap<Key16, 'fetch' | 'pass'>(UNSLICED_MAX);
   readonly #context: EdgeContext;
   readonly #cache: Cache;
   readonly #fills: Fills;
@@ -235,7 +230,7 @@ export class Outcomes {
       const ahead = await forwardRead(this.#context, exchange, { why, detail: 'range-ahead' });
       return withEnded(ahead, (sent) => retainAfterRange(miss, joined, sent));
     }
-    const { status, headers, body, length, file, isReusable, rule } = streaming;
+    const { status, headers, body, length, file, isReusable, rule, isFromPeer, receivedAt } = streaming;
     return {
       status,
       fields: leader ? streaming.received : headers,
@@ -248,16 +243,18 @@ export class Outcomes {
       source: whole
         ? { kind: 'hit', detail: 'storing', isReusable }
         : {
-            kind: 'miss',
+            kind: isFromPeer ? 'peer' : 'miss',
+            detail: isFromPeer ? 'peer' : undefined,
             why,
-            originStatus: status,
+            originStatus: isFromPeer ? undefined : status,
             isStored: true,
             isCollapsed: !leader,
             isReusable,
             rule,
             marker: miss.marker,
           },
-      age: leader ? undefined : ageOf(streaming, deps.demand.now()),
+      age: leader && !isFromPeer ? undefined : ageOf(streaming, deps.demand.now()),
+      receivedAt,
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
@@ -307,17 +304,17 @@ export class Outcomes {
   ): Promise<Reply | undefined> {
     const { exchange } = miss;
     const { response } = outcome;
-    const { key16 } = exchange.resolved;
+    const record = this.#fills.records.edit(exchange.resolved.key16);
     const source = { why: miss.why, originStatus: response.status, detail: outcome.why, marker: miss.marker };
     const size = isWithheld(outcome.why) ? undefined : rangeIn(response)?.size;
     const fits = size !== undefined && size <= this.#context.options.maxObjectBytes;
     if (wanted.isRestored) exchange.request.restore();
     if (wanted.ownRange) {
-      if (fits && this.#fills.slicer.isStorable(wanted, response)) this.unsliced.set(key16, 'fetch');
-      else if (size !== undefined && !wanted.uncollapsed) this.unsliced.set(key16, 'pass');
+      if (fits && this.#fills.slicer.isStorable(wanted, response)) record.unsliced = 'fetch';
+      else if (size !== undefined && !wanted.uncollapsed) record.unsliced = 'pass';
       return passRange(this.#context, exchange, outcome, source);
     }
-    this.unsliced.delete(key16);
+    record.unsliced = undefined;
     if (extentOf(wanted) === 'head' && (response.status === 206 || response.status === 416)) {
       // If the body fails, the range is requested again.
       const kept = this.#context.partials.keep(exchange, outcome).catch(() => undefined);

@@ -1,5 +1,4 @@
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
-import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { actsInOwnName } from '../../../protocol/sites/origins.ts';
@@ -9,10 +8,10 @@ import { firstOf } from '../semantics/fields.ts';
 import { CREDENTIALS } from '../semantics/request-fields.ts';
 import { FACTS, type ResponseHead } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
+import type { UrlRecords } from './url-records.ts';
 
 /** Longest pause, real ms: the period of Docker Hub's limit. */
 const PAUSE_MAX_MS = 6 * 3_600_000;
-const PAUSES_MAX = 65_536;
 
 /**
  * The stored resources that are not revalidated until the Retry-After of a 429, such as the tags of a registry whose limit of
@@ -20,25 +19,26 @@ const PAUSES_MAX = 65_536;
  */
 export class Pauses {
   readonly #clock: Clock;
-  /** Monotonic ms. */
-  readonly #until = new BoundedMap<Key16, number>(PAUSES_MAX);
+  readonly #records: UrlRecords;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, records: UrlRecords) {
+    this.#records = records;
     this.#clock = clock;
   }
 
   /** Starts a pause if the response asks for one, and ends it after a success. */
   observe({ key16, effectiveRules }: Resolved, lines: RequestLines, { status, headers }: ResponseHead): void {
-    if (status < 400) this.#until.delete(key16);
+    if (status < 400 && this.has(key16)) this.#records.edit(key16).pausedUntil = 0;
     const delayMs =
       status === 429 &&
       knowsOnlyPresage(effectiveRules.settings, lines) &&
       retryDelayMs(firstOf(headers, 'retry-after'), this.#clock.now());
-    if (delayMs) this.#until.set(key16, this.#clock.monotonic() + Math.min(delayMs, PAUSE_MAX_MS));
+    if (delayMs)
+      this.#records.edit(key16).pausedUntil = this.#clock.monotonic() + Math.min(delayMs, PAUSE_MAX_MS);
   }
 
   has(key16: Key16): boolean {
-    return this.#clock.monotonic() < (this.#until.get(key16) ?? 0);
+    return this.#clock.monotonic() < (this.#records.get(key16).pausedUntil ?? 0);
   }
 }
 

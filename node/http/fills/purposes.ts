@@ -50,12 +50,12 @@ export const PURPOSES = {
   /** An operator has listed the file. */
   release: row('preferred', 200, 'by-size', 'join', true),
   /** All PoPs want the file after a purge, and the origin should send it once. */
-  warming: row('always', 200, 'by-size', 'join', true),
+  warming: row('preferred', 200, 'by-size', 'join', true),
   /** Another PoP has left a slice to this one. */
   peer: row('never', 'any', 'by-size', 'join', true),
-  /** A response is about to expire, and the fetcher revalidates it for all PoPs. */
+  /** A response is about to expire, and the parent revalidates it for all PoPs. */
   refresh: row('younger', 'same', 'by-size', 'join'),
-  /** The present response is needed: by the fetcher of a refresh, for a live playlist, or for the metadata of a package. */
+  /** The present response is needed: by the parent of a refresh, for a live playlist, or for the metadata of a package. */
   renewal: row('never', 'same', 'by-size', 'join'),
   /** A peer has found a file missing at the origin. A fill in progress may be waiting for that peer. */
   removal: row('never', 'same', 'same', 'off'),

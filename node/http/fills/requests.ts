@@ -52,7 +52,7 @@ export function fieldsSelecting(variant: string, repeated: Fields = []): Fields 
 
 /** Returns a client's own request. */
 export function clientRequest(context: EdgeContext, exchange: Exchange): UpstreamRequest {
-  const { request, resolved, permit } = exchange;
+  const { request, resolved, permit, child } = exchange;
   const { hasAuthorization, needsForwardAuth, directives, lines, path, isRestored } = request;
   return {
     resolved,
@@ -63,7 +63,8 @@ export function clientRequest(context: EdgeContext, exchange: Exchange): Upstrea
     hasAuthorization,
     needsForwardAuth,
     directives,
-    isBackground: false,
+    isBackground: child?.isBackground ?? false,
+    isForChild: child !== undefined,
     isRestored,
     uncollapsed: hasAuthorization || directives.has('no-store'),
   };
@@ -130,14 +131,14 @@ export function repeatedRequest(
 }
 
 /** Packs the headers of a request that is left to another PoP. The address goes first, so that it always fits. */
-export const headersForFetcher = (headers: Fields): string =>
+export const headersForParent = (headers: Fields): string =>
   packHeaders([
     ...headers.filter(([name]) => name === ADDRESS_FIELD),
     ...withoutFields(headers, ADDRESS_FIELD, ...CREDENTIALS),
   ]);
 
 /**
- * Gives a request the address and the harmless headers that a peer has stated in `headersForFetcher`. The origin then
+ * Gives a request the address and the harmless headers that a peer has stated in `headersForParent`. The origin then
  * authorizes that peer's client. `variant` still decides what it names.
  */
 export function onBehalfOfPeer(

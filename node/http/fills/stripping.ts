@@ -4,6 +4,7 @@ import { coded } from '../../../protocol/core/errors.ts';
 import { headFingerprint, matchesHead } from '../../../protocol/core/fingerprint.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isDistress } from '../../../protocol/core/origin-statuses.ts';
+import type { Discarded, Stripped } from '../../../protocol/replication/parent-messages.ts';
 import { withoutQuery } from '../../../protocol/sites/effective-rules.ts';
 import type { Marker } from '../../storage/markers.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
@@ -18,7 +19,7 @@ import { statedRangeIn } from '../semantics/ranges.ts';
 import { FACTS, hasPersonalCookies, unknownPartOf } from '../semantics/variants.ts';
 import { type RequestLines, variantOf } from '../semantics/vary.ts';
 import { type Cacheability, patternOf } from './cacheability.ts';
-import type { Discarded, FillRequest, Stripped } from './fill.ts';
+import type { FillRequest } from './fill.ts';
 
 // How clients with cookies fill the cache. A login check often stands in front of a file that calls itself public, so the
 // response to a request with cookies is never stored. But on most sites, nearly every visitor has an analytics cookie.
@@ -137,9 +138,16 @@ export class Stripping {
     }
     discard(received);
     if (NARROWED.has(received.status)) return 'inconclusive';
-    const isConclusive = !isDistress(received.status);
-    this.#reset(resolved, isConclusive && expected !== undefined);
-    return isUsable ? 'different' : isConclusive ? 'refused' : 'inconclusive';
+    return this.discarded(
+      request,
+      isUsable ? 'different' : isDistress(received.status) ? 'inconclusive' : 'refused',
+    );
+  }
+
+  /** Records that this PoP or its parent has found the response to a stripped request useless. */
+  discarded({ resolved, stripped }: FillRequest, why: Discarded): Discarded {
+    this.#reset(resolved, why !== 'inconclusive' && stripped?.expected !== undefined);
+    return why;
   }
 
   /**

@@ -6,36 +6,35 @@ import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { Resolved } from '../admission/request.ts';
-import type { HedgedPull, PeerFill, PeerUse, ShieldRoute } from '../cache/cluster.ts';
+import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import { freshen } from '../cache/freshen.ts';
 import type { Fetched, StoredResponse } from '../cache/stored-response.ts';
 import type { Signal } from '../messages/cancellation.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
-import { resumable } from '../origins/resuming.ts';
 import { underRules } from '../proxy/origin-request.ts';
 import { whyNotStored } from '../semantics/cache-policy.ts';
-import { retryDelayMs } from '../semantics/date.ts';
-import { type Fields, firstOf } from '../semantics/fields.ts';
+import type { Fields } from '../semantics/fields.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { isRemoved } from '../semantics/removals.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { FACTS, unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
+import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
-import { extentOf, peerUseOf } from './fill-request.ts';
+import { extentOf, isPulledFromParent, mayUseParent, peerUseOf, reportResponse } from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
-import { type FetchedManifest, type Manifests, pullingOf } from './manifests.ts';
+import type { FetchedManifest, Manifests } from './manifests.ts';
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
 import { Revalidations } from './revalidations.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
+import type { UrlRecords } from './url-records.ts';
 
 // The source of a fill. The PoPs form a tiered cache: a peer is often nearer than the origin, and saves it egress.
 //
 // A fill first asks other PoPs, if its purpose allows that (`purposes.ts`). A fresh replica from there ends it.
-// Otherwise the request goes to the origin, directly or through an origin shield, with the validator of the stored
+// Otherwise the request goes to the origin, directly or through a parent, with the validator of the stored
 // response if there is one. Peers that are slower than the origin stay in reserve, in case it fails or is late
 // (`hedged-pull.ts`).
 //
@@ -48,8 +47,6 @@ import type { Slicer } from './slices/slicer.ts';
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
 const PEERS_TIMEOUT_MS = 10_000;
-/** Silence of a shield after which the rest of a body is requested from the origin, real ms. */
-const STALL_MS = 3_000;
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica or none, and must not be stored. */
 export type Obtained =
@@ -61,6 +58,13 @@ interface Sender extends Pick<Fill, 'ticket'> {
   readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
 }
 
+interface UpstreamParts {
+  readonly slicer: Slicer;
+  readonly manifests: Manifests;
+  readonly pauses: Pauses;
+  readonly records: UrlRecords;
+}
+
 /** Gets the response for a fill: from other PoPs if possible, otherwise from the origin. */
 export class Upstream {
   readonly #context: EdgeContext;
@@ -68,9 +72,10 @@ export class Upstream {
   readonly #auditor: Auditor;
   readonly #manifests: Manifests;
   readonly #pauses: Pauses;
-  readonly #revalidations = new Revalidations();
+  readonly #revalidations: Revalidations;
 
-  constructor(context: EdgeContext, slicer: Slicer, auditor: Auditor, manifests: Manifests, pauses: Pauses) {
+  constructor(context: EdgeContext, { slicer, manifests, pauses, records }: UpstreamParts, auditor: Auditor) {
+    this.#revalidations = new Revalidations(records);
     this.#manifests = manifests;
     this.#pauses = pauses;
     this.#context = context;
@@ -83,6 +88,14 @@ export class Upstream {
     return this.#context.deps.index.begin(key, key16, site.id, effectiveRules.configHash);
   }
 
+  /** Returns the way through a parent, unless a fill should go directly. */
+  routeOf(request: FillRequest): ParentRoute | undefined {
+    const { cluster } = this.#context.deps;
+    const use = peerUseOf(request);
+    if (!use || !cluster?.hasPeers() || !mayUseParent(request)) return undefined;
+    return cluster.parents?.routeFor(request.resolved, request.headers, use);
+  }
+
   /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of sending a futile background request. */
   async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
     const { index, demand, cluster } = this.#context.deps;
@@ -90,7 +103,8 @@ export class Upstream {
     const keep = (holders: HedgedPull) => {
       reserve = holders;
     };
-    const use = peerUseOf(request);
+    const slice = sliceOf(request.resolved.key);
+    const use = slice && this.#slicer.downloadWith(slice, request) ? undefined : peerUseOf(request);
     const answer =
       use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, keep) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
@@ -123,6 +137,8 @@ export class Upstream {
       reserve ??= this.#newerAtPeers(fill, request);
       return reserve ? this.#hedged(origin, request, reserve) : origin;
     }
+    // Only the origin itself can settle a doubt.
+    fill.route = undefined;
     const head = async () => this.#send(request, [], fill, 'HEAD');
     const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
     return proven
@@ -156,7 +172,6 @@ export class Upstream {
       pull: async (signal) => {
         const options = {
           use: 'preferred',
-          holdersOnly: true,
           source,
           signal,
           awaited: fill.awaited,
@@ -222,7 +237,10 @@ export class Upstream {
         // No client has received any of the response, so it can be fetched again.
         response.body.destroy();
         repeated++;
-      } else return { kind: 'fetched', fetched };
+      } else {
+        if (fetched.parent) void fill.done.then((replica) => this.#auditor.sample(request, replica));
+        return { kind: 'fetched', fetched };
+      }
       stored = undefined;
       fill.ticket = this.ticket(request.resolved);
     }
@@ -264,40 +282,49 @@ export class Upstream {
     const slice = sliceOf(request.resolved.key);
     const { partials, deps } = this.#context;
     const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
-    const send = (fields: Fields) => this.#send(request, [...conditions, ...fields], fill);
-    if (slice) return this.#slicer.fetchSlice(slice, request.resolved, fill, send);
+    // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
+    const route = conditions.length > 0 || isPulledFromParent(request) ? undefined : fill.route;
+    const send = async (fields: Fields) =>
+      (route && (await this.#throughParent(route, request, fields, fill))) ??
+      this.#send(request, [...conditions, ...fields], fill);
+    if (slice) return this.#slicer.fetchSlice(slice, request, fill, send);
     if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
     if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
     if (isRegistryManifest(request.resolved))
-      return this.#manifests.fetch(fill, request, stored, (method) => this.#send(request, [], fill, method));
+      return this.#manifests.fetch(fill, request, stored, (method) =>
+        method === 'GET' && !stored ? send([]) : this.#send(request, [], fill, method),
+      );
     // The fields of a shared response must not make a personal one look cacheable.
     const known =
       stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
-    if (known) return fetchRest(known, send, deps.clock.now());
-    const route =
-      !stored && isAwaitedMiss(request) && deps.cluster?.shields?.routeFor(request.resolved, request.headers);
-    return route
-      ? this.#throughShield(route, request, fill).then((fetched) => fetched ?? send([]))
-      : send([]);
+    return known ? fetchRest(known, send, deps.clock.now()) : send([]);
   }
 
-  async #throughShield(route: ShieldRoute, request: FillRequest, fill: Fill): Promise<Fetched | undefined> {
+  async #throughParent(
+    route: ParentRoute,
+    request: FillRequest,
+    fields: Fields,
+    fill: Fill,
+  ): Promise<Fetched | undefined> {
     const { demand, clock } = this.#context.deps;
     const { ticket } = fill;
-    const requestedAt = demand.now();
-    const carried = await route.fetch(fill.waiters.signal);
-    if (!carried) return undefined;
-    const send = async (range: Fields) => (await this.#send(request, range, fill)).response;
-    const response = carried.body.whole
-      ? carried
-      : resumable(carried, { clock, pauseMs: STALL_MS, attempts: 1, send });
-    void fill.done.then((replica) => this.#auditor.sample(request, replica));
+    const [startedAt, requestedAt] = [clock.monotonic(), demand.now()];
+    const answer = await route.fetch?.({
+      ...request,
+      headers: [...request.headers, ...fields],
+      signal: fill.waiters.signal,
+      direct: async (headers) => (await this.#send({ ...request, headers }, [], fill)).response,
+    });
+    if (!answer) return undefined;
+    const { response, ...parent } = answer;
+    const receivedAt = Math.max(0, demand.now() - (parent.sharedForMs ?? 0));
+    reportResponse(request, response, clock.monotonic() - startedAt);
     return {
       ticket,
       response: keyed(request, response),
-      shield: route.shield,
-      requestedAt,
-      receivedAt: demand.now(),
+      parent,
+      requestedAt: Math.min(requestedAt, receivedAt),
+      receivedAt,
     };
   }
 
@@ -307,7 +334,7 @@ export class Upstream {
     { ticket, waiters }: Sender,
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
-    const { demand, origin, clock, fetchTimes } = this.#context.deps;
+    const { demand, origin, clock, fetchTimes, cluster } = this.#context.deps;
     const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
       request;
     const { site, effectiveRules } = resolved;
@@ -338,12 +365,11 @@ export class Upstream {
       interim,
     });
     return sent.then((response) => {
-      if (!isServerError(response.status)) fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
-      request.replication?.responded?.({
-        status: response.status,
-        firstByteMs: clock.monotonic() - startedAt,
-        retryAfterMs: retryDelayMs(firstOf(response.headers, 'retry-after'), clock.now()),
-      });
+      if (!isServerError(response.status)) {
+        fetchTimes.firstByte(site.id, clock.monotonic() - startedAt);
+        cluster?.parents?.measured(site.id, clock.monotonic() - startedAt);
+      }
+      reportResponse(request, response, clock.monotonic() - startedAt);
       return { ticket, response: keyed(request, response), requestedAt, receivedAt: demand.now() };
     });
   }
@@ -361,20 +387,8 @@ export class Upstream {
     onSlowerPeers: (reserve: HedgedPull) => void,
   ): ReturnType<PeerFill['fill']> {
     const { metrics, clock } = this.#context.deps;
-    const { pace, awaited } = fill;
-    const {
-      purpose,
-      resolved,
-      requester,
-      source,
-      younger,
-      lines,
-      uncollapsed,
-      replication,
-      isArriving = false,
-    } = request;
-    const isManifest = isRegistryManifest(resolved) && use !== 'younger';
-    const savesPull = isManifest && namedHashOf(resolved.key) !== undefined;
+    const { pace, awaited, route } = fill;
+    const { purpose, resolved, source, younger, headers } = request;
     const controller = new AbortController();
     const { signal } = fill.waiters;
     signal.addEventListener('abort', () => controller.abort(signal.reason));
@@ -389,26 +403,11 @@ export class Upstream {
         source,
         awaited,
         signal: controller.signal,
-        use: savesPull ? 'preferred' : use,
+        use,
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
-        isArriving,
-        headers: request.headers,
-        superseded: () => this.#slicer.abandon(requester),
+        otherwise: route?.source,
+        onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
         onSlowerPeers,
-        overdue: () => fill.lockTimeout.spentAtPeer(),
-        holdersOnly:
-          uncollapsed ||
-          // Other PoPs must not wait for a fill that will not pull.
-          (isManifest && pullingOf(request) === 'never') ||
-          replication?.isPeersOnly ||
-          replication?.isLocal ||
-          resolved.signed ||
-          resolved.key.length > this.#context.limits.key.max ||
-          lines(FACTS.unknown).length > 0,
-        ...(requester.hasQuotas && {
-          network: requester.network,
-          charge: (bytes) => fill.waiters.received(bytes),
-        }),
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),
         ...(pace && { pace }),
       });
@@ -420,13 +419,6 @@ export class Upstream {
       cancelTimeout?.();
     }
   }
-}
-
-/** Whether a client waits for a fill, or soon will, and other PoPs may see its request. */
-function isAwaitedMiss(request: FillRequest): boolean {
-  const { uncollapsed, replication, path, resolved, lines } = request;
-  const isPlain = !uncollapsed && path === resolved.path && lines(FACTS.unknown).length === 0;
-  return peerUseOf(request) === 'if-faster' && isPlain && !replication?.isLocal;
 }
 
 const isRegistryContent = ({ effectiveRules, key }: Resolved): boolean =>

@@ -43,3 +43,39 @@ export class WholeBody implements OriginBody {
     this.#listeners.push(listener);
   }
 }
+
+/** A body whose pieces come from a generator. `close` must make a pending piece fail. */
+export class ArrivingBody implements OriginBody {
+  destroyed = false;
+  readableEnded = false;
+  readonly #pieces: AsyncIterable<Buffer>;
+  readonly #listeners: (() => void)[];
+
+  constructor(pieces: AsyncIterable<Buffer>, close: () => void) {
+    this.#pieces = pieces;
+    this.#listeners = [close];
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Buffer> {
+    try {
+      if (!this.destroyed) yield* this.#pieces;
+      if (this.destroyed) throw new Error('the body was destroyed before its end');
+      this.readableEnded = true;
+    } finally {
+      this.destroy();
+    }
+  }
+
+  resume(): void {
+    this.destroy();
+  }
+
+  destroy(): void {
+    this.destroyed = true;
+    for (const listener of this.#listeners.splice(0)) queueMicrotask(listener);
+  }
+
+  once(_event: 'close', listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+}

@@ -205,7 +205,7 @@ export class ServerConnections {
     if (known) return known;
     const dialer = new OriginDialer(server, this.#options.connectTimeoutMs);
     const created: OriginPool = {
-      pool: new Http1Pool(() => dialer.dial('http/1.1'), this.#options, this.#deps.clock, this.#limits.bound),
+      pool: new Http1Pool(dialer, this.#options, this.#deps.clock, this.#limits.bound),
       grpc: new GrpcSessions(dialer, this.#options),
       queue: new FairQueue(this.#options.connections, this.#options.queue, {
         add: (slots) => this.#shared.add(key, slots),

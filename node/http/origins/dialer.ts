@@ -15,6 +15,8 @@ const PROBE_MS = 30_000;
 /** How long an address comes last after it has closed a connection without a byte, real ms. */
 const MUTE_MS = 60_000;
 const MUTE_MAX = 64;
+/** Interval at which the name of an origin is looked up while its connections are in use, real ms. */
+export const LOOKUP_MS = 30_000;
 
 /** Opens the connections to one origin, for requests, upgrades and gRPC alike. */
 export class OriginDialer {
@@ -26,6 +28,8 @@ export class OriginDialer {
   readonly #sessions = new Map<string, Buffer>();
   /** The end of `MUTE_MS` by address, a time of `performance.now`. */
   readonly #mute = new BoundedMap<string, number>(MUTE_MAX);
+  /** The addresses of the last lookup, its time, and the time when they changed. Times are of `performance.now`. */
+  #known = { addresses: '', at: 0, since: 0 };
   #authorities: SecureContext | undefined;
 
   /** @param timeoutMs maximum time for DNS, TCP and TLS together, real ms */
@@ -52,9 +56,28 @@ export class OriginDialer {
     }
   }
 
+  /**
+   * Whether DNS still has the addresses that it had at a time of `performance.now`. If not, older connections should be
+   * retired: their address may be gone, and a new one would get no requests.
+   */
+  isUnchangedSince(time: number): boolean {
+    if (performance.now() >= this.#known.at + LOOKUP_MS) this.#lookUp().catch(ignore);
+    // Some origins name other addresses in each response.
+    return this.#known.since <= time || performance.now() < time + LOOKUP_MS;
+  }
+
+  async #lookUp(): Promise<string[]> {
+    this.#known.at = performance.now();
+    const found = await addressesOf(this.#host);
+    const addresses = String(found.toSorted());
+    if (addresses !== this.#known.addresses)
+      this.#known = { ...this.#known, addresses, since: performance.now() };
+    return found;
+  }
+
   /** The connection uses the very addresses that were checked, so a second DNS response cannot lead elsewhere. */
   async #addresses(): Promise<string[]> {
-    const addresses = await addressesOf(this.#host);
+    const addresses = await this.#lookUp();
     const allowed = this.#server.named === 'unlisted' ? addresses.filter(isPublicAddress) : addresses;
     const now = performance.now();
     const rank = (address: string) => Math.max(now, this.#mute.get(address) ?? now);

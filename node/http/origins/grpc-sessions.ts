@@ -12,7 +12,7 @@ import { nativeSignal } from '../messages/cancellation.ts';
 import type { OriginCall, RawResponse } from '../messages/origin-call.ts';
 import { hasConnectionToken } from '../messages/sign-in.ts';
 import { endToEnd, groupByName } from '../semantics/fields.ts';
-import type { OriginDialer } from './dialer.ts';
+import { LOOKUP_MS, type OriginDialer } from './dialer.ts';
 import type { Lifetimes } from './http1/pool.ts';
 import { http2Headers } from './http2-headers.ts';
 
@@ -119,6 +119,12 @@ export class GrpcSessions {
     const late = setTimeout(() => {
       session.destroy(new PresageError('ORIGIN_TIMEOUT', undefined, { proxyStatus: 'connection_timeout' }));
     }, connectTimeoutMs);
+    const openedAt = performance.now();
+    const retireIfOld = () => {
+      if (performance.now() < openedAt + maxAgeMs && this.#dialer.isUnchangedSince(openedAt)) return;
+      connection.isOld = true;
+      closeIfDone(connection);
+    };
     let aged: NodeJS.Timeout | undefined;
     session.once('connect', () => {
       if (!session.destroyed) session.setLocalWindowSize(CALLS_MAX * WINDOW_BYTES);
@@ -126,10 +132,7 @@ export class GrpcSessions {
     session.on('remoteSettings', ({ maxConcurrentStreams = CALLS_MAX }) => {
       this.#callsMax = Math.max(1, Math.min(CALLS_MAX, maxConcurrentStreams));
       clearTimeout(late);
-      aged ??= setTimeout(() => {
-        connection.isOld = true;
-        closeIfDone(connection);
-      }, maxAgeMs);
+      aged ??= setInterval(retireIfOld, Math.min(maxAgeMs, LOOKUP_MS));
       resolve(session);
     });
     // Only TCP probes a silent connection, because gRPC servers punish PINGs.
@@ -137,7 +140,7 @@ export class GrpcSessions {
     session.setTimeout(keepAliveMs);
     session.on('error', reject).once('close', () => {
       clearTimeout(late);
-      clearTimeout(aged);
+      clearInterval(aged);
       this.#connections.delete(connection);
       reject(terminated());
     });

@@ -23,5 +23,5 @@ export const ORIGIN_DEFAULTS: OriginOptions = {
   passTimeoutMs: 60_000,
   bodyTimeoutMs: 60_000,
   keepAliveMs: 60_000,
-  maxAgeMs: 60_000,
+  maxAgeMs: 3_600_000,
 };

@@ -102,7 +102,7 @@ function arrives(promise: Promise<unknown>, ms: number, clock: Clock): Promise<b
 }
 
 /** Whether `rest` has the bytes of `first` from the offset `at` on. Some origins ignore If-Range. */
-function continues(rest: OriginResponse, first: OriginResponse, at: number): boolean {
+export function continues(rest: OriginResponse, first: OriginResponse, at: number): boolean {
   const [own, whole] = [rangeIn(rest), rangeIn(first)];
   const isSame = (name: string) => firstOf(rest.headers, name) === firstOf(first.headers, name);
   const isRest = own?.start === at && own.end === whole?.end && own.size === whole.size;

@@ -18,13 +18,13 @@ import { Calendar } from './calendar.ts';
 // that alone, the origin would get one request per PoP and lifetime.
 //
 // Ten PoPs store a page with `max-age=60`. Six seconds before it expires, each requests a younger response from the
-// *fetcher*, the PoP that contacts the origin for this key. The fetcher revalidates once for all of them. They then
+// parent of this key, which revalidates once for all of them. They then
 // store responses of the same age, so their next refreshes coincide without any coordination.
 //
 // - A response is refreshed only if another request is expected within its lifetime.
 // - Only variants that a background request can select are refreshed, so none that depend on a cookie.
 // - An error never replaces the stored response, and further hits do not repeat a failed refresh.
-// - If the fetcher does not respond in time, the PoP asks the origin itself.
+// - If the parent does not respond in time, the PoP asks the origin itself.
 
 /** How long before expiry a refresh starts: a share of the time for which the response is fresh, within real ms. */
 const LEAD_SHARE = 0.1;
@@ -264,7 +264,7 @@ export class Refresher {
       younger: {
         variant: name.variant,
         maxAgeMs: Math.floor(freshOnArrivalMs(stored) - 2 * leadMs - earlyMs),
-        // If the fetcher does not respond, time must remain for the origin.
+        // If the parent does not respond, time must remain for the origin.
         timeoutMs: Math.max(realLeadMs / 2 + originMs, Math.min(PEERS_NEED_MS, latestMs)),
       },
     });
@@ -289,7 +289,9 @@ export class Refresher {
     const outgoing = repeatedRequest(this.#context, site, { ...name, clientHeaders });
     if (!outgoing || this.#fills.cacheability.wasNotReusable(name.key16) || isNeverCached(site, name.key))
       return undefined;
-    const renewed = await this.#fills.complete(fillFor(purpose, outgoing, details));
+    const renewed = await this.#fills.complete(
+      fillFor(purpose, { ...outgoing, isForChild: purpose === 'renewal' }, details),
+    );
     if (renewed) this.watch(this.#context.stored(renewed, site), deps.demand.now());
     return renewed;
   }

@@ -111,7 +111,7 @@ export class ReplicaFills {
     const own = await this.#requestFor(site, file, { isAwaited: !isProactive });
     if (!own) return undefined;
     const outgoing = headers === undefined ? own : onBehalfOfPeer(this.#context, own, file.variant, headers);
-    const request = fillFor('peer', { ...outgoing, requester: peer });
+    const request = fillFor('peer', { ...outgoing, requester: peer, isForChild: true });
     return new SliceReader(this.#context, this.#deps.fills, file, request).store(index);
   }
 

@@ -12,7 +12,7 @@ import { canonicalEncodings } from '../semantics/vary.ts';
  */
 export function forwarded(
   { via }: Pick<EdgeContext, 'via'>,
-  { request, resolved }: ResolvedRequest,
+  { request, resolved, child }: ResolvedRequest & Pick<Exchange, 'child'>,
   whole: boolean,
   isNeverShared = false,
 ): Fields {
@@ -32,7 +32,7 @@ export function forwarded(
   if (cookies !== undefined) fields.push(['cookie', cookies]);
   const accepted = whole && !isVerbatim ? request.lines('accept-encoding') : [];
   if (accepted.length > 0) fields.push(['accept-encoding', canonicalEncodings(accepted) || 'identity']);
-  fields.push(['via', request.via === undefined ? via : `${request.via}, ${via}`]);
+  fields.push(['via', child?.via ?? (request.via === undefined ? via : `${request.via}, ${via}`)]);
   fields.push(['x-forwarded-host', resolved.host], ['x-forwarded-proto', request.secure ? 'https' : 'http']);
   for (const address of request.statedAddress(isNeverShared)) fields.push([ADDRESS_FIELD, address]);
   return fields;

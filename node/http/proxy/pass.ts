@@ -39,7 +39,7 @@ export async function askOrigin(
 export function passedReply(
   context: Pick<EdgeContext, 'streams'>,
   { request, permit }: Exchange,
-  { status, headers, body, length, trailers }: OriginResponse,
+  { status, headers, body, length, framed, trailers }: OriginResponse,
   source: Omit<Source, 'kind'>,
   tap?: Tap,
 ): Reply {
@@ -59,6 +59,7 @@ export function passedReply(
     return replyWith({
       size: undefined,
       isPassed: true,
+      isUnframed: !framed,
       whole: pause ? undefined : whole,
       read: () => delayed(pause, whole),
     });
@@ -80,7 +81,7 @@ export function passedReply(
       throw coded(error, 'ORIGIN_UNREACHABLE');
     }
   }
-  return replyWith({ size: undefined, isPassed: true, read, trailers });
+  return replyWith({ size: undefined, isPassed: true, isUnframed: !framed, read, trailers });
 }
 
 async function* delayed(pause: Promise<void> | undefined, whole: Buffer): AsyncGenerator<Uint8Array> {

@@ -6,6 +6,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
  * the length before it allocates memory for the payload.
  */
 export const HEADER_BYTES = 9;
+const EMPTY_HEADER = new Uint8Array(HEADER_BYTES);
 
 /** Maximum payload of a `REFUSED` frame, bytes. It holds an error code and a message. */
 export const REFUSAL_BYTES = 512;
@@ -19,11 +20,13 @@ export const TELL = 2;
 export const REPLY = 16;
 export const BUSY = 17;
 export const REFUSED = 18;
+/** Precedes the reply; see `StreamProtocol.partBytes`. */
+export const PART = 19;
 
 /** Maximum size of one write to the stream, bytes. More would only wait in its write buffer. */
 const SLICE_BYTES = 256 * 1024;
-/** Payload bytes that are copied after the header, so that a small frame takes a single write. */
-const JOIN_BYTES = 64 * 1024;
+/** Size up to which a payload is copied after the header, so that a small frame takes a single write. */
+const JOIN_BYTES = 16 * 1024;
 
 /** Data as libp2p delivers it. */
 type Data = Uint8Array | Iterable<Uint8Array>;
@@ -115,16 +118,18 @@ export async function drained(stream: Stream): Promise<void> {
   if (stream.writeStatus !== 'writable') throw new PresageError('PEER_UNKNOWN', 'the stream has closed');
 }
 
+export type Payload = Uint8Array | readonly Uint8Array[];
+
 interface Outgoing {
   readonly call: number;
   readonly kind: number;
-  readonly payload: Uint8Array;
+  readonly payload: Payload;
   readonly done?: () => void;
 }
 
 export interface FrameWriter {
   /** Queues a frame. Calls `done` when its last byte is written, or when it is dropped because the stream failed. */
-  push(call: number, kind: number, payload: Uint8Array, done?: () => void): void;
+  push(call: number, kind: number, payload: Payload, done?: () => void): void;
   /** Number of frames that are queued or being sent. */
   readonly pending: number;
 }
@@ -136,15 +141,16 @@ export function frameWriter(stream: Stream, failed: (error: unknown) => void): F
 
   const write = async ({ call, kind, payload, done }: Outgoing) => {
     await drained(stream);
-    const first = Math.min(payload.length, JOIN_BYTES);
-    const head = Buffer.allocUnsafe(HEADER_BYTES + first);
-    head.writeUInt32BE(payload.length, 0);
+    const pieces = payload instanceof Uint8Array ? [payload] : payload;
+    const last = pieces.at(-1) ?? new Uint8Array();
+    const joined = last.length <= JOIN_BYTES ? last.length : 0;
+    const head = Buffer.concat([EMPTY_HEADER, ...pieces.slice(0, -1), last.subarray(0, joined)]);
+    head.writeUInt32BE(head.length - HEADER_BYTES + last.length - joined, 0);
     head.writeUInt32BE(call, 4);
     head[8] = kind;
-    head.set(payload.subarray(0, first), HEADER_BYTES);
     if (!stream.send(head)) await drained(stream);
-    for (let at = first; at < payload.length; at += SLICE_BYTES) {
-      if (!stream.send(payload.subarray(at, at + SLICE_BYTES))) await drained(stream);
+    for (let at = joined; at < last.length; at += SLICE_BYTES) {
+      if (!stream.send(last.subarray(at, at + SLICE_BYTES))) await drained(stream);
     }
     done?.();
   };

@@ -1,14 +1,15 @@
+import { Writable } from 'node:stream';
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface';
 import { yamux } from '@libp2p/yamux';
 
 type Yamux = ReturnType<ReturnType<typeof yamux>>;
 
-/** Batch size that triggers a write, bytes. TLS splits larger writes into records of this size anyway. */
-const RECORD_BYTES = 16 * 1024;
-/** Consumed part of the receive window that triggers a window update, bytes. */
-const UPDATE_BYTES = 32 * 1024;
+/** Unsent bytes above which streams must wait. A connection writes once in each turn of the event loop. */
+const UNSENT_BYTES_MAX = 512 * 1024;
+/** Consumed share of the receive window that triggers a window update. */
+const UPDATE_SHARE = 1 / 8;
 /** Receive window for replies, bytes. With the usual 256 KiB, a large one would wait for updates, a round trip each. */
-const REPLY_WINDOW_BYTES = 4 << 20;
+export const REPLY_WINDOW_BYTES = 8 << 20;
 
 /**
  * Returns yamux 8.0 with four changes:
@@ -35,31 +36,26 @@ export function guardedYamux(init: Parameters<typeof yamux>[0]): () => Yamux {
   };
 }
 
-/** Patches `connection.send` to batch the writes of one event loop turn and never throw. Returns a flush function. */
-function batchWrites(connection: MessageStream): () => boolean {
-  const send = connection.send.bind(connection);
-  let waiting: Uint8Array[] = [];
-  let bytes = 0;
-  const flush = (): boolean => {
-    const [first, ...others] = waiting;
-    waiting = [];
-    bytes = 0;
-    if (first === undefined) return true;
-    try {
-      // Concatenate, because @libp2p/tls writes each piece of a list separately and waits in between.
-      return send(others.length === 0 ? first : Buffer.concat([first, ...others]));
-    } catch (error) {
-      connection.abort(error instanceof Error ? error : new Error(String(error)));
+/**
+ * Patches `connection.send` to batch the writes of one event loop turn and never throw. Returns a flush function. It writes
+ * to the private socket of @libp2p/tls, which would wait after each piece, and joining them first would copy every body.
+ */
+function batchWrites(connection: MessageStream): () => void {
+  const socket: unknown = Reflect.get(connection, 'socket');
+  if (!(socket instanceof Writable))
+    throw new Error('unsupported version of @libp2p/tls: `socket` is missing');
+  const flush = () => socket.uncork();
+  connection.send = (data) => {
+    if (!socket.writable) {
+      connection.abort(new Error('the connection has closed'));
       return false;
     }
-  };
-  connection.send = (data) => {
-    const piece = data instanceof Uint8Array ? data : data.subarray();
-    waiting.push(piece);
-    bytes += piece.length;
-    if (bytes >= RECORD_BYTES) return flush();
-    if (waiting.length === 1) setImmediate(flush);
-    return !connection.writableNeedsDrain;
+    if (socket.writableCorked === 0) {
+      socket.cork();
+      setImmediate(flush);
+    }
+    for (const piece of data instanceof Uint8Array ? [data] : data) socket.write(piece);
+    return socket.writableLength < UNSENT_BYTES_MAX;
   };
   return flush;
 }
@@ -89,7 +85,8 @@ function batchWindowUpdates(muxer: object): void {
     const update = stream.sendWindowUpdate.bind(stream);
     stream.sendWindowUpdate = () => {
       const mayWait = stream.state === ESTABLISHED || stream.state === SYN_SENT;
-      if (!mayWait || stream.recvWindow - stream.recvWindowCapacity >= UPDATE_BYTES) update();
+      if (!mayWait || stream.recvWindow - stream.recvWindowCapacity >= UPDATE_SHARE * stream.recvWindow)
+        update();
     };
     return stream;
   };

@@ -16,7 +16,7 @@ import type { PopId } from '../../../protocol/core/ids.ts';
 import { keepWarm } from '../../platform/tcp-options.ts';
 import { gossipOptions } from './gossip.ts';
 import { openConcurrently } from './gossip-streams.ts';
-import { guardedYamux } from './muxer.ts';
+import { guardedYamux, REPLY_WINDOW_BYTES } from './muxer.ts';
 
 /** Maximum number of connections, including those of unauthenticated peers. */
 const CONNECTIONS = 1024;
@@ -25,8 +25,7 @@ const INBOUND_PER_SECOND_AND_HOST = 256;
 const PARALLEL_DIALS = 32;
 export const DIAL_MS = 10_000;
 /** Yamux's per-stream buffers. The read buffer must hold a full window, or a paused stream would be reset. */
-const WINDOW_BYTES = 4 << 20;
-const READ_BUFFER_BYTES = 8 << 20;
+const READ_BUFFER_BYTES = 2 * REPLY_WINDOW_BYTES;
 const WRITE_BUFFER_BYTES = 16 << 20;
 
 const PUBLIC_PROTOCOLS = [...ADMIT_PROTOCOLS, JOIN_PROTOCOL, OPERATOR_PROTOCOL];
@@ -60,7 +59,7 @@ export async function createNode(
     streamMuxers: [
       guardedYamux({
         streamOptions: {
-          maxStreamWindowSize: WINDOW_BYTES,
+          maxStreamWindowSize: REPLY_WINDOW_BYTES,
           maxReadBufferLength: READ_BUFFER_BYTES,
           maxWriteBufferLength: WRITE_BUFFER_BYTES,
         },

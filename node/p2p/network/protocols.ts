@@ -8,6 +8,7 @@ import { CENSUS_PROTOCOL } from '../../../protocol/cluster/membership/census.ts'
 import type { Profile } from '../../../protocol/cluster/membership/profile.ts';
 import { GENERATION_PROTOCOL, GENERATION_TOPIC } from '../../../protocol/consensus/agreement/channel.ts';
 import { CONSENSUS_PROTOCOL, CONSENSUS_TOPIC } from '../../../protocol/consensus/agreement/messages.ts';
+import { CLAIM_PROTOCOL } from '../../../protocol/core/legacy/claims.ts';
 import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { commonVersion } from '../../../protocol/core/ports/versions.ts';
@@ -29,16 +30,15 @@ import { NOTICES_PROTOCOL, NOTICES_TOPIC } from '../../../protocol/purge/notices
 import { BURST_TOPIC } from '../../../protocol/replication/burst-report.ts';
 import { DIGEST_PROTOCOL } from '../../../protocol/replication/catalogue/digests.ts';
 import { CATALOGUE_PROTOCOL, CATALOGUE_TOPIC } from '../../../protocol/replication/catalogue/messages.ts';
-import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { MISS_PROTOCOL, ORIGIN_TIME_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import {
   PRELOAD_FILE_PROTOCOL,
   PRELOAD_PAGE_PROTOCOL,
   PRELOADS_PROTOCOL,
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
-import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { ROUTING_TOPIC } from '../../../protocol/routing/report.ts';
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
@@ -72,7 +72,7 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
   PRELOAD_PAGE_PROTOCOL,
   REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
-  SHIELD_PROTOCOL,
+  MISS_PROTOCOL,
   SITES_PROTOCOL,
   CHECKS_PROTOCOL,
   STANDING_PROTOCOL,
@@ -83,11 +83,10 @@ export const PROTOCOLS: readonly StreamProtocol[] = [
 ];
 /** Protocols for whose calls clients wait. */
 export const AWAITED_PROTOCOLS: readonly StreamProtocol[] = [
-  CLAIM_PROTOCOL,
   NAME_PROTOCOL,
   REMOVAL_PROTOCOL,
   REPLICA_PROTOCOL,
-  SHIELD_PROTOCOL,
+  MISS_PROTOCOL,
 ];
 export const TOPICS: readonly GossipTopic[] = [
   CONSENSUS_TOPIC,

@@ -10,6 +10,7 @@ import {
   type FrameWriter,
   frameReader,
   frameWriter,
+  PART,
   REFUSAL_BYTES,
   REFUSED,
   REPLY,
@@ -27,6 +28,7 @@ const OPEN_MS = 5_000;
 
 interface Outstanding {
   readonly request: Uint8Array;
+  readonly onPart: CallOptions['onPart'];
   resolve(reply: Uint8Array): void;
   reject(error: PresageError): void;
 }
@@ -63,7 +65,7 @@ export class StreamClient {
     this.#deps = deps;
   }
 
-  call(request: Uint8Array, { deadlineMs, signal }: CallOptions): Promise<Uint8Array> {
+  call(request: Uint8Array, { deadlineMs, signal, onPart }: CallOptions): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       if (this.#closed) throw this.#closed;
       if (signal?.aborted) throw new PresageError('CANCELLED');
@@ -79,7 +81,7 @@ export class StreamClient {
           signal?.removeEventListener('abort', onAbort);
           settle(value);
         };
-      this.#queued.set(call, { request, resolve: withCleanup(resolve), reject: withCleanup(reject) });
+      this.#queued.set(call, { request, onPart, resolve: withCleanup(resolve), reject: withCleanup(reject) });
       this.#pump();
     });
   }
@@ -167,7 +169,8 @@ export class StreamClient {
     };
     const lost = (cause?: unknown) =>
       fail(new PresageError('PEER_UNKNOWN', 'the stream to the peer was lost', {}, cause));
-    const limits: Record<number, number> = {
+    const limits: Record<number, number | undefined> = {
+      [PART]: this.#spec.partBytes,
       [REPLY]: this.#spec.reply.maxBytes,
       [REFUSED]: REFUSAL_BYTES,
       [BUSY]: 0,
@@ -177,6 +180,7 @@ export class StreamClient {
       begin: (call) => this.#inFlight.has(call),
       end: (call, kind, payload) => {
         const entry = this.#inFlight.get(call);
+        if (kind === PART) return entry?.onPart?.(payload);
         this.#inFlight.delete(call);
         if (kind === REPLY) entry?.resolve(payload);
         else entry?.reject(kind === BUSY ? new PresageError('PEER_BUSY') : refusalError(payload));

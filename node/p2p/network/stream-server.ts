@@ -1,6 +1,6 @@
 import type { Stream } from '@libp2p/interface';
 import { coded, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
-import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
+import type { SendPart, StreamProtocol } from '../../../protocol/core/ports/streams.ts';
 import { PEER_FACTOR, type StreamSlots } from './call-slots.ts';
 import {
   BUSY,
@@ -9,6 +9,8 @@ import {
   type FrameWriter,
   frameReader,
   frameWriter,
+  PART,
+  type Payload,
   REFUSAL_BYTES,
   REFUSED,
   REPLY,
@@ -21,7 +23,11 @@ const PENDING_FRAMES = 64;
 export interface StreamServerDeps {
   readonly slots: StreamSlots;
   /** Calls the handler. Returns `undefined` if none is registered yet. */
-  readonly answer: (request: Uint8Array, signal: AbortSignal) => Promise<Uint8Array | undefined> | undefined;
+  readonly answer: (
+    request: Uint8Array,
+    signal: AbortSignal,
+    send: SendPart,
+  ) => Promise<Uint8Array | undefined> | undefined;
   readonly received: (bytes: number) => void;
   readonly answered: (result: ErrorCode | 'OK') => void;
   readonly violation: (error: PresageError) => void;
@@ -98,8 +104,9 @@ class StreamServer {
       this.#working.delete(call);
       release?.();
     };
+    const sendPart: SendPart = (bytes) => new Promise((sent) => this.#send(call, PART, bytes, sent));
     try {
-      const reply = await this.#deps.answer(request, controller.signal);
+      const reply = await this.#deps.answer(request, controller.signal, sendPart);
       if (reply && reply.length > this.#spec.reply.maxBytes)
         throw new PresageError('WIRE_TOO_LARGE', `reply of ${reply.length} bytes is too large`);
       this.#deps.answered(reply ? 'OK' : 'PEER_BUSY');
@@ -114,7 +121,7 @@ class StreamServer {
     }
   }
 
-  #send(call: number, kind: number, payload: Uint8Array, done?: () => void): void {
+  #send(call: number, kind: number, payload: Payload, done?: () => void): void {
     if (!this.#isOpen) {
       done?.();
       return;

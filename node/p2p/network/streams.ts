@@ -181,11 +181,11 @@ export class RequestStreams implements ByteStreams, Negotiation {
     const from = connection.remotePeer.toString() as PopId;
     serveStream(stream, protocol, {
       slots: slots.open(from),
-      answer: async (request, signal) => {
+      answer: async (request, signal, send) => {
         await this.#deps.introduced(connection);
         // The first release uses some of today's ids for other messages.
         if (!this.speaks(from, protocol.id)) throw new PresageError('PEER_INCOMPATIBLE');
-        return this.#handlers.get(protocol.id)?.(from, request, signal);
+        return this.#handlers.get(protocol.id)?.(from, request, signal, send);
       },
       received: (bytes) => this.#received(from, protocol, 'requests', bytes),
       answered: (result) => this.#count(protocol, 'answered', result),

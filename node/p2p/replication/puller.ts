@@ -75,12 +75,10 @@ export interface Pull extends Waiter {
   readonly variant?: string;
   /** See `ReplicaRequest.maxAgeMs`. */
   readonly maxAgeMs?: number;
-  /** Set if the holders are the fetchers of the resource, which may still be waiting for the origin of this site. */
-  readonly fetching?: SiteId;
   /** See `ReplicaRequest.fetchOnBehalf`. */
   readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
-  /** Called if a fetcher could not share the origin's response, or has not got one in time. */
-  readonly refused?: (code: 'CONTENT_UNCACHEABLE' | 'ORIGIN_TIMEOUT') => void;
+  /** Called if a parent could not share the origin's response. */
+  readonly onUncacheable?: () => void;
   /**
    * Whether a slice is part of a download or of proactive replication, for which throughput matters more than latency.
    */
@@ -156,7 +154,7 @@ export class Puller {
 
   async #pull(request: Pull, holders: readonly PopId[]): Promise<ArrivingReplica | undefined> {
     const usable = holders.filter(
-      (pop) => !this.watchdog.skips(pop, request.fetching ? 'fetches' : 'offers'),
+      (pop) => !this.watchdog.skips(pop, request.fetchOnBehalf ? 'fetches' : 'offers'),
     );
     const copied = purposeOf(request) === 'copy' ? request.file : undefined;
     const near = this.#byDistance(usable, copied && this.#chainHolders.get(copied)).slice(0, OFFERS_MAX);
@@ -223,8 +221,8 @@ export class Puller {
       inlineBytes,
     };
     try {
-      const offered = await this.watchdog.offer(holder, message, request, request.fetching);
-      if (offered && typeof offered.body !== 'string' && !request.fetching)
+      const offered = await this.watchdog.offer(holder, message, request, request.fetchOnBehalf?.site);
+      if (offered && typeof offered.body !== 'string' && !request.fetchOnBehalf)
         fetchTimes.peerTransfer(
           holder,
           offered.body.length,
@@ -233,7 +231,7 @@ export class Puller {
       return offered && this.#acceptable(request, offered) ? adjustTimes(offered, demand.now()) : undefined;
     } catch (error) {
       const { code, data } = coded(error);
-      if (data.code === 'CONTENT_UNCACHEABLE' || data.code === 'ORIGIN_TIMEOUT') request.refused?.(data.code);
+      if (data.code === 'CONTENT_UNCACHEABLE') request.onUncacheable?.();
       // The peer's reason tells an operator more than `PEER_REFUSED`.
       else metrics.count('pull_failures_total', { code: String(data.code ?? code) });
       return undefined;
@@ -446,8 +444,7 @@ export class Puller {
   }
 }
 
-function purposeOf({ fetching, fetchOnBehalf, isBulk, pace }: Pull): ReplicaRequest['purpose'] {
-  if (fetching && !fetchOnBehalf) return 'relay';
+function purposeOf({ isBulk, pace }: Pull): ReplicaRequest['purpose'] {
   return isBulk && pace ? 'copy' : undefined;
 }
 

@@ -13,13 +13,13 @@ import {
   type ReplicaRequest,
 } from '../../../protocol/replication/messages.ts';
 
-/** Deadline of a call to a home PoP, which may have to wait for the origin, real ms. */
+/** Deadline of a call to a parent, which may have to wait for the origin, real ms. */
 const OBTAIN_DEADLINE_MS = 20_000;
 /** Maximum concurrent batches per PoP. More than one hides the round trip. */
 const CALLS_MAX = 4;
 /** Up to this many calls, a request with `inlineBytes` gets its own, so that it waits for no other one. */
 const SINGLE_CALLS_MAX = 20;
-/** Maximum concurrent fetches per home PoP. Requests for stored replicas must not queue behind a slow origin. */
+/** Maximum concurrent fetches per parent. Requests for stored replicas must not queue behind a slow origin. */
 const FETCHES_MAX = REPLICA_PROTOCOL.concurrency - SINGLE_CALLS_MAX;
 
 interface Waiting {

@@ -7,7 +7,6 @@ import {
   type ResourceKey,
   type SiteId,
 } from '../../../protocol/core/ids.ts';
-import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { type Blobs, CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Clock, DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { Streams } from '../../../protocol/core/ports/streams.ts';
@@ -52,8 +51,6 @@ export interface ReplicaServerDeps {
   readonly audience: Audience;
   /** The canonical key of a key16, if this PoP knows it. */
   keyOf(key16: Key16): { readonly key: ResourceKey; readonly site: SiteId } | undefined;
-  /** Whether this PoP has claimed a file. */
-  isFetcher(file: Key16): boolean;
   /** Fetches a slice from the origin for a peer. */
   fetchSlice(
     site: Site,
@@ -67,8 +64,6 @@ export interface ReplicaServerDeps {
     site: Site,
     name: Pick<Replica, 'key' | 'key16' | 'variant' | 'clientHeaders'>,
   ): Promise<Replica | undefined>;
-  /** Resolves when this PoP's own fetches of a resource have ended. Throws `ORIGIN_TIMEOUT` if one is overdue. */
-  fetched(key16: Key16, caller: Caller): Promise<void>;
   /** Whether the last response for a resource could not be stored. */
   isUncacheable(key16: Key16): boolean;
   /** Whether a peer would wrongly take a replica for fresh or shareable, such as a page from an older release. */
@@ -155,16 +150,14 @@ async function offerReplica(
 ): Promise<UnsignedOffer | undefined> {
   const { from } = caller;
   if (request.damaged !== undefined) await checkChunk(deps, from, request, request.damaged);
-  if (request.purpose === 'relay')
-    await (deps.forwardable?.(request.key16) ?? (request.arriving || deps.fetched(request.key16, caller)));
+  if (request.purpose === 'relay') await deps.forwardable?.(request.key16);
   const held = newestReplica(deps.index, await deps.index.load(request.key16), request.variant);
   const arriving = held || !request.arriving ? undefined : deps.arriving(request.key16);
   if (arriving && deps.index.validity(arriving.replica) === 'valid' && !deps.isLocalOnly(arriving.replica))
     return offerContent(deps, from, arriving);
   const replica =
     held && !isTooOld(held, request, deps.demand.now()) ? held : await fetchForPeer(deps, caller, request);
-  const isAwaited = request.purpose === 'relay' || request.fetchOnBehalf !== undefined;
-  if (!replica && isAwaited && deps.isUncacheable(request.key16))
+  if (!replica && request.fetchOnBehalf && deps.isUncacheable(request.key16))
     throw new PresageError('CONTENT_UNCACHEABLE');
   if (!replica) return undefined;
   allowedSite(deps, from, replica.site);
@@ -209,14 +202,10 @@ async function fetchForPeer(
   if (deps.sites.ofKey(key) !== site || !isCanonicalKey(file, keyingOf(site)))
     throw new PresageError('WIRE_ORIGIN', `no client of site ${id} can request this key`);
   allowedSite(deps, deps.self, id);
-  const fileKey16 = key16Of(file, site.secret);
-  // A PoP without claims takes the home PoP for the fetcher, and skips those that it cannot reach.
-  const isFetcher = deps.isFetcher(fileKey16) || rendezvous(fileKey16, [deps.self, from])[0] === deps.self;
-  if (site.shield === 'off' || !isFetcher)
-    throw new PresageError('CONTENT_FORBIDDEN', 'this PoP does not fetch the key');
+  if (site.shield === 'off') throw new PresageError('CONTENT_FORBIDDEN', 'the site has no parents');
   const slice = sliceOf(key);
   if (slice) return deps.fetchSlice(site, slice, caller, request.purpose === 'copy', headers);
-  // Any other request may be that of a client, which only its own PoP can send.
+  // Any other request may be that of a client, which needs all of its headers.
   const { key16, variant, maxAgeMs } = request;
   return variant === undefined || maxAgeMs === undefined
     ? undefined

@@ -48,30 +48,32 @@ type Offer = Promise<OfferedReplica | undefined>;
  * client waits. A background pull has only those of its calls.
  */
 export class PeerWatchdog {
-  readonly #requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>;
+  readonly #requests: Pick<ReplicaRequests, 'send'>;
   readonly #inline: InlineBodies;
   readonly #deps: WatchdogDeps;
   readonly #breakers = new Breakers();
   /** Duration of each peer's last fetch of a large body, ms. It replies only when it has the whole body. */
   readonly #largeFetchMs = new BoundedMap<PopId, number>(PEERS_MAX);
 
-  constructor(
-    requests: Pick<ReplicaRequests, 'send' | 'deadlineMs'>,
-    inline: InlineBodies,
-    deps: WatchdogDeps,
-  ) {
+  constructor(requests: Pick<ReplicaRequests, 'send'>, inline: InlineBodies, deps: WatchdogDeps) {
     this.#inline = inline;
     this.#requests = requests;
     this.#deps = deps;
   }
 
-  /** See `callDeadlineMs`. */
-  get deadlineMs(): number {
-    return this.#requests.deadlineMs;
-  }
-
   skips(peer: PopId, service: PeerService): boolean {
     return this.#breakers.skips(peer, service, this.#deps.clock.monotonic());
+  }
+
+  /** Skips a parent whose heartbeats have ceased. */
+  fellSilent(peer: PopId): void {
+    if (this.#breakers.trip(peer, 'fetches', this.#deps.clock.monotonic()))
+      this.#skipping(peer, 'fetches', 'PEER_TIMEOUT');
+  }
+
+  #skipping(peer: PopId, service: PeerService, code: string): void {
+    this.#deps.metrics.count('peer_skips_total', { service });
+    this.#deps.log.warn('a peer keeps failing and is skipped', { peer, service, code });
   }
 
   /** Returns the services for which a peer is skipped now. */
@@ -86,18 +88,18 @@ export class PeerWatchdog {
   async offer(peer: PopId, request: ReplicaRequest, waiter: Waiter, site?: SiteId): Offer {
     if (this.skips(peer, site === undefined ? 'offers' : 'fetches')) return undefined;
     if (site === undefined)
-      return this.reply(peer, 'offers', this.#requests.send(peer, request, waiter.signal), waiter);
+      return this.#reply(peer, this.#requests.send(peer, request, waiter.signal), waiter);
     return this.#record(peer, 'fetches', this.#fetched(peer, site, request, waiter));
   }
 
   /** Waits for a call that a peer answers from its own state. Throws its error, or `PEER_TIMEOUT`. */
-  reply<T>(peer: PopId, service: PeerService, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
+  #reply<T>(peer: PopId, call: Promise<T>, { awaited, silent }: Waiter): Promise<T> {
     const replied = async (): Promise<T> => {
-      if (await this.#settles(call, this.#replyMs(peer), awaited)) return call;
+      if (await this.#settles(call, this.replyMs(peer), awaited)) return call;
       silent?.(peer);
       throw new PresageError('PEER_TIMEOUT');
     };
-    return this.#record(peer, service, replied());
+    return this.#record(peer, 'offers', replied());
   }
 
   /** Waits until a transfer has `begun`. Throws its error, or `PEER_TIMEOUT`. */
@@ -118,11 +120,11 @@ export class PeerWatchdog {
   /** Returns the deadline for a chunk from a peer, ms. */
   #chunkMs(peer: PopId): number {
     const usualMs = CHUNK_BYTES * (this.#deps.fetchTimes.of(peer).byteMs ?? 0);
-    return this.#replyMs(peer) + WORK_MS + 2 * usualMs;
+    return this.replyMs(peer) + WORK_MS + 2 * usualMs;
   }
 
   /**
-   * A fetcher that is late may be waiting for the origin, which another request would only burden. It gets more time if
+   * A parent that is late may be waiting for the origin, which another request would only burden. It gets more time if
    * it answers a request that needs no origin.
    */
   async #fetched(peer: PopId, site: SiteId, request: ReplicaRequest, waiter: Waiter): Offer {
@@ -135,9 +137,9 @@ export class PeerWatchdog {
     const offer = this.#fetch(peer, request, controller.signal).finally(() =>
       signal?.removeEventListener('abort', cancel),
     );
-    if (await this.#settles(offer, this.#replyMs(peer), awaited)) return offer;
+    if (await this.#settles(offer, this.replyMs(peer), awaited)) return offer;
     const probe = this.#requests.send(peer, { key16: request.key16, variant: request.variant });
-    if (!(await this.#settles(Promise.race([offer, probe]), this.#replyMs(peer), awaited))) {
+    if (!(await this.#settles(Promise.race([offer, probe]), this.replyMs(peer), awaited))) {
       controller.abort(new PresageError('PEER_TIMEOUT'));
       throw controller.signal.reason;
     }
@@ -161,7 +163,7 @@ export class PeerWatchdog {
   }
 
   /** Returns the deadline for a reply from a peer's store, ms. It may have to wait for large bodies before it. */
-  #replyMs(peer: PopId): number {
+  replyMs(peer: PopId): number {
     const { fetchTimes, peers, maxWaitMs } = this.#deps;
     // The first call also opens a stream.
     const usualMs = fetchTimes.of(peer).firstByteMs ?? 2 * (peers.roundTripMs(peer) ?? 0);
@@ -194,7 +196,7 @@ export class PeerWatchdog {
   }
 
   async #record<T>(peer: PopId, service: PeerService, work: Promise<T>): Promise<T> {
-    const { clock, log, metrics } = this.#deps;
+    const { clock } = this.#deps;
     this.#breakers.started(peer, service, clock.monotonic());
     try {
       const result = await work;
@@ -202,10 +204,8 @@ export class PeerWatchdog {
       return result;
     } catch (thrown) {
       const error = coded(thrown);
-      if (isFaultOfPeer(error) && this.#breakers.failed(peer, service, clock.monotonic())) {
-        metrics.count('peer_skips_total', { service });
-        log.warn('a peer keeps failing and is skipped', { peer, service, code: error.code });
-      }
+      if (isFaultOfPeer(error) && this.#breakers.failed(peer, service, clock.monotonic()))
+        this.#skipping(peer, service, error.code);
       throw error;
     }
   }

@@ -96,8 +96,7 @@ export interface Site {
   /** Keys for URLs and bearer tokens of a private site. The first one signs; all are accepted. */
   readonly accessKeys?: readonly AccessKey[];
   /**
-   * Whether a miss waits for the key's home PoP, which picks one PoP to fetch a resource that none has: if that costs
-   * little time, always, or never. With `home`, a miss also prefers any holder to the origin.
+   * Whether a miss that no peer stores goes through a parent: if that costs little time, always, or never.
    */
   readonly shield: 'auto' | 'home' | 'off';
   /** `false` disables all prefetching of what a client will request next. See also `prefetchesFromOrigin`. */

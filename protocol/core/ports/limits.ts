@@ -129,8 +129,8 @@ export const LIMITS = {
   ),
   'client.shield': limit(
     'count',
-    '16',
-    'Concurrent misses of one client network that another PoP fetches for it. Each counts until `client.bandwidth` has covered its bytes. Further ones go directly to the origin.',
+    '64',
+    'Open responses of one client network at one parent. Further misses go to the next parent or the origin.',
   ),
   'origin.connections': limit(
     'count',

@@ -155,7 +155,7 @@ export const METRICS = {
   ),
   edge_peer_failures_total: counter('Misses that peers failed to fill, by error code.', 'code'),
   shielded_requests_total: counter(
-    'Misses that this PoP has sent through a shield, by outcome: answered or an error code.',
+    'Misses that this PoP has sent to a parent, by outcome: answered or an error code.',
     'outcome',
   ),
   edge_refreshes_total: counter(

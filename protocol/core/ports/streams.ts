@@ -3,7 +3,7 @@ import type { PopId } from '../ids.ts';
 import type { Codec } from '../wire/codec.ts';
 import { type Versioned, versionsOf } from './versions.ts';
 
-/** A protocol of unary calls: one request frame, one reply frame. Declared beside its messages, and nowhere else. */
+/** A protocol of calls: one request frame, one reply frame. Declared beside its messages, and nowhere else. */
 export interface StreamProtocol<Request = unknown, Reply = unknown>
   extends Versioned<StreamProtocol<Request, Reply>> {
   /** Label in metrics. */
@@ -12,6 +12,8 @@ export interface StreamProtocol<Request = unknown, Reply = unknown>
   readonly id: string;
   /** Maximum concurrent calls of one peer. */
   readonly concurrency: number;
+  /** Set if parts of up to this size may precede the reply, bytes. They arrive in order. */
+  readonly partBytes?: number;
   readonly request: Codec<Request>;
   readonly reply: Codec<Reply>;
 }
@@ -26,17 +28,23 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
   /** Whether the request also goes to the peer's other connections, which may lead to a clone. One reply counts. */
   readonly everyMachine?: boolean;
+  /** Receives the parts before the reply. It must not throw. */
+  readonly onPart?: (bytes: Uint8Array) => void;
 }
+
+/** Sends some bytes as one part. Resolves when the connection has taken them, or has failed. */
+export type SendPart = (bytes: readonly Uint8Array[]) => Promise<void>;
 
 /** Answers a call. `signal` is aborted when the caller cancels it or disconnects. */
 export type CallHandler<Request, Reply> = (
   from: PopId,
   request: Request,
   signal: AbortSignal,
+  send: SendPart,
 ) => Promise<Reply>;
 
 /**
- * Unary calls to admitted peers, in the newest version of the protocol that both speak. Throws `PEER_UNKNOWN`,
+ * Calls to admitted peers, in the newest version of the protocol that both speak. Throws `PEER_UNKNOWN`,
  * `PEER_TIMEOUT`, `PEER_BUSY`, `PEER_REFUSED`, `PEER_INCOMPATIBLE` or `WIRE_*`.
  */
 export interface Streams {
@@ -91,8 +99,8 @@ export function typedStreams(network: ByteStreams, negotiation: Negotiation = SA
     speaks: (peer, protocol) => versionFor(peer, protocol) !== undefined,
     handle(protocol, handler) {
       for (const version of versionsOf(protocol)) {
-        network.handle(version, async (from, request, signal) =>
-          version.reply.encode(await handler(from, version.request.decode(request), signal)),
+        network.handle(version, async (from, request, signal, send) =>
+          version.reply.encode(await handler(from, version.request.decode(request), signal, send)),
         );
       }
     },

@@ -38,8 +38,8 @@ import {
 import { variantId } from '../../../protocol/replication/catalogue/versions.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { MISS_PROTOCOL, PARENT_NOTICE } from '../../../protocol/replication/parent-messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
-import { SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { founder, genesis, key16, operator, START } from '../../property/consensus/decision/cluster.ts';
 import { SIGNATURE } from '../../support/signatures.ts';
 import { called, published } from '../cluster.ts';
@@ -296,32 +296,41 @@ export const wireTargets: readonly Target[] = [
     run: roundTrip(CHECKS_PROTOCOL.reply.decode, CHECKS_PROTOCOL.reply.encode),
   },
   {
-    name: 'shield-calls',
+    name: 'child-calls',
     shape,
     seeds: [
-      SHIELD_PROTOCOL.request.encode({ id: 1, step: { key, configHash: '', headers: [['accept', '*/*']] } }),
-      SHIELD_PROTOCOL.request.encode({ id: 1, step: 'cancel' }),
+      MISS_PROTOCOL.request.encode({
+        id: 1,
+        until: 9,
+        request: {
+          key,
+          path: '/a',
+          configHash: '',
+          headers: [['accept', '*/*']],
+          isBackground: false,
+          stripped: { isPersonal: true, expected: { length: 3, fingerprint: '200' } },
+        },
+      }),
+      MISS_PROTOCOL.request.encode({ id: 1, until: 99 }),
     ],
-    run: roundTrip(SHIELD_PROTOCOL.request.decode, SHIELD_PROTOCOL.request.encode),
+    run: roundTrip(MISS_PROTOCOL.request.decode, MISS_PROTOCOL.request.encode),
   },
   {
-    name: 'shield-replies',
+    name: 'parent-notices',
     shape,
     seeds: [
-      SHIELD_PROTOCOL.reply.encode({
-        number: 0,
-        head: { status: 200, headers: [['etag', '"1"']], length: 3, framed: true },
-        bytes: Uint8Array.of(1, 2, 3),
-        end: [],
+      PARENT_NOTICE.encode({
+        kind: 'head',
+        status: 200,
+        headers: [['etag', '"1"']],
+        length: 3,
+        framed: true,
+        sharedForMs: 5,
+        fence: new Map([[one.pop, 1]]),
       }),
-      SHIELD_PROTOCOL.reply.encode({
-        number: 2,
-        head: undefined,
-        bytes: Uint8Array.of(),
-        end: 'ORIGIN_TIMEOUT',
-      }),
+      PARENT_NOTICE.encode({ kind: 'sources', pops: [one.pop] }),
     ],
-    run: roundTrip(SHIELD_PROTOCOL.reply.decode, SHIELD_PROTOCOL.reply.encode),
+    run: roundTrip(PARENT_NOTICE.decode, PARENT_NOTICE.encode),
   },
   {
     name: 'replica-replies',

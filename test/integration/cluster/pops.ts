@@ -180,7 +180,7 @@ export class DocumentCluster {
         call: async (peer, { id }, request) => {
           const answer = this.#handlers.get(peer)?.get(id);
           if (!answer) throw new PresageError('PEER_UNKNOWN');
-          const honest = await answer(self, request, new AbortController().signal);
+          const honest = await answer(self, request, new AbortController().signal, async () => undefined);
           return this.lies.get(peer)?.(honest) ?? honest;
         },
         handle: ({ id }, handler) => {

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { loadConfig } from '../../../node/config/config.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import type { OriginOptions } from '../../../node/http/origins/options.ts';
@@ -284,6 +284,26 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
     expect(await request(kind)).toBe('old');
     network.addresses = ['127.0.0.2'];
     await expect.poll(() => request(kind), { interval: 5, timeout: 10_000 }).toBe('new');
+  });
+
+  it.runIf(kind === KINDS[0][1])('keeps its connection until DNS names another address', async () => {
+    let connections = 0;
+    const port = await listen(serverFor(kind, 'old').on('connection', () => connections++));
+    await listen(serverFor(kind, 'new'), '127.0.0.2', port);
+    network.addresses = ['127.0.0.1'];
+    const request = clientOf(`http://origin.test:${port}`);
+    const now = performance.now.bind(performance);
+    let skippedMs = 0;
+    onTestFinished(vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs).mockRestore);
+    const later = () => {
+      skippedMs += 1_000;
+      return request(kind);
+    };
+    while (skippedMs < 150_000) await later();
+    expect(connections).toBe(1);
+    network.addresses = ['127.0.0.2', '127.0.0.1'];
+    while (skippedMs < 185_000) await later();
+    expect(await later()).toBe('new');
   });
 
   it.each(['127.0.0.1', '[::1]', 'localhost'])(

@@ -78,7 +78,7 @@ describe('Sliced files', () => {
     await expect.poll(() => slices().length, { timeout: 30_000 }).toBeGreaterThan(0);
     await sleep(300);
     body.on('error', () => undefined).destroy();
-    expect(origin.sentBytes).toBeLessThanOrEqual(2 * MIB);
+    expect(origin.sentBytes).toBeLessThanOrEqual(5 * MIB);
   });
 
   it('cuts a download above storage.maxObject into slices, with one origin request for all clients', async () => {

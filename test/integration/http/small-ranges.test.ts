@@ -68,41 +68,13 @@ describe('A small range of a huge file', () => {
   });
 });
 
-describe('The first open-ended range of a video with the lifetime of a rule', () => {
-  async function play(path: string, headers = {}, similar = '/first.mp4'): Promise<(string | undefined)[]> {
-    await begin({ site: { rules: [{ name: 'all', lifetime: '1h' }] } });
-    origin.put(similar, TILES.subarray(0, 1_000));
-    await (await request(under.url + similar)).body.dump();
-    const film = origin.put(path, TILES.subarray(0, 2 * MIB));
-    if (path === '/private.mp4') origin.fields = { 'cache-control': 'no-store' };
-    const { body } = await request(under.url + path, { headers: { range: 'bytes=0-', ...headers } });
-    expect(film.equals(await body.bytes())).toBe(true);
-    return origin.requests.slice(1).map(({ range }) => range);
-  }
-  const head = `bytes=0-${HEAD_BYTES - 1}`;
-
-  it('is requested slice by slice', async () => {
-    expect(await play('/a.mp4')).toEqual([
-      head,
-      `bytes=${HEAD_BYTES}-${MIB - 1}`,
-      `bytes=${MIB}-${2 * MIB - 1}`,
-    ]);
-  });
-
-  it('stays as it is until a similar video was shareable, because its link may work only once', async () => {
-    expect(await play('/private.mp4', {}, '/other/first.mp4')).toEqual(['bytes=0-']);
-  });
-
-  it('is repeated as it came if the video cannot be shared', async () => {
-    expect(await play('/private.mp4')).toEqual([head, 'bytes=0-']);
-  });
-
-  it.each([
-    ['/a.mp4?id=1', {}],
-    ['/a.mp4', { cookie: 'id=1' }],
-    ['/a.mp4', { 'x-ticket': '1' }],
-    ['/a.zip', {}],
-  ])('stays as it is for %s with %j', async (path, headers) => {
-    expect(await play(path, headers)).toEqual(['bytes=0-']);
-  });
+it('The first range of a video goes as it came even among shareable ones, because its link may work only once', async () => {
+  await begin({ site: { rules: [{ name: 'all', lifetime: '1h' }] } });
+  origin.put('/first.mp4', TILES.subarray(0, 1_000));
+  await (await request(`${under.url}/first.mp4`)).body.dump();
+  const film = origin.put('/private.mp4', TILES.subarray(0, 2 * MIB));
+  origin.fields = { 'cache-control': 'no-store' };
+  const { body } = await request(`${under.url}/private.mp4`, { headers: { range: 'bytes=0-' } });
+  expect(film.equals(await body.bytes())).toBe(true);
+  expect(origin.requests.slice(1).map(({ range }) => range)).toEqual(['bytes=0-']);
 });

@@ -169,9 +169,16 @@ describe('A download of a partly stored file', () => {
   ])('waits for a rate limit with %i and %o', async (status, headers) => {
     await begin();
     await storeStart();
-    origin.refuse = () => ([1, 2, 6].includes(origin.requests.length) ? undefined : [status, headers]);
+    // All slices are refused, and so is the first request for the rest.
+    const isRest = (range = '') => {
+      const [first = 0, last = 0] = range.match(/\d+/g) ?? [];
+      return Number(last) - Number(first) > MIB;
+    };
+    const rests = () => origin.requests.filter(({ range }) => isRest(range)).length;
+    const before = rests();
+    origin.refuse = ({ range }) => (isRest(range) && rests() === before + 2 ? undefined : [status, headers]);
     await expectBody(open('0-'));
-    expect(origin.requests).toHaveLength(6);
+    expect(rests()).toBe(before + 2);
   });
 
   it.each([400, 416, 500])('completes if ranges get %i', async (status) => {

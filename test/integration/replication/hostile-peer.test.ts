@@ -8,7 +8,6 @@ import { PeerSources } from '../../../node/http/cluster/peers.ts';
 import { Edge } from '../../../node/http/edge.ts';
 import { createOrigin } from '../../../node/http/origins/client.ts';
 import { variantOf } from '../../../node/http/semantics/vary.ts';
-import { Fetchers } from '../../../node/p2p/replication/fetchers.ts';
 import { OfferValidator } from '../../../node/p2p/replication/offer-validator.ts';
 import { Puller } from '../../../node/p2p/replication/puller.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
@@ -149,20 +148,11 @@ beforeAll(async () => {
         cluster: {
           hasPeers: () => true,
           peers: new PeerSources({
-            sizeGuesses: pop.replicas.catalogue.utility.sizeGuesses,
             fetchTimes: shared.fetchTimes,
-            clock: realClock,
             puller,
             peers,
             replicas: pop.replicas,
             audience,
-            metrics,
-            fetchers: new Fetchers({
-              self: peers.self,
-              streams,
-              clock: realClock,
-              watchdog: puller.watchdog,
-            }),
             reconciled: () => true,
           }),
         },

@@ -19,7 +19,6 @@ describe('A miss across distances', () => {
     ['the near origin instead of a distant holder', {}, NEAR, 'origin'],
     ['a near holder instead of the distant origin', {}, NEIGHBOR, 'peer'],
     ['a distant holder if the origin has a price', { originPrice: 10_000 }, NEAR, 'peer'],
-    ['any holder with the shield "home"', { shield: 'home' as const }, NEAR, 'peer'],
   ])('takes %s', async (_, site, pop, source) => {
     await startWarm(site);
     await cluster.get('/a/file~50000', FAR);
@@ -27,7 +26,14 @@ describe('A miss across distances', () => {
     expect(cluster.origin.requests).toBe(source === 'origin' ? 1 : 0);
   });
 
-  it('does not wait for a distant home PoP', async () => {
+  it('leaves a copy at its parent with the shield "home"', async () => {
+    await startWarm({ shield: 'home' });
+    await cluster.get('/a/file~50000', FAR);
+    await cluster.get('/a/file~50000', NEAR);
+    expect([cluster.origin.requests, cluster.calls.get('replica')]).toEqual([0, undefined]);
+  });
+
+  it('does not wait for a distant PoP', async () => {
     await startWarm();
     for (let file = 0; file < 8; file += 1) {
       const [response] = await cluster.get(`/a/new-${file}~1000`, NEAR);
@@ -75,21 +81,13 @@ describe('A large file', () => {
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
   });
 
-  it.each([1, 2, 3])(
-    'with a crowd leaves the origin about once if its URL looks like a small one: %i',
-    async (file) => {
-      await startWarm();
-      let open = 0;
-      cluster.after(900, () => {
-        open = cluster.origin.open;
-      });
-      await crowd(`/a/${file}~${LARGE_BYTES}`);
-      // A real socket would go on receiving what nobody reads.
-      expect(open).toBeLessThanOrEqual(1);
-      expect(cluster.origin.requests).toBeGreaterThan(1);
-      expect(cluster.origin.bytes / LARGE_BYTES).toBeLessThan(1.25);
-    },
-  );
+  it('among small ones is fetched by each PoP, but the next one only once', async () => {
+    await startWarm();
+    await crowd(`/a/1~${LARGE_BYTES}`);
+    expect(cluster.origin.requests).toBe(3);
+    await crowd(`/a/2~${LARGE_BYTES}`);
+    expect(cluster.origin).toMatchObject({ requests: 1, bytes: LARGE_BYTES });
+  });
 
   it('that a PoP has completely comes from the faster source', async () => {
     await startWarm();

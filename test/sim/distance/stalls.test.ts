@@ -3,7 +3,7 @@ import { createKeepAlive } from '../../../node/p2p/network/keepalive.ts';
 import type { PopId, SiteId } from '../../../protocol/core/ids.ts';
 import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import { sourceOfMiss, waitsForHome } from '../../../protocol/placement/miss-cost.ts';
+import { isNear, sourceOfMiss } from '../../../protocol/placement/miss-cost.ts';
 import { lifeClock, ProcessLife, VirtualClock } from '../world/clock.ts';
 
 const [PEER, SITE] = ['peer' as PopId, 'site' as SiteId];
@@ -38,8 +38,7 @@ async function shareOfPeer(pathMs: number, stallsMs: readonly number[], moments:
     for (const at of moments) {
       await time.runSettled(connectedAt + at - time.now);
       const [peer, origin] = [times.peer(PEER), times.origin(SITE)];
-      if (sourceOfMiss(peer, origin, 1_000) === peer && waitsForHome(peer.roundTripMs, origin, 1_000))
-        used += 1;
+      if (sourceOfMiss(peer, origin, 1_000) === peer && isNear(peer)) used += 1;
     }
   }
   return used / (SEEDS * moments.length);

@@ -24,12 +24,15 @@ const isAvoided = (pop: number) =>
   });
 
 describe('After a purge', () => {
-  it.each(['auto', 'off'] as const)('the origin sends each file once, with the shield %s', async (shield) => {
-    await startWithDemand({ shield });
-    await cluster.purge(20_000);
-    expect(ALL.map(storedAt)).toEqual(ALL.map(() => FILES.length));
-    expect(cluster.origin.requests).toBe(FILES.length);
-  });
+  it.each(['auto', 'home'] as const)(
+    'the origin sends each file once, with the shield %s',
+    async (shield) => {
+      await startWithDemand({ shield });
+      await cluster.purge(20_000);
+      expect(ALL.map(storedAt)).toEqual(ALL.map(() => FILES.length));
+      expect(cluster.origin.requests).toBe(FILES.length);
+    },
+  );
 
   it.each(['down', 'failing'] as const)('an origin that is %s is spared until it is back', async (state) => {
     await startWithDemand();

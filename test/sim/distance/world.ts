@@ -37,8 +37,8 @@ const SUMMARY_MS = 30_000;
 const placeOf = (pop: number): number => (pop < ORIGIN_MS.length ? pop : NEAR);
 
 /** Returns the body for a path that ends in `~SIZE`. */
-export const bodyAt = (path: string): Buffer =>
-  bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, 1);
+export const bodyAt = (path: string, version = 1): Buffer =>
+  bodyOf({ key: path, size: Number(/~(\d+)/.exec(path)?.[1]) }, version);
 
 export interface Options {
   readonly mirror?: Partial<Config['mirror']>;
@@ -61,12 +61,17 @@ export class DistantCluster {
   readonly origin = {
     state: 'up' as 'up' | 'down' | 'failing' | 'slow' | 'personal',
     cacheControl: 'max-age=3600',
+    /** The version of all files, which is also their ETag. */
+    version: 1,
+    hasValidators: true,
     /** Further fields of all responses. */
     fields: [] as Fields,
     /** Documents by path. Their ETag follows from their length. */
     pages: new Map<string, { readonly type: string; readonly body: string }>(),
     /** Whether a body takes a round trip for each doubling of its size. */
     startsSlowly: false,
+    /** The PoPs that cannot reach it. */
+    cutOff: [] as number[],
     /** Whether a request is allowed. Others get 404. */
     admits: (_headers: ReadonlyMap<string, string>, _pop: number): boolean => true,
     requests: 0,
@@ -80,6 +85,7 @@ export class DistantCluster {
   headers: string[] = [];
   /** Calls between PoPs by protocol. */
   readonly calls = new Map<string, number>();
+  readonly network: ClusterNetwork;
   readonly #clock = new VirtualClock();
   readonly #pops: SimulatedPop[];
 
@@ -97,6 +103,7 @@ export class DistantCluster {
     for (const from of location?.pops ?? []) for (const to of location?.pops ?? []) links.slow(from, to, 1);
     const revocations = { read: readRevocations };
     const network = new ClusterNetwork(links, { clock, random: draws.apart().random, revocations });
+    this.network = network;
     const base = loadConfig({ env: {}, cwd: '/' });
     const config = {
       ...base,
@@ -202,7 +209,7 @@ export class DistantCluster {
       const source = response?.headers.get('cache-status')?.includes('detail=peer') ? 'peer' : 'origin';
       return {
         source,
-        isWhole: response?.body.equals(bodyAt(path)),
+        isWhole: response?.body.equals(bodyAt(path, this.origin.version)),
         ms: clock.now - startedAt,
         cookie: response?.headers.get('set-cookie'),
       };
@@ -226,16 +233,19 @@ export class DistantCluster {
 
   /** Purges the site at the first PoP, and lets `ms` pass. The counts start anew. */
   async purge(ms: number): Promise<void> {
-    const { store, sites, actors } = this.running(NEAR);
+    Object.assign(this.origin, { requests: 0, bytes: 0 });
+    await Promise.all([this.issuePurge(NEAR, ms), this.wait(ms)]);
+  }
+
+  issuePurge(pop: number, ms: number): Promise<Acknowledged> {
+    const { store, sites, actors } = this.running(pop);
     const bodies = store.purges.purgesFor(
       sites.ofHost(STALE_HOST)!.id,
       { kind: 'prefix', prefix: '' },
       false,
     );
     const request = { kind: store.purges.name, bodies, wait: false };
-    Object.assign(this.origin, { requests: 0, bytes: 0 });
-    const issued = actors.notices.ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), ms);
-    await Promise.all([issued, this.wait(ms)]);
+    return actors.notices.ask<Acknowledged>((reply) => ({ type: 'issue', request, reply }), ms);
   }
 
   async wait(ms: number): Promise<void> {
@@ -279,11 +289,16 @@ export class DistantCluster {
       origin.requests += 1;
       origin.last = { pop, headers };
       await pause(origin.state === 'slow' ? 3_000 : originMs);
-      if (origin.state === 'down') throw new PresageError('ORIGIN_UNREACHABLE');
+      if (origin.state === 'down' || origin.cutOff.includes(pop))
+        throw new PresageError('ORIGIN_UNREACHABLE');
       if (!origin.admits(new Map(headers), pop)) return ownResponse(404, [], '', clock.now());
       const page = origin.pages.get(path);
       const whole =
-        origin.state === 'failing' ? Buffer.alloc(0) : page ? Buffer.from(page.body) : bodyAt(path);
+        origin.state === 'failing'
+          ? Buffer.alloc(0)
+          : page
+            ? Buffer.from(page.body)
+            : bodyAt(path, origin.version);
       const [range] = parseRanges(new Map(headers).get('range') ?? '', whole.length) ?? [];
       const body = whole.subarray(range?.start, range?.end);
       origin.open += 1;
@@ -293,7 +308,7 @@ export class DistantCluster {
       return {
         status: origin.state === 'failing' ? 503 : range ? 206 : 200,
         headers: [
-          ['etag', `"${page?.body.length ?? 1}"`],
+          ...(origin.hasValidators ? [['etag', `"${page?.body.length ?? origin.version}"`] as const] : []),
           ...(page ? [['content-type', page.type] as const] : []),
           ...origin.fields,
           ['accept-ranges', 'bytes'],
@@ -313,6 +328,9 @@ export class DistantCluster {
         trailers: () => [],
       };
     };
-    return { fetch, close: async () => undefined };
+    return {
+      fetch,
+      close: async () => undefined,
+    };
   }
 }

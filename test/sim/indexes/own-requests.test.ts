@@ -241,7 +241,9 @@ describe("The manual's table of own requests", () => {
   const siteKeyIn = (cell: string) => /`(\w+ = .*?)`/.exec(cell)?.[1];
 
   async function isSent(name: string, toml = ''): Promise<boolean> {
-    const written = readSite({ id: 'a', hosts: [HOST], origin: 'http://o', shield: 'home', ...parse(toml) });
+    // A parent that keeps the file would revalidate it with the client's own request.
+    const shield = name === 'removed file' ? 'off' : 'home';
+    const written = readSite({ id: 'a', hosts: [HOST], origin: 'http://o', shield, ...parse(toml) });
     const { id: _id, origin: _origin, secret: _secret, accessKeys: _keys, ...site } = written;
     await start(2, { prefetch: undefined, ...site }, undefined, Number(name === 'audit'));
     await CAUSES[name]!();

@@ -200,7 +200,7 @@ export class MachineNetwork implements SimulatedNetwork {
     };
     const copy = new Uint8Array(request);
     const answer = () => {
-      const handled = to.handlers.get(id)?.(from.pop, copy, NEVER_CANCELLED);
+      const handled = to.handlers.get(id)?.(from.pop, copy, NEVER_CANCELLED, async () => undefined);
       (handled ?? Promise.reject(new PresageError('PEER_BUSY'))).then(
         (bytes) => reply(() => resolve(new Uint8Array(bytes))),
         (error: unknown) =>

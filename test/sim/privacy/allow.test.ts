@@ -16,13 +16,13 @@ import { DEMAND_PROTOCOL, HANDOVER_PROTOCOL } from '../../../protocol/placement/
 import { SEQUENCE_PROTOCOL } from '../../../protocol/placement/sequences/messages.ts';
 import { CLIENT_HEADERS_PROTOCOL } from '../../../protocol/replication/client-headers.ts';
 import { NAME_PROTOCOL, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
+import { MISS_PROTOCOL, ORIGIN_TIME_PROTOCOL } from '../../../protocol/replication/parent-messages.ts';
 import {
   PRELOAD_FILE_PROTOCOL,
   PRELOAD_PAGE_PROTOCOL,
   PRELOADS_PROTOCOL,
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
-import { ORIGIN_TIME_PROTOCOL, SHIELD_PROTOCOL } from '../../../protocol/replication/shield.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
 import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { build, jobOf } from '../distance/builds.ts';
@@ -32,7 +32,7 @@ import { CALL, openServices } from '../world/services.ts';
 
 /** Each path, tag and body of the site contains this word, and so does the User-Agent of its clients. */
 const SECRET = 'confidential';
-/** These PoPs are beside the origin, where they would make good shields. The last two join late. */
+/** These PoPs are beside the origin, where they would make good parents. The last two join late. */
 const [EXCLUDED, LATE, LATE_EXCLUDED] = [3, 4, 5];
 const ALLOWED = [NEAR, FAR, NEIGHBOR, LATE];
 const FEED = `/${SECRET}/feed`;
@@ -89,7 +89,7 @@ async function serveClients(): Promise<void> {
   for (const path of POPULAR) await cluster.get(path, FAR);
   for (const path of POPULAR) await cluster.get(path, NEAR, NEIGHBOR);
   cluster.origin.startsSlowly = false;
-  await cluster.get(LARGE, FAR, NEIGHBOR);
+  for (const pop of [FAR, NEIGHBOR]) await cluster.get(LARGE, pop);
   cluster.origin.pages.set(PAGE, { type: 'text/html', body: `<script src="${pathOf('part')}"></script>` });
   await cluster.get(PAGE, FAR);
   // A single request causes no copy at other PoPs.
@@ -204,7 +204,11 @@ const QUESTIONS = [
     (served) => served.length > 0,
   ),
   question(NAME_PROTOCOL, () => [key16At(POPULAR[0]!)]),
-  question(ORIGIN_TIME_PROTOCOL, () => site().id, Boolean),
+  question(
+    ORIGIN_TIME_PROTOCOL,
+    () => ({ times: [], areAll: true }),
+    (times) => times.some(([id]) => id === site().id),
+  ),
   question(
     PRELOADS_PROTOCOL,
     () => ({ id: undefined, preloads: [] }),
@@ -214,13 +218,25 @@ const QUESTIONS = [
   question(PRELOAD_PAGE_PROTOCOL, placeInRelease),
   question(REMOVAL_PROTOCOL, () => key16At(SCRIPT), Boolean),
   question(REPLICA_PROTOCOL, () => [{ key16: key16At(POPULAR[0]!), variant: undefined }]),
-  question(SHIELD_PROTOCOL, () => {
-    const key = (STALE_HOST + pathOf('guessed')) as ResourceKey;
-    return {
-      id: 1_000_000,
-      step: { key, configHash: effectiveRulesOfKey(site(), key).configHash, headers: [] },
-    };
-  }),
+  question(
+    MISS_PROTOCOL,
+    () => {
+      const key = (STALE_HOST + pathOf('guessed')) as ResourceKey;
+      return {
+        id: 1_000_000,
+        until: 1 << 20,
+        request: {
+          key,
+          path: pathOf('guessed'),
+          isBackground: false,
+          stripped: undefined,
+          configHash: effectiveRulesOfKey(site(), key).configHash,
+          headers: [],
+        },
+      };
+    },
+    Array.isArray,
+  ),
   question(SEQUENCE_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
 ];
 
@@ -316,16 +332,7 @@ describe('A cluster with every feature', () => {
   });
 
   it('does not ask an excluded PoP to fetch, or about the site', () => {
-    const closed = [
-      'certificate-key',
-      'claim',
-      'client-headers',
-      'origin-time',
-      'release-file',
-      'removal',
-      'shield',
-      'writes',
-    ];
+    const closed = ['certificate-key', 'client-headers', 'release-file', 'removal', 'shield', 'writes'];
     expect(closed.filter((name) => called.allowed.has(name))).toEqual(closed);
     expect(closed.filter((name) => called.excluded.has(name))).toEqual([]);
   });
@@ -346,12 +353,13 @@ describe('A cluster with every feature', () => {
     ]);
   });
 
-  it('uses each protocol and topic, except those for clearing fronts, the operator and tokens', () => {
+  it('uses each protocol and topic, except those for older PoPs, clearing fronts, the operator and tokens', () => {
     const unused = [...PROTOCOLS, ...TOPICS]
       .map(({ name }) => name)
       .filter((name) => !heard.allowed.has(name));
     expect(unused.sort()).toEqual([
       'charter',
+ 'claim',
       'clearance',
       'farewell',
       'generation',
@@ -362,7 +370,7 @@ describe('A cluster with every feature', () => {
 
   it.each([
     ['misses from peers', 'pulled_bytes_total', 'client'],
-    ['shields', 'shielded_requests_total', 'answered'],
+    ['parents', 'shielded_requests_total', 'answered'],
     ['refreshes', 'edge_refreshes_total', 'unchanged'],
     ['audits', 'audits_total', 'same'],
     ['watches', 'index_checks_total', 'changed'],

@@ -10,6 +10,7 @@ import type { Random } from '../../../protocol/core/ports/random.ts';
 import {
   type CallHandler,
   type CallOptions,
+  type SendPart,
   type StreamProtocol,
   typedStreams,
 } from '../../../protocol/core/ports/streams.ts';
@@ -64,6 +65,9 @@ interface Call {
   /** Aborted when a cancellation reaches the called PoP. */
   readonly signal: AbortSignal;
   readonly fail: (error: PresageError) => void;
+  readonly onPart: (bytes: Uint8Array) => void;
+  /** Tells the called PoP that the connection has closed. */
+  readonly lost: () => void;
 }
 
 interface CallQueue {
@@ -90,7 +94,7 @@ interface Node {
 }
 
 /** Protocols that a stalled PoP does not answer. */
-const CONTENT_PROTOCOLS = ['replica', 'chunk'];
+const CONTENT_PROTOCOLS = ['replica', 'chunk', 'shield'];
 
 const NEVER_CANCELLED = new AbortController();
 const NONE = { list: new Uint8Array(0), version: 0, revoked: new Set<PopId>() };
@@ -241,8 +245,10 @@ export class ClusterNetwork {
 
   #abandon(a: Node, b: Node): void {
     for (const call of [...this.#calls])
-      if ((call.from === a && call.to === b) || (call.from === b && call.to === a))
+      if ((call.from === a && call.to === b) || (call.from === b && call.to === a)) {
         call.fail(new PresageError('PEER_UNKNOWN', 'the connection was lost'));
+        call.lost();
+      }
     this.#closeStreams(a, b);
     this.#closeStreams(b, a);
   }
@@ -369,7 +375,7 @@ export class ClusterNetwork {
     peer: PopId,
     protocol: StreamProtocol,
     request: Uint8Array,
-    { deadlineMs, signal }: CallOptions,
+    { deadlineMs, signal, onPart }: CallOptions,
   ): Promise<Uint8Array> {
     const to = this.#nodes.get(peer);
     return new Promise((resolve, reject) => {
@@ -401,7 +407,15 @@ export class ClusterNetwork {
         fail(new PresageError('CANCELLED'));
         this.links.stream(node.index, to.index, () => this.#lives(to) && handling.abort());
       };
-      const call: Call = { from: node, to, fail, slots: queue.slots, signal: handling.signal };
+      const call: Call = {
+        from: node,
+        to,
+        fail,
+        slots: queue.slots,
+        signal: handling.signal,
+        onPart: (bytes) => void (!settled && node.life.alive && onPart?.(bytes)),
+        lost: () => void (signal && this.#lives(to) && handling.abort()),
+      };
       const cancel = this.#clock.after(deadlineMs, () => fail(new PresageError('PEER_TIMEOUT')));
       signal?.addEventListener('abort', aborted, { once: true });
       this.#calls.add(call);
@@ -431,15 +445,29 @@ export class ClusterNetwork {
 
   /** Delivers a request to the handler of the peer, and the reply to the caller. */
   #ask(
-    { from, to, slots, signal, fail: failed }: Call,
+    { from, to, slots, signal, fail: failed, onPart }: Call,
     protocol: StreamProtocol,
     request: Uint8Array,
     answered: (reply: Uint8Array) => void,
   ): void {
     const said = from.tampering ? from.tampering.request(protocol.name, request, to.index) : request;
     if (!said) return;
+    // As with TCP, nothing overtakes a frame that is late or lost.
+    const frames: { act(): void; hasArrived: boolean }[] = [];
     const back = (act: () => void) => {
-      if (this.#lives(to)) this.links.stream(to.index, from.index, act);
+      if (!this.#lives(to)) return;
+      const frame = { act, hasArrived: false };
+      frames.push(frame);
+      this.links.stream(to.index, from.index, () => {
+        frame.hasArrived = true;
+        while (frames[0]?.hasArrived) frames.shift()?.act();
+      });
+    };
+    const send: SendPart = async (pieces) => {
+      const part = Buffer.concat(pieces);
+      await this.#stalls.get(to.pop);
+      const told = to.tampering ? to.tampering.reply(protocol.name, part, from.index) : part;
+      if (told) back(() => onPart(told));
     };
     const refused = (error: unknown) => {
       const code = codeOf(error);
@@ -451,7 +479,7 @@ export class ClusterNetwork {
       // There is no handler until the actors of the peer have started.
       const release = handler && slots.take(said.length);
       if (!release) return back(() => failed(new PresageError('PEER_BUSY')));
-      const handled = handler(from.pop, said, signal).finally(() => {
+      const handled = handler(from.pop, said, signal, send).finally(() => {
         const stall = this.#stalls.get(to.pop);
         return stall && CONTENT_PROTOCOLS.includes(protocol.name) ? stall.then(release) : release();
       });

@@ -79,7 +79,7 @@ const FOLDERS = [
   'node/http/proxy',
   'node/http/fills',
   'node/http/checks',
-  'node/http/cluster/shield',
+  'node/http/cluster/parents',
   'node/http/cluster',
   'node/http/prefetch',
   'node/http/watching',

@@ -182,7 +182,12 @@ export class Cluster {
         await sleep(20);
         const other = others.find((one) => one.id === peer)!;
         if (!reaches(other)) throw new PresageError('PEER_UNKNOWN');
-        return other.process!.handlers.get(id)!(pop.id, request, new AbortController().signal);
+        return other.process!.handlers.get(id)!(
+          pop.id,
+          request,
+          new AbortController().signal,
+          async () => undefined,
+        );
       },
     });
     const metrics = new CountingMetrics();

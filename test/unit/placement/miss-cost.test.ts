@@ -5,7 +5,6 @@ import {
   fetchMs,
   peerSource,
   sourceOfMiss,
-  waitsForHome,
 } from '../../../protocol/placement/miss-cost.ts';
 
 const MIB = 2 ** 20;
@@ -50,16 +49,5 @@ describe('The source of a miss', () => {
     ['no holder', 'origin', undefined, origin(200), 8_000],
   ])('with %s is the %s', (_, kind, holder, far, size) => {
     expect(sourceOfMiss(holder, far, size).kind).toBe(kind);
-  });
-
-  it.each([
-    ['a home next door', true, 5, origin(1, 1), 8_000],
-    ['a distant home', false, 130, origin(130), 8_000],
-    ['a home that is near compared with the origin', true, 15, origin(150), 8_000],
-    ['a slow origin', true, 130, origin(130, 2_000), 8_000],
-    ['a large file', true, 130, origin(130), 50 * MIB],
-    ['an origin with a price', true, 130, origin(130, 30, 1_000), MIB / 8],
-  ])('with %s waits for the home PoP: %s', (_, waits, roundTripMs, far, size) => {
-    expect(waitsForHome(roundTripMs, far, size)).toBe(waits);
   });
 });

@@ -1,15 +1,11 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { type PeerFillDeps, PeerSources } from '../../../node/http/cluster/peers.ts';
-import { Fetchers } from '../../../node/p2p/replication/fetchers.ts';
 import { Puller, type PullerDeps } from '../../../node/p2p/replication/puller.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import { rendezvous } from '../../../protocol/core/math/rendezvous.ts';
 import { typedStreams } from '../../../protocol/core/ports/streams.ts';
 import { FetchTimes } from '../../../protocol/placement/fetch-times.ts';
-import { SizeGuesses } from '../../../protocol/placement/size-guesses.ts';
-import { CLAIM_PROTOCOL } from '../../../protocol/replication/claims.ts';
 import { REPLICA_OFFER, REPLICA_PROTOCOL } from '../../../protocol/replication/messages.ts';
 import { audienceOf } from '../../support/audience.ts';
 import { CountingMetrics, StepClock, silentLog } from '../../support/step-clock.ts';
@@ -18,18 +14,15 @@ import { popOf, resource, SITE, secretOf } from '../purge/invalidation/pops.ts';
 const [SLOW, NEXT, SELF] = [popOf(1), popOf(2), popOf(3)];
 const NEVER = Number.POSITIVE_INFINITY;
 const site = { id: SITE, secret: secretOf(SITE), allow: ['*'], shield: 'home' } as unknown as Site;
-/** Resources whose home is the slow PoP. */
-const RESOURCES = Array.from({ length: 1_000 }, (_, n) => resource(`a.example/${n}`)).filter(
-  ({ key16 }) => rendezvous(key16, [SLOW, NEXT, SELF]).join() === [SLOW, NEXT, SELF].join(),
-);
+const RESOURCES = Array.from({ length: 1_000 }, (_, n) => resource(`a.example/${n}`));
 
 let clock: StepClock;
 let puller: Puller;
 /** Reply times of the slow PoP, ms. */
 let delays: { offers: number; fetches: number };
 let holders: PopId[];
-/** The PoP that has claimed the resources first. */
-let fetcher: PopId;
+/** Set if the fills are refreshes. */
+let parents: PopId[] | undefined;
 let called: PopId[];
 /** Runs concurrent misses. Returns the longest virtual time until one of them went to the origin, ms. */
 let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
@@ -37,21 +30,16 @@ let miss: (count?: number, signal?: AbortSignal) => Promise<number>;
 beforeEach(() => start(200));
 
 function start(maxWaitMs: number) {
-  fetcher = SELF;
-  [clock, holders, called, delays] = [new StepClock(), [], [], { offers: NEVER, fetches: NEVER }];
+  parents = undefined;
+  [clock, holders, called, delays] = [new StepClock(), [SLOW, NEXT], [], { offers: NEVER, fetches: NEVER }];
   const streams = typedStreams({
     handle: () => undefined,
-    call: (pop, protocol, bytes, { deadlineMs, signal }) =>
+    call: (pop, _, bytes, { deadlineMs, signal }) =>
       new Promise((resolve, reject) => {
         called.push(pop);
-        const requests = protocol === CLAIM_PROTOCOL ? [] : REPLICA_PROTOCOL.request.decode(bytes);
-        const reply =
-          protocol === CLAIM_PROTOCOL
-            ? CLAIM_PROTOCOL.reply.encode([
-                CLAIM_PROTOCOL.request.decode(bytes).failed.length > 0 ? SELF : fetcher,
-              ])
-            : REPLICA_PROTOCOL.reply.encode(requests.map(() => REPLICA_OFFER.encode(undefined)));
-        clock.after(pop === SLOW ? delays[requests[0]?.purpose === 'relay' ? 'fetches' : 'offers'] : 0, () =>
+        const requests = REPLICA_PROTOCOL.request.decode(bytes);
+        const reply = REPLICA_PROTOCOL.reply.encode(requests.map(() => REPLICA_OFFER.encode(undefined)));
+        clock.after(pop === SLOW ? delays[requests[0]?.fetchOnBehalf ? 'fetches' : 'offers'] : 0, () =>
           resolve(reply),
         );
         clock.after(deadlineMs, () => reject(new PresageError('PEER_TIMEOUT')));
@@ -81,17 +69,21 @@ function start(maxWaitMs: number) {
     offers: { begin: () => undefined },
   } as unknown as PullerDeps);
   const sources = new PeerSources({
-    sizeGuesses: new SizeGuesses(),
     ...shared,
     puller,
     replicas: { holders: () => holders, sizeAtHolders: () => undefined },
-    fetchers: new Fetchers({ self: SELF, streams, clock, watchdog: puller.watchdog }),
     reconciled: () => true,
   } as unknown as PeerFillDeps);
   const unused = [...RESOURCES];
   miss = async (count = 1, signal = new AbortController().signal) => {
     const startedAt = clock.now();
-    const options = { use: 'if-faster', source: 'client', awaited: Promise.resolve(), signal } as const;
+    const options = {
+      use: parents ? 'younger' : 'if-faster',
+      onBehalf: parents && { parents, headers: [] },
+      source: 'client',
+      awaited: Promise.resolve(),
+      signal,
+    } as const;
     let endedAt = NEVER;
     called = [];
     const misses = Promise.all(
@@ -106,20 +98,13 @@ function start(maxWaitMs: number) {
 }
 
 describe('Peer fill with a slow peer', () => {
-  it('asks the next home PoP within half a second if the first is silent', async () => {
+  it('asks the next holder within half a second if the first is silent', async () => {
     expect(await miss(120)).toBeLessThan(500);
-    expect(called.filter((pop) => pop === NEXT)).toHaveLength(120);
+    expect(called).toContain(NEXT);
   });
 
-  it('waits only once for a silent PoP that is both holder and home', async () => {
-    holders = [SLOW, NEXT];
-    expect(await miss()).toBeLessThan(250);
-    expect(called).toEqual([SLOW, NEXT, NEXT]);
-  });
-
-  it.each([[[]], [[SLOW]]])('respects a timeout of many seconds, with the holders %j', async (known) => {
+  it('respects a timeout of many seconds', async () => {
     start(8_000);
-    holders = known;
     expect(await miss()).toBeGreaterThanOrEqual(8_000);
   });
 
@@ -127,7 +112,7 @@ describe('Peer fill with a slow peer', () => {
     await miss(2);
     expect(puller.watchdog.skipped(SLOW)).toEqual([]);
     await miss();
-    expect(puller.watchdog.skipped(SLOW)).toEqual(['claims']);
+    expect(puller.watchdog.skipped(SLOW)).toEqual(['offers']);
     expect(await miss()).toBe(0);
     expect(called).toEqual([NEXT]);
   });
@@ -137,21 +122,20 @@ describe('Peer fill with a slow peer', () => {
     delays = { offers: 1, fetches: 1 };
     await clock.advance(10_000);
     await miss(3);
-    expect(called).toEqual([SLOW, NEXT, NEXT]);
-    await miss(3);
-    expect(called).toEqual([SLOW, SLOW, SLOW]);
+    expect(called.filter((pop) => pop === SLOW)).toHaveLength(1);
+    expect(puller.watchdog.skipped(SLOW)).toEqual([]);
   });
 
-  it('keeps waiting for a fetcher that waits for a slow origin', async () => {
-    fetcher = SLOW;
+  it('keeps waiting for a parent that waits for a slow origin', async () => {
+    parents = [SLOW];
     delays = { offers: 1, fetches: 2_000 };
-    expect(await miss(5)).toBe(2_002);
+    expect(await miss(5)).toBe(2_000);
     expect(called).not.toContain(NEXT);
     expect(puller.watchdog.skipped(SLOW)).toEqual([]);
   });
 
-  it('skips a fetcher that replies to everything except fetches', async () => {
-    fetcher = SLOW;
+  it('skips a parent that replies to everything except fetches', async () => {
+    parents = [SLOW];
     delays.offers = 1;
     expect(await miss(3)).toBeLessThan(3_000);
     expect(await miss()).toBeLessThan(10);

@@ -110,7 +110,7 @@ beforeEach(async () => {
       call: async () => new Uint8Array(),
       handle: ({ name, id }, handler) =>
         void handlers.set(handlers.has(name) ? id : name, (from, input) =>
-          handler(from, input, new AbortController().signal),
+          handler(from, input, new AbortController().signal, async () => undefined),
         ),
     }),
     self: SELF,
@@ -133,9 +133,7 @@ beforeEach(async () => {
     }),
     keyOf: (key) => (key === key16 ? { key: KEY, site: site.id } : undefined),
     arriving: (key) => (key === key16Of(ARRIVING, site.secret) ? arriving : undefined),
-    isFetcher: () => false,
     fetchSlice: async () => undefined,
-    fetched: async () => undefined,
     isLocalOnly: () => false,
     isUncacheable: () => false,
     refresh: async (_site, { key }) => {
@@ -234,7 +232,6 @@ describe('serveReplicas', () => {
     ['belongs to no site', homedAt(SELF, 'metadata.internal/c'), OPEN, 'WIRE_ORIGIN'],
     ['is not canonical', homedAt(SELF, 'www.example/a/../../etc/x?y'), OPEN, 'WIRE_ORIGIN'],
     ['has an invalid host', homedAt(SELF, 'www.example:@films.example/c'), OPEN, 'WIRE_ORIGIN'],
-    ['has another home PoP', homedAt(STRANGER, 'www.example/c'), OPEN, 'CONTENT_FORBIDDEN'],
     ['may not be stored here', homedAt(SELF, 'other.example/c'), ELSEWHERE, 'CONTENT_FORBIDDEN'],
   ])('does not fetch for a peer if the key %s', async (_what, key, { id, secret }, code) => {
     const wanted = { key16: key16Of(key, secret), variant: undefined, fetchOnBehalf: { key, site: id } };

@@ -100,7 +100,7 @@ async function pair(aheadMs = 0) {
           call: async (_peer, protocol, request) => {
             const handler = handlers.get(protocol.id + other);
             if (!handler) throw new Error('it has not started');
-            return handler(self, request, new AbortController().signal);
+            return handler(self, request, new AbortController().signal, async () => undefined);
           },
           handle: (protocol, handler) => void handlers.set(protocol.id + n, handler),
         }),

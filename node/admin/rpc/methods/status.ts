@@ -224,7 +224,7 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
   readonly clock: Clock;
   readonly config: Pick<Config, 'storage' | 'mirror' | 'memory'>;
   readonly demand: DemandClock;
-  readonly edge: Pick<Edge, 'listeners' | 'responses'>;
+  readonly edge: Pick<Edge, 'listeners' | 'responses' | 'core'>;
   readonly identity: Identity;
   readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
   /** Absent while the monitor itself asks. */
@@ -494,13 +494,12 @@ function identityRows(found: Status): Row[] {
   ];
 }
 
-/** Any PoP is equally likely to be the home of a file, this one included. */
-function homeWaitOf({ operator, network }: Needs): number | null {
-  if (!network || !operator.charters.current().sites.some(({ shield }) => shield === 'home')) return null;
-  const { peers } = network;
-  const others = peers.connected();
-  const totalMs = others.reduce((sum, pop) => sum + (peers.roundTripMs(pop) ?? 0), 0);
-  return Math.round(totalMs / (others.length + 1));
+function homeWaitOf({ operator, network, edge }: Needs): number | null {
+  const sites = operator.charters.current().sites.filter(({ shield }) => shield === 'home');
+  const parents = edge.core.context.deps.cluster?.parents;
+  return network && parents && sites.length > 0
+    ? Math.round(Math.max(...sites.map((site) => parents.detourMs(site))))
+    : null;
 }
 
 function consensusRows({ agreement: state }: Status): Row[] {

@@ -71,6 +71,11 @@ export class Download {
     return this.#last.end < this.#options.range.end;
   }
 
+  /** Whether a range may be cut soon. */
+  approaches(range: ByteRange): boolean {
+    return this.contains(range) && range.start - this.#last.end <= OVERTAKING.bytes;
+  }
+
   /** Whether a range may be cut next. */
   reaches(range: ByteRange): boolean {
     return this.contains(range) && range.start - this.#last.end <= (this.#isOwned ? 0 : SKIPPED_MAX);
@@ -79,7 +84,7 @@ export class Download {
   /** Waits briefly for the ranges before this one to be cut. */
   turnOf(range: ByteRange): Promise<void> | undefined {
     const isEarly = () => this.contains(range) && range.start > this.#last.end;
-    if (!isEarly() || range.start - this.#last.end > OVERTAKING.bytes) return undefined;
+    if (!isEarly() || !this.approaches(range)) return undefined;
     return new Promise((resolve) => {
       const end = () => {
         cancel();

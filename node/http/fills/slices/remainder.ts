@@ -7,8 +7,8 @@ import { originRequest } from '../../proxy/origin-request.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { NARROWING } from '../../semantics/request-fields.ts';
+import type { BodyChecksum } from '../body-checksum.ts';
 import type { Download } from './download.ts';
-import type { BodyChecksum } from './fingerprint.ts';
 import { isVersion, rangeField, refusalOf } from './origin-ranges.ts';
 
 /** Requests that look for a server with the version, because the servers of an origin may each have their own ETag. */
@@ -50,28 +50,28 @@ export class Remainder {
     const { clientTimeoutMs } = this.#context.options;
     const rest = await own?.rest({ start: this.#position, end: this.#end }, this.#exchange.permit);
     let failure = cause;
-    let shadowed = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
+    let tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
     for (let body = rest; this.#position < this.#end; body = undefined) {
       const before = this.#position;
       if (!body && failure.code !== 'ORIGIN_CHANGED') {
-        const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** shadowed.pauses++);
-        shadowed.pausedMs += ms;
+        const ms = Math.max(Number(failure.data.retryAfterMs ?? 0), PAUSE_MS * 2 ** tried.pauses++);
+        tried.pausedMs += ms;
         // The client's connection would be closed in the meantime.
-        if (shadowed.pausedMs >= clientTimeoutMs) throw failure;
+        if (tried.pausedMs >= clientTimeoutMs) throw failure;
         await this.#pause(ms);
       }
       try {
         // Some origins fail any request with a range.
-        const isPlain = shadowed.servers === SERVERS_MAX || shadowed.failures === FAILURES_MAX - 1;
+        const isPlain = tried.servers === SERVERS_MAX || tried.failures === FAILURES_MAX - 1;
         yield* body ? this.#take(body, before) : this.#fetch(isPlain);
       } catch (error) {
         failure = coded(error, 'ORIGIN_UNREACHABLE');
         if (this.#exchange.permit.signal.aborted || failure.data.isFinal) throw failure;
-        if (failure.code === 'ORIGIN_CHANGED') shadowed.servers += 1;
-        else if (!isTemporary(failure)) shadowed.failures += 1;
+        if (failure.code === 'ORIGIN_CHANGED') tried.servers += 1;
+        else if (!isTemporary(failure)) tried.failures += 1;
       }
-      if (this.#position > before) shadowed = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
-      else if (shadowed.servers > SERVERS_MAX || shadowed.failures >= FAILURES_MAX) throw failure;
+      if (this.#position > before) tried = { servers: 0, failures: 0, pauses: 0, pausedMs: 0 };
+      else if (tried.servers > SERVERS_MAX || tried.failures >= FAILURES_MAX) throw failure;
     }
   }
 
@@ -109,19 +109,12 @@ export class Remainder {
 
   /** Continues with a file that has another validator, if it starts with the bytes sent. The client gets just that file. */
   async *#takeIfEqual({ body }: OriginResponse, sent: BodyChecksum): AsyncGenerator<Uint8Array> {
-    const skipped = sent.comparison();
-    const junction = this.#position;
-    let at = 0;
+    const { permit } = this.#exchange;
     try {
-      for await (const piece of body as AsyncIterable<Buffer>) {
-        await this.#exchange.permit.received(piece.length);
-        const known = piece.subarray(0, Math.max(0, junction - at));
-        if (known.length > 0) skipped.add(known);
-        at += piece.length;
-        if (known.length === piece.length) continue;
-        if (this.#position === junction && !skipped.isEqual()) throw new PresageError('ORIGIN_CHANGED');
-        this.#position = at;
-        yield piece.subarray(known.length);
+      for await (const piece of sent.skippedIn(body, ({ length }) => permit.received(length))) {
+        await permit.received(piece.length);
+        this.#position += piece.length;
+        yield piece;
       }
     } catch (error) {
       const { code, message } = coded(error, 'ORIGIN_UNREACHABLE');

@@ -39,8 +39,8 @@ interface OpenSlice {
 
 /** The slices that are open ahead of a reader, with their numbers. */
 interface SliceWindow extends Iterable<[index: number, opening: Promise<OpenSlice>]> {
-  /** Opens further slices after the reader has taken `ms` for more bytes. */
-  advance(bytes: number, ms: number): void;
+  /** Opens further slices after the reader has taken more bytes. */
+  advance(bytes: number): void;
 }
 
 /** The client that reads. */
@@ -51,6 +51,8 @@ export interface SliceClient {
   completes(slice: Resolved, range: ByteRange): boolean;
   /** Called when the client begins to receive a slice. */
   used(slice: Resolved, size: number): void;
+  /** See `Child.reads`. */
+  readonly reads: ((replica: Replica) => void) | undefined;
 }
 
 /** Reads the slices of one file for one request or replication, and fetches those that are missing. */
@@ -118,7 +120,6 @@ export class SliceReader {
 
   /** Yields the bytes of a range, except those in the head. Throws `ORIGIN_CHANGED`, or the error of a fill. */
   async *read(range: ByteRange): AsyncGenerator<Piece> {
-    const { clock } = this.#context.deps;
     const window = this.#windowOver(range);
     for (const [index, opening] of window) {
       const { start, end } = rangeOfSlice({ file: this.#file, index });
@@ -137,9 +138,8 @@ export class SliceReader {
             Math.min(range.end, end) - start - offset,
           )) {
             at += piece.length;
-            const offeredAt = clock.monotonic();
             yield piece;
-            window.advance(piece.length, clock.monotonic() - offeredAt);
+            window.advance(piece.length);
           }
           break;
         } catch (error) {
@@ -156,7 +156,7 @@ export class SliceReader {
     for (const [index, opening] of window) {
       const stored = (await (await opening).stored) ?? (await this.store(index));
       if (!stored) throw new PresageError('CONTENT_MISSING', `slice ${index} could not be stored`);
-      window.advance(stored.size, 0);
+      window.advance(stored.size);
     }
   }
 
@@ -197,9 +197,9 @@ export class SliceReader {
         open();
         for (let slice = opened.shift(); slice; slice = opened.shift()) yield slice;
       },
-      advance(bytes, ms) {
+      advance(bytes) {
         position += bytes;
-        ahead.read(bytes, ms);
+        ahead.read(bytes);
         open();
       },
     };
@@ -261,7 +261,6 @@ export class SliceReader {
       lines: () => [],
       stored: held && this.#context.stored(held),
       skipsPeers: skipsPeers || !!held || isLast || resolved.site.verify === 'origin',
-      isArriving,
       uncollapsed: uncollapsed || isLast,
     });
     // Players disconnect and return all the time, so a cancelled slice would soon be fetched again.
@@ -269,7 +268,9 @@ export class SliceReader {
     const outcome = await fill.outcome;
     if (outcome.kind === 'failed' && !leader && fill.isOwnRequest && this.#client)
       throw new PresageError('CONTENT_MISSING', 'the replication of a slice has failed');
-    if (outcome.kind === 'stored' && outcome.how === 'peer') this.fetched ??= 'peer';
+    const isFromPeer =
+      outcome.kind === 'streaming' ? outcome.isFromPeer : outcome.kind === 'stored' && outcome.how === 'peer';
+    if (isFromPeer) this.fetched ??= 'peer';
     else this.fetched = 'miss';
     return releasing({ resolved, content: await this.#contentOf(outcome, leader), stored: fill.done });
   }
@@ -292,6 +293,7 @@ export class SliceReader {
   async *#bytesOf(content: OpenSlice['content'], start: number, end: number): AsyncGenerator<Piece> {
     if (content instanceof StreamingBody) return yield* content.read(start, end);
     try {
+      this.#client?.reads?.(content);
       this.#context.deps.index.touch(content);
       yield* this.#context.pieces(content, start, end);
     } catch (error) {

@@ -89,9 +89,11 @@ export class Slicer {
     return owned && owned.id === idOf(file) ? owned.download : undefined;
   }
 
-  /** Ends the response that the origin is sending for this client's own request. */
-  abandon(requester: Requester): void {
-    this.#owned.get(requester)?.download.fetched.response.body.destroy();
+  /** Returns the open response from which a fill can cut its slice. A child must not wait for this PoP's parent. */
+  downloadWith(slice: Slice, request: FillRequest): Download | undefined {
+    return [this.downloadOf(request.requester, slice.file), this.#downloads.get(idOf(slice.file))].find(
+      (open) => open?.approaches(rangeOfSlice(slice)) && !(request.isForChild && open.fetched.parent),
+    );
   }
 
   /** Whether the file of which a response is a part may be stored. */
@@ -217,11 +219,10 @@ export class Slicer {
   }
 
   /** Returns a slice as a complete response. Throws `ORIGIN_CHANGED`, or any other `ORIGIN_*`. */
-  async fetchSlice(slice: Slice, resolved: Resolved, fill: Fill, send: SendRange): Promise<Fetched> {
+  async fetchSlice(slice: Slice, request: FillRequest, fill: Fill, send: SendRange): Promise<Fetched> {
     const { file } = slice;
     const wanted = rangeOfSlice(slice);
-    const own = this.downloadOf(fill.waiters.leader, file);
-    const open = own?.contains(wanted) ? own : this.#downloads.get(idOf(file));
+    const open = this.downloadWith(slice, request);
     const turn = open?.turnOf(wanted);
     if (turn) await turn;
     const isAlike = open?.fetched.ticket.configHash === fill.ticket.configHash;
@@ -235,7 +236,7 @@ export class Slicer {
       return { ...fetched, response: asSlice(sized(response, range)) };
     // An origin may hide a file from Presage, and still serve clients.
     const isHidden = fill.isOwnRequest && (status === 404 || status === 410);
-    if (CONCLUSIVE.has(status) && !isHidden) this.retire(file, resolved);
+    if (CONCLUSIVE.has(status) && !isHidden) this.retire(file, request.resolved);
     // The origin has ignored the range. Responses in progress can still be completed.
     if (range && status === 200)
       return cutSlice(this.#open(file, fetched, fill.waiters.leader, wanted.start), wanted, fill);

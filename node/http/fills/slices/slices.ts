@@ -1,4 +1,3 @@
-import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../../protocol/core/ids.ts';
 import { Extent, type Piece } from '../../../../protocol/core/ports/extents.ts';
@@ -20,12 +19,12 @@ import { forwardRead } from '../../proxy/reads.ts';
 import { firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
 import { rangesToSend } from '../../semantics/requested-ranges.ts';
+import { BodyChecksum } from '../body-checksum.ts';
 import { withoutCookies, withoutUnkeyed } from '../fill.ts';
 import { fillFor } from '../fill-request.ts';
 import type { Fills } from '../fills.ts';
 import type { Growth } from '../growth.ts';
 import { clientRequest } from '../requests.ts';
-import { BodyChecksum } from './fingerprint.ts';
 import { isVersion } from './origin-ranges.ts';
 import { Remainder } from './remainder.ts';
 import { SliceReader } from './slice-reader.ts';
@@ -51,7 +50,6 @@ const HUGE_BYTES = 16 * SLICE_BYTES;
 const SMALL_BYTES = SLICE_BYTES / 4;
 /** Time for which a head is taken to be current, demand ms. Its slices may still be on their way to another PoP. */
 const RECENT_MS = 10_000;
-const WANTED_MAX = 16_384;
 
 /** Serves large files from their head and their slices. */
 export class Slices {
@@ -59,8 +57,6 @@ export class Slices {
   readonly #cache: Cache;
   readonly #fills: Fills;
   readonly #growth: Growth;
-  /** The slices of which a client has got a part, without their being fetched. */
-  readonly #wanted = new BoundedMap<Key16, true>(WANTED_MAX);
 
   constructor(context: EdgeContext, cache: Cache, fills: Fills, growth: Growth) {
     this.#context = context;
@@ -189,8 +185,8 @@ export class Slices {
   }
 
   #isFirstRead(slice: Key16): boolean {
-    const isFirst = !this.#wanted.has(slice);
-    this.#wanted.set(slice, true);
+    const isFirst = !this.#fills.records.get(slice).wasRead;
+    this.#fills.records.edit(slice).wasRead = true;
     return isFirst;
   }
 
@@ -212,7 +208,7 @@ export class Slices {
 
   #readerFor(exchange: Exchange, head: Reply, file: SlicedFile): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
-    const { request, client, permit } = exchange;
+    const { request, client, permit, child } = exchange;
     const outgoing = clientRequest(this.#context, exchange);
     const isOwn = isParticular(file.variant);
     const used = ({ key, key16, site, signed, hasQuery }: Resolved, size: number) =>
@@ -242,7 +238,9 @@ export class Slices {
         (file.size <= HUGE_BYTES ||
           (end - start > SMALL_BYTES && end < file.size) ||
           !this.#isFirstRead(key16)),
-      used,
+      // A child has counted the demand of its client.
+      used: child ? () => undefined : used,
+      reads: child?.reads,
     });
   }
 }

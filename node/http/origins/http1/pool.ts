@@ -21,8 +21,14 @@ const SWEEP_MS = 1_000;
 export interface Lifetimes {
   /** Maximum idle time of a connection, real ms. The origin's Keep-Alive may shorten it. */
   readonly keepAliveMs: number;
-  /** Age after which a connection gets no further request, real ms. A new one follows DNS. */
+  /** Age after which a connection gets no further request, real ms. */
   readonly maxAgeMs: number;
+}
+
+/** See `OriginDialer`. */
+export interface Dialer {
+  dial(protocol: 'http/1.1'): Promise<Socket>;
+  isUnchangedSince(time: number): boolean;
 }
 
 /** A call that waits for a connection, which must not have been idle for `idleMs`, unless the origin allows it. */
@@ -38,7 +44,7 @@ interface Queued {
  */
 export class Http1Pool implements ConnectionOwner {
   readonly bound: BoundConnections;
-  readonly #connect: () => Promise<Socket>;
+  readonly #dialer: Dialer;
   readonly #lifetimes: Lifetimes;
   readonly #clock: Clock;
   readonly #open = new Set<OriginConnection>();
@@ -51,9 +57,9 @@ export class Http1Pool implements ConnectionOwner {
   #waryUntil = Number.NEGATIVE_INFINITY;
   #isClosing = false;
 
-  constructor(connect: () => Promise<Socket>, lifetimes: Lifetimes, clock: Clock, bound: Limit) {
+  constructor(dialer: Dialer, lifetimes: Lifetimes, clock: Clock, bound: Limit) {
     this.bound = new BoundConnections(bound);
-    this.#connect = connect;
+    this.#dialer = dialer;
     this.#lifetimes = lifetimes;
     this.#clock = clock;
   }
@@ -141,7 +147,12 @@ export class Http1Pool implements ConnectionOwner {
     const { statedIdleMs, releasedAt, openedAt, isClosed } = connection;
     const { keepAliveMs, maxAgeMs } = this.#lifetimes;
     const idleMs = Math.min(keepAliveMs, statedIdleMs === undefined ? usualMs : statedIdleMs - MARGIN_MS);
-    return isClosed || now - releasedAt >= idleMs || now - openedAt >= maxAgeMs;
+    return (
+      isClosed ||
+      now - releasedAt >= idleMs ||
+      now - openedAt >= maxAgeMs ||
+      !this.#dialer.isUnchangedSince(openedAt)
+    );
   }
 
   readonly #closeExpired = (): void => {
@@ -153,7 +164,8 @@ export class Http1Pool implements ConnectionOwner {
 
   #dial(call: PendingCall, serialized: Serialized): void {
     this.#dialing.add(call);
-    void this.#connect()
+    void this.#dialer
+      .dial('http/1.1')
       .then((socket) => {
         const connection = new OriginConnection(socket, this, call.request.signIn);
         this.#open.add(connection);

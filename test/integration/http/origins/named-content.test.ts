@@ -47,7 +47,7 @@ describe('Content with Content-Encoding that its URL names by hash', () => {
       for (const _ of ['first', 'second']) {
         expect((await edge.get(path, { 'accept-encoding': 'gzip' })).body.equals(coded)).toBe(true);
         await expect.poll(() => edge.observations).not.toEqual([]);
-        await edge.edge.fills.finish(edge.observations[0]!.key16, { network: 'test' });
+        await edge.edge.fills.written();
       }
       expect(origin.seen).toHaveLength(fetches);
     },

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { Writable } from 'node:stream';
 import type { MessageStream, Stream, StreamMuxer } from '@libp2p/interface';
 import { describe, expect, it } from 'vitest';
 import { guardedYamux } from '../../../../node/p2p/network/muxer.ts';
@@ -16,7 +17,6 @@ class End extends EventTarget {
   readonly direction: 'inbound' | 'outbound';
   readonly log = quiet;
   readonly status = 'open';
-  writableNeedsDrain = false;
   other: End | undefined;
   readonly sent: Uint8Array[] = [];
 
@@ -25,11 +25,14 @@ class End extends EventTarget {
     this.direction = direction;
   }
 
-  send(data: Uint8Array): boolean {
-    this.sent.push(data.slice());
-    setTimeout(() => this.other?.dispatchEvent(Object.assign(new Event('message'), { data })));
-    return true;
-  }
+  readonly socket = new Writable({
+    writev: (chunks, done) => {
+      const data = Buffer.concat(chunks.map(({ chunk }) => chunk));
+      this.sent.push(data);
+      setTimeout(() => this.other?.dispatchEvent(Object.assign(new Event('message'), { data })));
+      done();
+    },
+  }).on('drain', () => this.dispatchEvent(new Event('drain')));
 
   abort(): void {
     this.dispatchEvent(new Event('close'));
@@ -78,15 +81,6 @@ describe('guardedYamux', () => {
     expect(bytes().equals(Buffer.concat(pieces))).toBe(true);
     expect(near.sent.length - before).toBe(1);
     expect(frames(near, 0)).toBe(50);
-  });
-
-  it('sends large frames immediately', async () => {
-    const { muxer, near } = joined();
-    const stream = await muxer.createStream();
-    await until('the stream is open', () => near.sent.length > 0);
-    const before = near.sent.length;
-    stream.send(randomBytes(20_000));
-    expect(near.sent.length - before).toBe(1);
   });
 
   it('batches window updates without stalling large transfers', async () => {

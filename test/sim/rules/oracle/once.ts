@@ -80,7 +80,7 @@ function isAuditByClient(arrival: Arrival, evidence: Evidence): boolean {
 
 /** A shield gets no request with credentials, and none unless the site allows it. */
 export function* forbiddenShields({ history }: Evidence): Iterable<Finding> {
-  const isAllowed = history.settings.shield === 'auto' && history.settings.verify === 'none';
+  const isAllowed = history.settings.shield !== 'off' && history.settings.verify === 'none';
   for (const arrival of history.arrivals) {
     const { shield, request } = arrival;
     const isPersonal = !isPlain(request) || hasCredential(request) || 'cookie' in request.headers;

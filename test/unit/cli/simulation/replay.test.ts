@@ -82,14 +82,15 @@ describe('A replayed miss', () => {
     expect(lastWait('cooperative', twice(FAR, NEAR), { originPrice: 1e6 })).toBeGreaterThan(190);
   });
 
-  it('leaves a large file to the PoP that is fetching it, however far away', () => {
+  it('takes a parent if earlier files were large', () => {
     const policy = REACTIVE_POLICIES.find(({ name }) => name === 'cooperative')!;
     const originBytes = (bytes: number) =>
-      new Replay(traceOf(twice(FAR, NEAR, 10), bytes), OPTIONS, policy).run().originBytes;
-    expect([1_000, 16e6].map(originBytes)).toEqual([2_000, 16e6]);
+      new Replay(traceOf([[0, NEAR, '/earlier'], ...twice(FAR, NEAR, 10)], bytes), OPTIONS, policy).run()
+        .originBytes;
+    expect([1_000, 16e6].map(originBytes)).toEqual([3_000, 32e6]);
   });
 
-  it('knows nothing of a peer that is still fetching, without a home PoP', () => {
+  it('knows nothing of a peer that is still fetching, without parents', () => {
     expect(lastWait('cooperative', twice(FAR, BESIDE_FAR, 200), { shield: 'off' })).toBe(230);
   });
 });

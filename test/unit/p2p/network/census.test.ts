@@ -25,7 +25,8 @@ function pair() {
       operator: { roster: () => [], firstMembers: () => [] },
       peers: { self, connected: () => [other], roundTripMs: () => 1, watch: () => () => undefined },
       streams: typedStreams({
-        call: (peer, _, request) => handlers.get(peer)!(self, request, new AbortController().signal),
+        call: (peer, _, request) =>
+          handlers.get(peer)!(self, request, new AbortController().signal, async () => undefined),
         handle: (_, handler) => void handlers.set(self, handler),
       }),
     });

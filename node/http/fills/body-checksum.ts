@@ -1,6 +1,7 @@
 import { createCipheriv, createHash, type Hash, randomBytes } from 'node:crypto';
-import { Extent } from '../../../../protocol/core/ports/extents.ts';
-import type { ByteRange } from '../../semantics/ranges.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { Extent } from '../../../protocol/core/ports/extents.ts';
+import type { ByteRange } from '../semantics/ranges.ts';
 
 const KEY = randomBytes(16);
 
@@ -12,6 +13,10 @@ export class BodyChecksum {
   /** The last extents, as one. Their hash is not added yet, because that of the next one may include them. */
   #pending: Extent | undefined;
   #length = 0;
+
+  get length(): number {
+    return this.#length + (this.#pending?.length ?? 0);
+  }
 
   add(piece: Uint8Array): void {
     this.#addPending();
@@ -43,6 +48,29 @@ export class BodyChecksum {
     this.#mac.setAAD(Buffer.from(digest.hash, 'hex'));
     this.#hashed.push({ start: this.#length, end: this.#length + digest.length });
     this.#length += digest.length;
+  }
+
+  /**
+   * Yields what follows these bytes in another body, and passes its start to `skipped`. Throws `ORIGIN_CHANGED` if it
+   * begins with other bytes. Call it once, and add nothing afterwards.
+   */
+  async *skippedIn<Bytes extends Uint8Array>(
+    body: AsyncIterable<Bytes>,
+    skipped?: (piece: Uint8Array) => unknown,
+  ): AsyncGenerator<Bytes> {
+    let left = this.length;
+    const other = this.comparison();
+    for await (const piece of body) {
+      const known = piece.subarray(0, left);
+      if (known.length > 0) {
+        other.add(known);
+        await skipped?.(known);
+        left -= known.length;
+        if (left === 0 && !other.isEqual()) throw new PresageError('ORIGIN_CHANGED');
+      }
+      if (known.length < piece.length) yield piece.subarray(known.length) as Bytes;
+    }
+    if (left > 0) throw new PresageError('ORIGIN_CHANGED');
   }
 
   /** Returns a check whether another body starts with the same bytes. Call it once, and add nothing afterwards. */

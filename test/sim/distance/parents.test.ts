@@ -15,7 +15,7 @@ async function start(site: Partial<Site> = {}, audit = 0): Promise<void> {
   await cluster.get(`/a/third~${SIZE}`, FAR);
 }
 
-describe('A shield', () => {
+describe('A parent', () => {
   it('spares a distant PoP the slow start, and its neighbor trusts the result', async () => {
     await start();
     cluster.headers = ['user-agent', 'curl/8'];
@@ -32,8 +32,6 @@ describe('A shield', () => {
     await start();
     expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);
     expect(cluster.origin).toMatchObject({ requests: 1, bytes: size, last: { pop: NEAR } });
-    await cluster.get(`/a/next~${size}`, FAR);
-    expect(cluster.origin.last?.pop).toBe(FAR);
   });
 
   it.each([SIZE, 2_000_000])('returns a personal response of %i bytes with one request', async (size) => {
@@ -101,13 +99,65 @@ describe('A shield', () => {
     expect([cluster.origin.last?.pop, cluster.calls.get('shield')]).toEqual([FAR, undefined]);
   });
 
-  it.each([3_000_000, 24_000_000])('that dies during a body of %i bytes does not break it', async (size) => {
+  it('that dies is replaced by the same PoP for all, which requests only the rest', async () => {
     await start();
-    cluster.crash(NEAR, 400);
-    expect(await cluster.get(`/a/large~${size}`, FAR)).toMatchObject([{ isWhole: true }]);
-    expect(cluster.calls.get('shield')).toBeGreaterThan(1);
-    expect(cluster.origin.last?.pop).toBe(FAR);
-    expect(new Map(cluster.origin.last?.headers).get('range')).toMatch(/^bytes=[1-9]/);
+    cluster.crash(NEAR, 700);
+    expect(await cluster.get('/films/1~24000000', FAR, NEIGHBOR)).toMatchObject([
+      { isWhole: true },
+      { isWhole: true },
+    ]);
+    expect(new Map(cluster.origin.last?.headers).get('range')).toMatch(/^bytes=\d/);
+    await cluster.get('/films/2~3000000', FAR, NEIGHBOR);
+    expect(cluster.origin.requests).toBe(1);
+  });
+
+  it('that has not heard of a purge yet cannot bring the old file back', async () => {
+    await start();
+    await cluster.get('/films/1~3000000', NEAR);
+    cluster.origin.version = 2;
+    // The purge takes a second, and the request overtakes it.
+    for (const pop of [FAR, NEIGHBOR]) cluster.network.links.slow(pop, NEAR, 1_000);
+    await cluster.pass(50, cluster.issuePurge(FAR, 5_000));
+    cluster.network.links.slow(FAR, NEAR, OCEAN_MS / 2);
+    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ isWhole: true }]);
+    expect([cluster.calls.get('shield'), cluster.origin.last?.pop]).toEqual([1, FAR]);
+  });
+
+  it('does not extend the lifetime of what it has stored', async () => {
+    await start();
+    cluster.origin.cacheControl = 'max-age=10';
+    await cluster.get('/films/1~3000000', NEAR);
+    await cluster.wait(6_000);
+    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ source: 'peer' }]);
+    expect(cluster.calls.get('shield')).toBe(1);
+    await cluster.wait(2_000);
+    await cluster.get('/films/1~3000000', FAR);
+    expect(cluster.origin.requests).toBe(1);
+  });
+
+  it('stores nothing for a stripped request that the origin refuses', async () => {
+    await start({ rules: [{ name: 'all', stripCookies: true }] });
+    cluster.origin.admits = (headers) => headers.has('cookie');
+    cluster.headers = ['cookie', 'session=1'];
+    const stored = () => cluster.running(NEAR).store.replicas.usage().replicas;
+    const before = stored();
+    expect(await cluster.get('/films/1~3000000', FAR)).toMatchObject([{ isWhole: true }]);
+    expect([cluster.calls.get('shield'), cluster.origin.requests, stored()]).toEqual([1, 2, before]);
+  });
+
+  it('collapses the blocking requests of all PoPs for a playlist', async () => {
+    await start();
+    cluster.origin.state = 'slow';
+    await cluster.get('/live/a~500.m3u8?_HLS_msn=7&_HLS_part=2', NEAR, NEAR, FAR, FAR, NEIGHBOR, NEIGHBOR);
+    expect(cluster.origin.requests).toBe(1);
+  });
+
+  it.each([NEAR, FAR])('serves the clients of all PoPs while PoP %i cannot reach the origin', async (pop) => {
+    await start();
+    cluster.origin.cutOff = [pop];
+    for (const client of [FAR, NEIGHBOR, NEAR])
+      for (const path of [`/a/${client}~100`, `/films/${client}~500000`])
+        expect(await cluster.get(path, client)).toMatchObject([{ isWhole: true }]);
   });
 
   it.each([

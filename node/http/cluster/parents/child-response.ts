@@ -1,0 +1,110 @@
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import { bytesOf, PIECE_BYTES } from '../../../../protocol/core/ports/extents.ts';
+import type { SendPart } from '../../../../protocol/core/ports/streams.ts';
+import type { Replica } from '../../../../protocol/core/replica.ts';
+import { areStorable } from '../../../../protocol/core/wire/http-metadata.ts';
+import {
+  encodePart,
+  HEARTBEAT_MS,
+  type ParentHead,
+  type ParentPart,
+} from '../../../../protocol/replication/parent-messages.ts';
+import type { Reply, Sent } from '../../cache/reply.ts';
+import type { Unsent } from '../../delivery/delivery.ts';
+import type { Signal } from '../../messages/cancellation.ts';
+import type { Fields } from '../../semantics/fields.ts';
+
+const HEARTBEAT = new Uint8Array();
+/** Time after which a response is given up if its child reads nothing, real ms. The child can continue it later. */
+const IDLE_MS = 120_000;
+
+/** Writes one reply to a child, as far as that child allows. */
+export class ChildResponse {
+  /** The other PoPs from which this one has parts of the response. */
+  readonly sources = new Set<PopId>();
+  readonly #sendPart: SendPart;
+  readonly #signal: Signal;
+  readonly #clock: Clock;
+  #until: number;
+  #allowed: (() => void) | undefined;
+  #cancelBeat: (() => void) | undefined;
+  #headAt: number | undefined;
+
+  /** Acknowledges the request. `signal` must abort when the response has ended. */
+  constructor(send: SendPart, until: number, signal: Signal, clock: Clock) {
+    this.#sendPart = send;
+    this.#until = until;
+    this.#signal = signal;
+    this.#clock = clock;
+    signal.addEventListener('abort', () => {
+      this.#cancelBeat?.();
+      this.#allowed?.();
+    });
+    void this.#beat();
+  }
+
+  /** See `ChildCall.until`. */
+  allow(until: number): void {
+    if (until <= this.#until) return;
+    this.#until = until;
+    this.#allowed?.();
+  }
+
+  interim(status: number, headers: Fields): void {
+    const unused = { length: undefined, framed: true, sharedForMs: undefined, fence: undefined };
+    if (this.#headAt === undefined && status > 101 && areStorable(headers))
+      void this.#send({ kind: 'head', status, headers, ...unused });
+  }
+
+  /** Names the sources of a replica, so that audits and revocations reach the child's copy too. */
+  reliesOn({ provenance }: Replica): void {
+    const pops = provenance?.sources.map(({ pop }) => pop).filter((pop) => !this.sources.has(pop)) ?? [];
+    for (const pop of pops) this.sources.add(pop);
+    if (pops.length > 0) void this.#send({ kind: 'sources', pops });
+  }
+
+  /** Like `Delivery.send`, but throws a failure after the head. */
+  async deliver({ status, body, source, file }: Reply, headOf: () => ParentHead): Promise<Sent | Unsent> {
+    const begin = () => {
+      if (this.#headAt === undefined) void this.#send(headOf());
+      this.#headAt ??= this.#clock.monotonic();
+    };
+    let bytes = 0;
+    try {
+      // Until its first piece, a stored body may turn out to be lost.
+      if (!source.stored && !file) begin();
+      for await (const piece of body.whole ? [body.whole] : bytesOf(body.read())) {
+        begin();
+        for (let at = 0; at < piece.length; at += PIECE_BYTES) {
+          while (bytes + at >= this.#until) await this.#allowance();
+          await this.#send(piece.subarray(at, at + PIECE_BYTES));
+          this.#signal.throwIfAborted();
+        }
+        bytes += piece.length;
+      }
+    } catch (failure) {
+      if (this.#headAt !== undefined) throw failure;
+      return { failure };
+    }
+    begin();
+    return { status, bytes, isComplete: true, headAt: this.#headAt };
+  }
+
+  #allowance(): Promise<void> {
+    this.#signal.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    this.#allowed = resolve;
+    return promise.finally(this.#clock.after(IDLE_MS, () => reject(new PresageError('PEER_TIMEOUT'))));
+  }
+
+  async #beat(): Promise<void> {
+    await this.#send(HEARTBEAT);
+    if (!this.#signal.aborted) this.#cancelBeat = this.#clock.after(HEARTBEAT_MS, () => void this.#beat());
+  }
+
+  #send(part: ParentPart): Promise<void> {
+    return this.#sendPart(encodePart(part));
+  }
+}

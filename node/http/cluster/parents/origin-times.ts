@@ -1,0 +1,142 @@
+import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
+import type { PopId, SiteId } from '../../../../protocol/core/ids.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import type { Peers } from '../../../../protocol/core/ports/peers.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
+import { isNear } from '../../../../protocol/placement/miss-cost.ts';
+import { equalWithinMs } from '../../../../protocol/placement/parents.ts';
+import {
+  ORIGIN_TIME_PROTOCOL,
+  ORIGIN_TIMES_MAX,
+  type OriginTime,
+  UNREACHABLE_MS,
+} from '../../../../protocol/replication/parent-messages.ts';
+import type { Audience } from '../../../../protocol/sites/audience.ts';
+
+/** A least time stands for one or two periods of this length, real ms. Congestion must not move the parent. */
+export const PERIOD_MS = 300_000;
+const DEADLINE_MS = 5_000;
+
+export interface OriginTimesDeps {
+  readonly streams: Streams;
+  readonly peers: Peers;
+  readonly audience: Audience;
+  readonly fetchTimes: FetchTimes;
+  readonly clock: Clock;
+}
+
+interface SiteTimes {
+  /** This PoP's least times in the current period and the one before, and the start of the current one, monotonic ms. */
+  own?: { readonly since: number; readonly leastMs: number; readonly earlierMs: number };
+  /** What each PoP has told the others, this one included. */
+  readonly told: Map<PopId, OriginTime>;
+}
+
+/** The times by which all PoPs rank the parents of a site. Each PoP tells its peers when its own has changed. */
+export class OriginTimes {
+  readonly #deps: OriginTimesDeps;
+  readonly #sites = new BoundedMap<SiteId, SiteTimes>(ORIGIN_TIMES_MAX);
+  /** The peers that have missed no change. */
+  readonly #current = new Set<PopId>();
+
+  constructor(deps: OriginTimesDeps) {
+    this.#deps = deps;
+    deps.streams.handle(ORIGIN_TIME_PROTOCOL, async (from, { times, areAll }) => {
+      this.#heard(from, times, areAll);
+      return areAll ? this.#allFor(from) : [];
+    });
+    deps.peers.watch((pop, isUp) => (isUp ? this.#exchange(pop) : this.#current.delete(pop)));
+    for (const pop of deps.peers.connected()) this.#exchange(pop);
+  }
+
+  /** Records the time from a request of this PoP to the first byte of the origin's response, ms. */
+  measured(site: SiteId, ms: number): void {
+    const times = this.#timesOf(site);
+    const { own } = times;
+    const now = this.#deps.clock.monotonic();
+    const isInPeriod = own && now < own.since + PERIOD_MS;
+    if (isInPeriod && ms >= own.leastMs && times.told.get(this.#deps.peers.self)?.[1] !== UNREACHABLE_MS)
+      return;
+    times.own = isInPeriod
+      ? { ...own, leastMs: Math.min(ms, own.leastMs) }
+      : { since: now, leastMs: ms, earlierMs: own?.leastMs ?? ms };
+    this.tell(site);
+  }
+
+  /** Returns the times of this PoP and of `others`, for `rankParents`. */
+  of(site: SiteId, others: readonly PopId[]): Map<PopId, number | undefined> {
+    const { self } = this.#deps.peers;
+    for (const pop of others) if (!this.#current.has(pop)) this.#exchange(pop);
+    this.tell(site);
+    const { told } = this.#timesOf(site);
+    const placeMs = told.get(self)?.[2];
+    const timeOf = (pop: PopId) => {
+      const toldMs = told.get(pop)?.[2];
+      // PoPs in one place must agree even while a change is on its way.
+      return this.#isHere(pop) && toldMs !== UNREACHABLE_MS && placeMs !== UNREACHABLE_MS ? placeMs : toldMs;
+    };
+    return new Map([self, ...others].map((pop) => [pop, timeOf(pop)]));
+  }
+
+  /** Tells the peers about the time of this PoP, if it has changed by more than noise. */
+  tell(site: SiteId): void {
+    const { peers, fetchTimes, audience } = this.#deps;
+    const { own, told } = this.#timesOf(site);
+    const measuredMs = own ? Math.round(Math.min(own.leastMs, own.earlierMs, UNREACHABLE_MS)) : null;
+    const ownMs = fetchTimes.isFailing(site) ? UNREACHABLE_MS : measuredMs;
+    let placeMs = ownMs;
+    for (const [pop, [, ms]] of ownMs === UNREACHABLE_MS ? [] : told)
+      if (ms !== null && ms < (placeMs ?? UNREACHABLE_MS) && this.#isHere(pop)) placeMs = ms;
+    const [, toldOwnMs = null, toldPlaceMs = null] = told.get(peers.self) ?? [];
+    if (placeMs === null || (areAlike(ownMs, toldOwnMs) && areAlike(placeMs, toldPlaceMs))) return;
+    const time: OriginTime = [site, ownMs, placeMs];
+    told.set(peers.self, time);
+    for (const pop of peers.connected()) if (audience.allows(site, pop)) this.#call(pop, [time], false);
+  }
+
+  #isHere(pop: PopId): boolean {
+    return pop !== this.#deps.peers.self && isNear(this.#deps.fetchTimes.peer(pop));
+  }
+
+  #exchange(pop: PopId): void {
+    this.#current.add(pop);
+    this.#call(pop, this.#allFor(pop), true);
+  }
+
+  #call(pop: PopId, times: readonly OriginTime[], areAll: boolean): void {
+    const { streams } = this.#deps;
+    if (!streams.speaks(pop, ORIGIN_TIME_PROTOCOL)) return;
+    streams.call(pop, ORIGIN_TIME_PROTOCOL, { times, areAll }, { deadlineMs: DEADLINE_MS }).then(
+      (reply) => this.#heard(pop, reply, false),
+      () => this.#current.delete(pop),
+    );
+  }
+
+  #heard(from: PopId, times: readonly OriginTime[], areAll: boolean): void {
+    // A PoP that has restarted ranks itself without its former times.
+    if (areAll) for (const { told } of this.#sites.values()) told.delete(from);
+    for (const time of times) {
+      const [site] = time;
+      if (!this.#deps.audience.allows(site, from)) continue;
+      this.#timesOf(site).told.set(from, time);
+      if (this.#isHere(from)) this.tell(site);
+    }
+  }
+
+  #allFor(pop: PopId): OriginTime[] {
+    const { peers, audience } = this.#deps;
+    return [...this.#sites.values()]
+      .map(({ told }) => told.get(peers.self))
+      .filter((time): time is OriginTime => time !== undefined && audience.allows(time[0], pop));
+  }
+
+  #timesOf(site: SiteId): SiteTimes {
+    const times = this.#sites.get(site) ?? { told: new Map() };
+    if (!this.#sites.has(site)) this.#sites.set(site, times);
+    return times;
+  }
+}
+
+const areAlike = (a: number | null, b: number | null): boolean =>
+  a === null || b === null ? a === b : Math.abs(a - b) <= equalWithinMs(Math.min(a, b)) / 2;

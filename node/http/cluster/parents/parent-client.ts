@@ -1,0 +1,171 @@
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
+import { declareLimit, exceeds, type Limit } from '../../../../protocol/core/ports/metrics.ts';
+import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
+import type { World } from '../../../../protocol/core/ports/world.ts';
+import type { NamedPop } from '../../../../protocol/core/replica.ts';
+import type { PurgeSet } from '../../../../protocol/purge/invalidation/purge-set.ts';
+import { type ParentHead, RESPONSES_MAX } from '../../../../protocol/replication/parent-messages.ts';
+import { SOURCES_MAX } from '../../../../protocol/replication/provenance/signature.ts';
+import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { ABANDONED } from '../../admission/quotas.ts';
+import type { Resolved } from '../../admission/request.ts';
+import type { FromParent, ParentRequest } from '../../cache/cluster.ts';
+import { ArrivingBody } from '../../messages/origin-body.ts';
+import type { OriginResponse } from '../../origins/origin.ts';
+import { type Fields, firstOf } from '../../semantics/fields.ts';
+import { continued } from './continuation.ts';
+import { purgeableOf } from './fence.ts';
+import { ParentLink, type ParentLinkDeps } from './parent-link.ts';
+
+/** Time that a parent may take beyond `originTimeout` to report a failure of the origin, real ms. */
+const PAUSE_MS = 120_000;
+/** Errors of a parent's own request after which a client may still reach the origin directly. */
+const UNANSWERED = new Set(['ORIGIN_UNREACHABLE', 'ORIGIN_BUSY', 'ORIGIN_TLS']);
+
+export interface ParentClientDeps extends ParentLinkDeps, Pick<World, 'metrics' | 'demand' | 'tracer'> {
+  readonly audience: Audience;
+  readonly purges: Pick<PurgeSet, 'covers' | 'isUpToDate' | 'beginPull'>;
+  nameOf(pop: PopId): string | undefined;
+}
+
+type Answer = Omit<FromParent, 'sources'>;
+
+/** Sends misses to parents. If one fails, before or during its response, the next one or the origin takes over. */
+export class ParentClient {
+  readonly #deps: ParentClientDeps;
+  readonly #links = new Map<PopId, ParentLink>();
+  readonly #limit: Limit;
+
+  constructor(deps: ParentClientDeps) {
+    this.#deps = deps;
+    this.#limit = declareLimit(deps.metrics, 'client.shield', { max: RESPONSES_MAX / 4 });
+  }
+
+  /** See `ParentRoute.fetch`. */
+  async fetch(
+    pops: readonly PopId[],
+    file: Resolved,
+    request: ParentRequest,
+  ): Promise<FromParent | undefined> {
+    const untried = [...pops];
+    const sources: NamedPop[] = [];
+    const ask = (headers: Fields) => this.#askInTurn(untried, file, { ...request, headers }, sources);
+    const first = await ask(request.headers);
+    if (!first) return undefined;
+    const response = continued(first.response, {
+      headers: request.headers,
+      send: async (headers) => (await ask(headers))?.response ?? request.direct(headers),
+      isTrusted: () => sources.every(({ pop }) => this.#deps.audience.allows(file.site, pop)),
+    });
+    return { ...first, response, sources };
+  }
+
+  /** Takes parents from `untried` until one answers, and adds the PoPs on which that answer relies to `sources`. */
+  async #askInTurn(
+    untried: PopId[],
+    file: Resolved,
+    request: ParentRequest,
+    sources: NamedPop[],
+  ): Promise<Answer | undefined> {
+    const { metrics, tracer = NO_TRACER } = this.#deps;
+    const { network, hasQuotas } = request.requester;
+    for (let pop = untried.shift(); pop; pop = untried.shift()) {
+      const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
+      this.#links.set(pop, link);
+      if (link.isFull || (hasQuotas && exceeds(this.#limit, link.openFor(network) + 1))) continue;
+      const earlier = sources.length;
+      try {
+        this.#rely(sources, [pop], file);
+        const span = { name: 'parent', attributes: { 'presage.peer': pop } };
+        const answer = await tracer.call(span, (traceparent) =>
+          this.#ask(link, file, request, sources, traceparent),
+        );
+        metrics.count('shielded_requests_total', { outcome: 'answered' });
+        return answer;
+      } catch (thrown) {
+        const error = coded(thrown);
+        sources.length = earlier;
+        if (request.signal.aborted) throw ABANDONED;
+        metrics.count('shielded_requests_total', { outcome: error.code });
+        if (error.code === 'CONTENT_FENCED' || (UNANSWERED.has(error.code) && !request.isBackground))
+          return undefined;
+        const isUseless = error.data.discarded ? request.stripped : request.isBackground;
+        if (error.code === 'CONTENT_UNCACHEABLE' ? isUseless : error.code.startsWith('ORIGIN_')) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  async #ask(
+    link: ParentLink,
+    file: Resolved,
+    { path, headers, isBackground, stripped, requester, signal, interim }: ParentRequest,
+    sources: NamedPop[],
+    traceparent: string | undefined,
+  ): Promise<Answer> {
+    const { clock, demand, purges } = this.#deps;
+    const isUpToDate = purges.beginPull();
+    const { configHash, settings } = file.effectiveRules;
+    const requestedAt = clock.now();
+    signal.throwIfAborted();
+    const arriving = link.request(
+      { key: file.key, path, configHash, headers, isBackground, stripped, traceparent },
+      {
+        network: requester.network,
+        pauseMs: (settings.originTimeout ?? 0) + PAUSE_MS,
+        interim: (status, fields) => interim?.(status, fields),
+        reliesOn: (pops) => this.#rely(sources, pops, file),
+      },
+    );
+    const close = () => {
+      signal.removeEventListener('abort', close);
+      arriving.fail(ABANDONED);
+    };
+    signal.addEventListener('abort', close);
+    try {
+      const head = await arriving.head();
+      if (!isUpToDate(link.pop) || this.#isOutdated(head, file, headers, sources))
+        throw new PresageError('CONTENT_FENCED');
+      const { status, length, framed, sharedForMs } = head;
+      const receivedAt = clock.now() - (sharedForMs ?? 0) / demand.speed;
+      const response: OriginResponse = {
+        status,
+        headers: length === undefined ? head.headers : [...head.headers, ['content-length', String(length)]],
+        body: new ArrivingBody(arriving.pieces(), close),
+        length,
+        framed,
+        trailers: () => arriving.trailers,
+        requestedAt: sharedForMs === undefined ? requestedAt : receivedAt,
+        receivedAt,
+      };
+      return { response, sharedForMs };
+    } catch (error) {
+      close();
+      throw error;
+    }
+  }
+
+  /** Whether this PoP knows of a purge, a write or a version that the parent did not know of. */
+  #isOutdated(head: ParentHead, file: Resolved, sent: Fields, sources: readonly NamedPop[]): boolean {
+    const { status, headers, fence, sharedForMs } = head;
+    // Only the origin can tell which of two versions is the current one.
+    if (sharedForMs !== undefined && status !== 206 && firstOf(sent, 'if-range') !== undefined) return true;
+    const pops = sources.map(({ pop }) => pop);
+    return (
+      !!fence && this.#deps.purges.covers(fence, { ...purgeableOf(file, headers, pops), status }) !== 'valid'
+    );
+  }
+
+  /** Throws `CONTENT_PROVENANCE`. This PoP will be the last of the sources, when it signs the response. */
+  #rely(sources: NamedPop[], pops: readonly PopId[], { site }: Resolved): void {
+    const { audience, nameOf } = this.#deps;
+    for (const pop of pops) {
+      if (sources.some((source) => source.pop === pop)) continue;
+      const name = nameOf(pop);
+      if (name === undefined || !audience.allows(site, pop) || sources.length >= SOURCES_MAX - 1)
+        throw new PresageError('CONTENT_PROVENANCE');
+      sources.push({ pop, name });
+    }
+  }
+}

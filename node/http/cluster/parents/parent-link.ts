@@ -1,0 +1,120 @@
+import { coded, PresageError } from '../../../../protocol/core/errors.ts';
+import type { PopId } from '../../../../protocol/core/ids.ts';
+import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
+import type { Streams } from '../../../../protocol/core/ports/streams.ts';
+import type { World } from '../../../../protocol/core/ports/world.ts';
+import type { FetchTimes } from '../../../../protocol/placement/fetch-times.ts';
+import {
+  type ChildRequest,
+  HEARTBEAT_MS,
+  MISS_PROTOCOL,
+  RESPONSES_MAX,
+} from '../../../../protocol/replication/parent-messages.ts';
+import type { PeerWatchdog } from '../../../p2p/replication/watchdog.ts';
+import { ParentResponse, type ResponseLink } from './parent-response.ts';
+
+/** Silence is counted in ticks of this length, so that a stall of this PoP is not held against the parent, real ms. */
+const TICK_MS = 250;
+/** Giving up a parent that is only busy would make the origin send everything twice. */
+const SILENCE_MS = 2.5 * HEARTBEAT_MS;
+/** A response lasts as long as its body, real ms. */
+const DEADLINE_MS = 24 * 86_400_000;
+/** Rate that the window of a response allows: 400 Mbit/s. */
+const BYTES_PER_MS = 50_000;
+/** The windows of one response, and of all responses from one parent, bytes. */
+const WINDOW = { least: 4 * PIECE_BYTES, most: 8 << 20, shared: 32 << 20 };
+
+export interface ParentLinkDeps extends Pick<World, 'clock' | 'random'> {
+  readonly streams: Streams;
+  readonly fetchTimes: FetchTimes;
+  readonly watchdog: Pick<PeerWatchdog, 'skips' | 'fellSilent' | 'replyMs'>;
+}
+
+export interface ResponseOptions extends Pick<ResponseLink, 'interim' | 'reliesOn'> {
+  /** The client network or background task that has caused the request. */
+  readonly network: string;
+  /** Longest wait for the head or for more of the body, real ms. */
+  readonly pauseMs: number;
+}
+
+interface Open extends ResponseOptions {
+  progress: number;
+  pausedMs: number;
+}
+
+/**
+ * The open responses from one parent. It acknowledges each request at once, and then sends heartbeats. So its silence
+ * means that it has failed, however long the origin takes.
+ */
+export class ParentLink {
+  readonly pop: PopId;
+  readonly #deps: ParentLinkDeps;
+  readonly #open = new Map<ParentResponse, Open>();
+  #lastId: number;
+  #silentMs = 0;
+  #cancelTick: (() => void) | undefined;
+
+  constructor(pop: PopId, deps: ParentLinkDeps) {
+    this.pop = pop;
+    this.#deps = deps;
+    // A parent may still know the responses from before a restart of this PoP.
+    this.#lastId = deps.random.uint32();
+  }
+
+  get isFull(): boolean {
+    return this.#open.size >= RESPONSES_MAX;
+  }
+
+  openFor(network: string): number {
+    let count = 0;
+    for (const open of this.#open.values()) if (open.network === network) count += 1;
+    return count;
+  }
+
+  request(request: ChildRequest, options: ResponseOptions): ParentResponse {
+    const { streams, clock } = this.#deps;
+    const id = ++this.#lastId;
+    const response: ParentResponse = new ParentResponse({
+      ...options,
+      windowBytes: () => this.#windowBytes(),
+      allow: (until) =>
+        void streams
+          .call(this.pop, MISS_PROTOCOL, { id, until }, { deadlineMs: options.pauseMs })
+          .catch((error) => response.fail(coded(error))),
+    });
+    const onPart = (bytes: Uint8Array) => {
+      this.#silentMs = 0;
+      response.received(bytes);
+    };
+    const { signal, until } = response;
+    this.#open.set(response, { ...options, progress: 0, pausedMs: 0 });
+    this.#cancelTick ??= clock.after(TICK_MS, this.#tick);
+    void streams
+      .call(this.pop, MISS_PROTOCOL, { id, until, request }, { deadlineMs: DEADLINE_MS, signal, onPart })
+      .catch(coded)
+      .then((end) => {
+        this.#open.delete(response);
+        response.ended(end);
+      });
+    return response;
+  }
+
+  #windowBytes(): number {
+    const ofPath = WINDOW.least + BYTES_PER_MS * this.#deps.fetchTimes.peer(this.pop).roundTripMs;
+    return Math.ceil(Math.min(ofPath, WINDOW.most, WINDOW.shared / (1 + this.#open.size)));
+  }
+
+  readonly #tick = (): void => {
+    const { clock, watchdog } = this.#deps;
+    this.#cancelTick = this.#open.size > 0 ? clock.after(TICK_MS, this.#tick) : undefined;
+    this.#silentMs = this.#open.size > 0 ? this.#silentMs + TICK_MS : 0;
+    const isSilent = this.#silentMs > SILENCE_MS + watchdog.replyMs(this.pop);
+    for (const [response, open] of this.#open) {
+      open.pausedMs = response.isAwaited && response.progress === open.progress ? open.pausedMs + TICK_MS : 0;
+      open.progress = response.progress;
+      if (!isSilent && open.pausedMs <= open.pauseMs) continue;
+      watchdog.fellSilent(this.pop);
+      response.fail(new PresageError('PEER_TIMEOUT', 'the parent is silent'));
+    }
+  };
+}

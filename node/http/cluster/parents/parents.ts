@@ -1,0 +1,149 @@
+import type { ReplicaStore } from '../../../../actors/storage/replicas.ts';
+import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
+import { BoundedMap } from '../../../../protocol/core/bounded-map.ts';
+import { key16Of, type PopId, type SiteId } from '../../../../protocol/core/ids.ts';
+import { fileKeyOf, isSizeOfHead, sliceOf } from '../../../../protocol/core/slices.ts';
+import type { FetchSource } from '../../../../protocol/placement/miss-cost.ts';
+import { rankParents, throughParent, whyParent } from '../../../../protocol/placement/parents.ts';
+import type { SizeGuesses } from '../../../../protocol/placement/size-guesses.ts';
+import {
+  MISS_PROTOCOL,
+  ORIGIN_TIMES_MAX,
+  UNREACHABLE_MS,
+} from '../../../../protocol/replication/parent-messages.ts';
+import type { Resolved } from '../../admission/request.ts';
+import type { ParentFinder, ParentRoute, PeerUse } from '../../cache/cluster.ts';
+import type { Fields } from '../../semantics/fields.ts';
+import { mayLeavePop, streamsFromParents } from './eligibility.ts';
+import { OriginTimes, type OriginTimesDeps, PERIOD_MS } from './origin-times.ts';
+import { ParentClient, type ParentClientDeps } from './parent-client.ts';
+
+// Parents. When a clip goes viral or a live segment appears, all PoPs miss it at the same moment. If each went to the
+// origin, that would send it once per PoP, over long paths and cold connections.
+//
+// Tokyo and London miss /42.ts, and both choose Virginia, which is beside the origin (`protocol/placement/parents.ts`).
+// Each sends it one request, on the connection that PoPs keep open anyway (`parent-client.ts`). Virginia serves them from
+// its cache, like two clients, and passes each byte on as it arrives (`children.ts`). Both store the response as they
+// would the origin's.
+//
+// - The client's PoP authorizes it and applies the rules. No cookie, credential or token leaves it (`eligibility.ts`).
+// - A parent asks no other PoP for a child, and does not let it join a fill that has a parent. So nothing can loop.
+// - A refresh, and the slices of a proactive replica, need not stream. The parent fetches them, and the child pulls them
+//   by hash (`../peers.ts`).
+
+/** Parents that a request tries before the origin. */
+const ATTEMPTS_MAX = 2;
+/** Of the small files for which a parent is faster, one in this many goes directly, to measure that way again. */
+const PROBED_EVERY = 8;
+
+/** Number of files over whose parents `detourMs` averages. */
+const SAMPLED_FILES = 32;
+
+/** A possible parent, the way to it, and the way through it to the origin. */
+interface Candidate {
+  readonly pop: PopId;
+  readonly peer: FetchSource;
+  readonly through: FetchSource;
+}
+
+export interface ParentsDeps extends OriginTimesDeps, ParentClientDeps {
+  readonly sizeGuesses: SizeGuesses;
+  readonly replicas: Pick<ReplicaStore, 'holders' | 'sizeAtHolders'>;
+  /** Whether purges are reconciled with the peers. */
+  reconciled(): boolean;
+}
+
+/** Chooses the parents of misses. */
+export class Parents implements ParentFinder {
+  readonly times: OriginTimes;
+  readonly #deps: ParentsDeps;
+  readonly #client: ParentClient;
+  /** The last direct request to each origin, monotonic ms, and the misses for small files since then. */
+  readonly #direct = new BoundedMap<SiteId, { readonly at: number; misses: number }>(ORIGIN_TIMES_MAX);
+
+  constructor(deps: ParentsDeps) {
+    this.#deps = deps;
+    this.#client = new ParentClient(deps);
+    this.times = new OriginTimes(deps);
+  }
+
+  measured(site: SiteId, firstByteMs: number): void {
+    this.#direct.set(site, { at: this.#deps.clock.monotonic(), misses: 0 });
+    this.times.measured(site, firstByteMs);
+  }
+
+  routeFor(resolved: Resolved, headers: Fields, use: PeerUse): ParentRoute | undefined {
+    const { audience, reconciled, fetchTimes, replicas } = this.#deps;
+    const { site } = resolved;
+    if (site.shield === 'off' || !audience.allowsSelf(site)) return undefined;
+    // Until purges are reconciled after a restart or partition, a parent could send a purged response.
+    if (site.cutOff === 'revalidate' && !reconciled()) return undefined;
+    const key = fileKeyOf(resolved.key);
+    const file = key === resolved.key ? resolved : { ...resolved, key, key16: key16Of(key, site.secret) };
+    const origin = fetchTimes.origin(site.id, site.originPrice);
+    const sizes = this.#sizesOf(resolved);
+    const isForced = site.shield === 'home' || use !== 'if-faster' || fetchTimes.isFailing(site.id);
+    const ways = this.#candidates(site, file.key16, origin)
+      .map(({ pop, peer, through }) => {
+        const isHeld = replicas.holders(resolved.key16, [pop]).length > 0;
+        return {
+          pop,
+          peer,
+          through: isHeld ? ({ ...peer, kind: 'origin', roundTripMs: 0 } as const) : through,
+        };
+      })
+      .map((way) => ({ ...way, why: isForced ? 'forced' : whyParent(way, origin, sizes) }))
+      .filter(({ why }) => why !== undefined)
+      .slice(0, ATTEMPTS_MAX);
+    const [first] = ways;
+    if (!first || !mayLeavePop(file, headers)) return undefined;
+    if (file === resolved && this.#isProbe(site.id, first.why)) return undefined;
+    const pops = ways.map(({ pop }) => pop);
+    if (!streamsFromParents(site)) return { pops, source: origin };
+    return { pops, source: first.through, fetch: (request) => this.#client.fetch(pops, file, request) };
+  }
+
+  detourMs(site: Site): number {
+    const origin = this.#deps.fetchTimes.origin(site.id);
+    const ways = Array.from(
+      { length: SAMPLED_FILES },
+      (_, file) => this.#candidates(site, String(file), origin)[0],
+    );
+    const totalMs = ways.reduce((sum, way) => sum + (way?.through ?? origin).firstByteMs, 0);
+    return Math.max(0, totalMs / SAMPLED_FILES - origin.firstByteMs);
+  }
+
+  /** Returns the working PoPs that rank before this one for a file. */
+  #candidates(site: Site, file: string, origin: FetchSource): Candidate[] {
+    const { audience, watchdog, purges, peers, fetchTimes } = this.#deps;
+    const isUsable = (pop: PopId) => !watchdog.skips(pop, 'fetches') && purges.isUpToDate(pop);
+    const times = this.times.of(site.id, audience.peers(site, MISS_PROTOCOL).filter(isUsable));
+    const ranked = rankParents(file, times);
+    const leastMs = Math.min(origin.firstByteMs, ...[...times.values()].filter((ms) => ms !== undefined));
+    const ownMs = times.get(peers.self) ?? origin.firstByteMs;
+    return ranked
+      .slice(0, ranked.indexOf(peers.self))
+      .filter((pop) => times.get(pop) !== UNREACHABLE_MS)
+      .map((pop) => {
+        const peer = fetchTimes.peer(pop);
+        return { pop, peer, through: throughParent(peer, origin, ownMs - (times.get(pop) ?? leastMs)) };
+      });
+  }
+
+  #sizesOf({ key, key16 }: Resolved): readonly number[] {
+    const size = sliceOf(key)?.file.size ?? this.#deps.replicas.sizeAtHolders(key16);
+    return size ? [size].filter((one) => !isSizeOfHead(one)) : this.#deps.sizeGuesses.recent(key);
+  }
+
+  /** Without a direct request now and then, a PoP would never learn that its own way has become faster. */
+  #isProbe(site: SiteId, why: string | undefined): boolean {
+    const now = this.#deps.clock.monotonic();
+    const last = this.#direct.get(site);
+    const isDue =
+      why === 'faster'
+        ? !last || ++last.misses >= PROBED_EVERY
+        : why === 'large' && last !== undefined && now >= last.at + PERIOD_MS;
+    if (isDue) this.#direct.set(site, { at: now, misses: 0 });
+    return isDue;
+  }
+}

@@ -1,0 +1,75 @@
+import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import type { BlobHash, Key16, SiteId } from '../../../protocol/core/ids.ts';
+import type { TokenBucket } from '../../../protocol/core/token-bucket.ts';
+import type { Uncacheable } from './fill.ts';
+
+const RECORDS_MAX = 32_768;
+/** Maximum number of entries in each table within a record, since clients can create them. */
+export const VARIANTS_MAX = 8;
+/** How long requests for a resource bypass the cache after a response could not be reused, real ms. */
+export const PASS_MS = 60_000;
+
+/** The checks of a file for which clients have requested a range past its end; see `growth.ts`. */
+export interface GrowthChecks {
+  readonly bucket: TokenBucket;
+  running?: Promise<unknown> | undefined;
+  /** The last one: its place among the arrivals of requests, and the size that the origin stated. */
+  last?: { readonly turn: number; readonly size: number };
+  growsUntil?: number;
+}
+
+/** What earlier responses have shown about a URL. None of it can make a response storable. Times are monotonic ms. */
+export interface UrlRecord {
+  site?: SiteId;
+  /** Why the last response could not be stored. */
+  whyUncacheable?: Uncacheable | undefined;
+  /** Whether it has had a response that others could reuse, which need not be its last one. */
+  wasReusable?: boolean;
+  /** Hit-for-miss: the last response that could not be reused, by the `unknownPartOf` its request. */
+  notReusable?: BoundedMap<string, { readonly at: number; readonly until: number }> | undefined;
+  /** The names in Vary of the last storable response. */
+  varyNames?: readonly string[];
+  /** The way of the next range of a file that was not sliced: fetch all of it, or pass the range on at once. */
+  unsliced?: 'fetch' | 'pass' | undefined;
+  growth?: GrowthChecks;
+  /** See `Pauses`. */
+  pausedUntil?: number;
+  /** The start of a run of 304 responses without a validator, demand ms; see `Revalidations`. */
+  unprovenSince?: BoundedMap<BlobHash, number>;
+  /** For a slice: whether a client has got a part of it, without its being fetched. */
+  wasRead?: boolean;
+}
+
+const EMPTY: Readonly<UrlRecord> = Object.freeze({});
+
+/** The records of the URLs that were missed last. A URL is forgotten as a whole, and is then like a new one. */
+export class UrlRecords {
+  readonly #records = new BoundedMap<Key16, UrlRecord>(RECORDS_MAX);
+
+  get(key16: Key16): Readonly<UrlRecord> {
+    return this.#records.get(key16) ?? EMPTY;
+  }
+
+  /** Returns a record for a change, and makes it the last to be forgotten. */
+  edit(key16: Key16): UrlRecord {
+    const record = this.#records.get(key16) ?? {};
+    this.#records.set(key16, record);
+    return record;
+  }
+
+  ofSite(site: SiteId): UrlRecord[] {
+    return [...this.#records.values()].filter((record) => record.site === site);
+  }
+}
+
+/** Whether the last response to a request with these unknown headers could not be reused. */
+export const isHitForMiss = ({ notReusable }: UrlRecord, unknownPart: string, now: number): boolean =>
+  now < (notReusable?.get(unknownPart)?.until ?? Number.NEGATIVE_INFINITY);
+
+/** Like `isHitForMiss`, if that response is recent. */
+export const isPassed = ({ notReusable }: UrlRecord, unknownPart: string, now: number): boolean =>
+  now < (notReusable?.get(unknownPart)?.at ?? Number.NEGATIVE_INFINITY) + PASS_MS;
+
+/** Returns the last size of a file that has recently changed it. */
+export const growingSizeOf = ({ growth }: UrlRecord, now: number): number | undefined =>
+  now < (growth?.growsUntil ?? 0) ? growth?.last?.size : undefined;
