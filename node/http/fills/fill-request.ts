@@ -1,9 +1,9 @@
-import type { OriginResponse } from '../origins/origin.ts';
-import { retryDelayMs } from '../semantics/date.ts';
-import { firstOf } from '../semantics/fields.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import type { PeerUse } from '../cache/cluster.ts';
+import type { OriginResponse } from '../origins/origin.ts';
+import { retryDelayMs } from '../semantics/date.ts';
+import { firstOf } from '../semantics/fields.ts';
 import { isRegistryManifest, namedHashOf } from '../semantics/named-content.ts';
 import { FACTS } from '../semantics/variants.ts';
 import type { FillDetails, FillRequest, UpstreamRequest } from './fill.ts';
@@ -115,6 +115,14 @@ export function extentOf(request: FillRequest): Exclude<PurposeTraits['extent'],
 }
 
 /** Tells a replication how the origin has responded. */
-export function reportResponse({ replication }: FillRequest, { status, headers, receivedAt }: OriginResponse, firstByteMs: number): void {
-  replication?.responded?.({ status, firstByteMs, retryAfterMs: retryDelayMs(firstOf(headers, 'retry-after'), receivedAt) });
+export function reportResponse(
+  { replication }: FillRequest,
+  { status, headers, receivedAt }: OriginResponse,
+  firstByteMs: number,
+): void {
+  replication?.responded?.({
+    status,
+    firstByteMs,
+    retryAfterMs: retryDelayMs(firstOf(headers, 'retry-after'), receivedAt),
+  });
 }

@@ -186,7 +186,8 @@ export class Fills {
     if (outcome.kind === 'failed') throw outcome.error;
     if (outcome.kind === 'uncacheable' && leader) outcome.response.body.destroy();
     // Warming must back off and try again, whoever has sent the request that has failed.
- else if (outcome.kind === 'uncacheable') reportResponse(request, outcome.response, fill.lockTimeout.elapsedMs);
+    else if (outcome.kind === 'uncacheable')
+      reportResponse(request, outcome.response, fill.lockTimeout.elapsedMs);
     if (outcome.kind === 'streaming') outcome.body.hurry();
     return fill.done;
   }

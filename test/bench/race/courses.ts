@@ -1,12 +1,17 @@
+import { clips, largeFiles, liveEvent } from './loads/events.ts';
 import { longTail, movingCrowd, shortLifetimes } from './loads/generated.ts';
 import type { Load, Recipe } from './loads/load.ts';
 import { playLog } from './loads/log.ts';
 import { pagesWithParts } from './loads/pages.ts';
-import { largeFiles, probes } from './loads/singles.ts';
-import type { WORLDS } from './worlds.ts';
+import { probes } from './loads/singles.ts';
+import type { Plan } from './plan.ts';
+import type { WORLDS, World } from './worlds.ts';
 
 /** A row of the table: a load with its world, storage and duration. */
-export interface Course extends Omit<Recipe, 'seed'> {
+export interface Course
+  extends Omit<Recipe, 'seed'>,
+    Pick<World, 'uplinkMbit' | 'loss'>,
+    Partial<Pick<Plan, 'isEvent' | 'site'>> {
   readonly title: string;
   readonly world: keyof typeof WORLDS;
   /** Storage of each PoP, as a share of the bytes of all files. */
@@ -30,6 +35,8 @@ const LOG = {
   generate: (recipe: Recipe, log: string) => playLog(log, recipe),
 };
 const SINGLES = { ...USUAL, storage: ROOM_FOR_ALL, warmUp: 8 };
+const EVENT = { ...SINGLES, isEvent: true, seconds: 38 };
+const STREAM = { ...EVENT, site: 'preset = "hls"', generate: liveEvent('hls') };
 
 export const COURSES: Readonly<Record<string, Course>> = {
   log: { ...LOG, title: 'storage for 10 %' },
@@ -48,6 +55,18 @@ export const COURSES: Readonly<Record<string, Course>> = {
     seconds: 65,
     warmUp: 35,
   },
-  large: { ...SINGLES, title: '16 MB in all regions at once', generate: largeFiles, seconds: 20 },
   probe: { ...SINGLES, title: 'single misses', generate: probes, seconds: 45 },
+  large: { ...EVENT, title: '16 MB in all regions at once', generate: largeFiles },
+  uplink: {
+    ...EVENT,
+    title: '16 MB, uplink of 100 Mbit/s',
+    generate: largeFiles,
+    uplinkMbit: 100,
+    seconds: 30,
+  },
+  loss: { ...EVENT, title: '16 MB, 0.5 % loss', generate: largeFiles, loss: 0.005, seconds: 23 },
+  clip: { ...EVENT, title: 'viral clips', generate: clips, seconds: 32 },
+  live: { ...STREAM, title: 'HLS' },
+  'live-uplink': { ...STREAM, title: 'HLS, uplink of 25 Mbit/s', uplinkMbit: 25 },
+  dash: { ...STREAM, title: 'DASH', generate: liveEvent('dash') },
 };

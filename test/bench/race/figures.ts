@@ -24,6 +24,10 @@ export interface Figures {
   readonly originBytes: number;
   /** Whole IP packets between PoPs, or between PoPs and the shield. */
   readonly peerBytes: number;
+  /** The size of all files that were requested. */
+  readonly fileBytes: number;
+  /** Segments that took longer to fetch than to play. */
+  readonly late: number;
   readonly cpuSeconds: number;
 }
 
@@ -46,7 +50,10 @@ function routeOf(sample: Sample, fetches: readonly Fetch[]): Route {
   return status.startsWith('HIT') || status.includes('detail=peer') ? 'peer' : 'origin';
 }
 
-export function figuresOf({ samples: all, fetches, traffic, cpuSeconds }: Lane, { warmUpMs }: Plan): Figures {
+export function figuresOf(
+  { samples: all, fetches, traffic, cpuSeconds }: Lane,
+  { warmUpMs, load: { files } }: Plan,
+): Figures {
   const samples = all.filter(({ at }) => at >= warmUpMs);
   const counted = fetches.filter(({ at }) => at >= warmUpMs);
   const times = Float64Array.from(samples, ({ ms }) => ms).sort();
@@ -72,6 +79,11 @@ export function figuresOf({ samples: all, fetches, traffic, cpuSeconds }: Lane, 
     // The packets of the shield do not pass the delay line. It reads every body to its end.
     originBytes: traffic.origin.bytes || counted.reduce((sum, { bytes }) => sum + bytes, 0),
     peerBytes: traffic.shield.bytes + traffic.p2p.bytes + traffic.transfer.bytes,
+    fileBytes: [...new Set(samples.map(({ path }) => path))].reduce(
+      (sum, path) => sum + files.get(path)!.size,
+      0,
+    ),
+    late: samples.filter(({ path, ms }) => ms > (files.get(path)?.playsMs ?? ms)).length,
     cpuSeconds,
   };
 }

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hash32 } from '../../../protocol/core/math/rendezvous.ts';
+import { playlistAt } from './loads/events.ts';
 import { bodyOf, type File, type Load, versionOf } from './loads/load.ts';
 import type { Network } from './network/network.ts';
 import { siteOf } from './network/ports.ts';
@@ -23,14 +24,21 @@ export interface Fetch {
 }
 
 /** Starts the origin of one contender, and returns its growing log, with the times of `performance.now`. */
-export async function startOrigin(network: Network, port: number, { files }: Load): Promise<Fetch[]> {
+export async function startOrigin(
+  network: Network,
+  port: number,
+  { files }: Load,
+  loadTime = () => 0,
+): Promise<Fetch[]> {
   const fetches: Fetch[] = [];
   const server = createServer({ keepAliveTimeout: KEEP_ALIVE_MS }, async (request, response) => {
     const at = performance.now();
     const path = request.url ?? '';
     const site = siteOf(request.socket.remoteAddress ?? '');
     await sleep(THINK_MS);
-    fetches.push({ path, site, at, bytes: respond(path, files.get(path), request, response) });
+    const file = files.get(path);
+    const current = file?.segments ? { ...file, text: playlistAt(file.segments, loadTime()) } : file;
+    fetches.push({ path, site, at, bytes: respond(path, current, request, response) });
   });
   // Without a host, Node creates the socket before `listen` returns.
   network.at(ORIGIN, () => server.listen(port));
@@ -50,7 +58,7 @@ function respond(
     return 0;
   }
   const version = versionOf(path, file, Date.now());
-  const etag = `"${hash32(path)}-${version}"`;
+  const etag = `"${hash32(file.text ?? path)}-${version}"`;
   // With its own Connection field, Node sends no Keep-Alive hint, and neither does nginx.
   response.setHeader('connection', 'keep-alive');
   response.setHeader('etag', etag).setHeader('cache-control', `public, max-age=${file.lifetimeS ?? WEEK_S}`);

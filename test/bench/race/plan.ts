@@ -18,6 +18,8 @@ export interface Plan {
   readonly contenders: readonly ContenderName[];
   /** Further TOML for the site in Presage's charter. */
   readonly site: string;
+  /** Whether the load is a crowd for new files. The shield of nginx is then at the first PoP, behind the origin's uplink. */
+  readonly isEvent?: boolean;
   /** Directory for the logs and metrics of the servers. */
   readonly out?: string;
 }

@@ -17,7 +17,7 @@ const NASA = 'nasa-http-1995-08-01.tsv';
 
 export const USAGE = `npm run bench -- race [LOAD…] [OPTION…]
 Races five PoPs of Presage against nginx and nginx with a shield, across real distances. Needs root on Linux.
-LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in twelve minutes per run.`;
+LOAD is one of ${Object.keys(COURSES).join(', ')}. Default: all, in 18 minutes per run.`;
 
 export const FLAGS = {
   runs: 'Runs of each load, with the seeds 1, 2 and so on. Default: 1.',
@@ -26,6 +26,7 @@ export const FLAGS = {
   seconds: 'Duration of a run, including the warm-up. Default: that of the load.',
   'warm-up': 'Seconds at the start that are not counted. Default: the same share as usual.',
   rate: 'Requests per second at all PoPs together. Default: that of the load.',
+  world: `Distances: ${Object.keys(WORLDS).join(', ')}. Default: those of the load.`,
   site: `Further TOML for the site in the charter, such as 'shield = "off"'.`,
   out: 'Directory for every request, and for the logs and metrics of the servers.',
 };
@@ -52,8 +53,12 @@ function courseOf(name: string, flags: Flags): Course {
   const usual = Object.hasOwn(COURSES, name) ? COURSES[name] : undefined;
   if (!usual) throw new Error(`unknown load ${name}; choose from ${Object.keys(COURSES).join(', ')}`);
   const seconds = numberOf(flags, 'seconds', 10, 3_600, usual.seconds);
+  const { world = usual.world } = flags;
+  if (!Object.hasOwn(WORLDS, world))
+    throw new Error(`--world ${world}: choose from ${Object.keys(WORLDS).join(', ')}`);
   return {
     ...usual,
+    world: world as Course['world'],
     title: usual.isLog ? `${flags.log ? basename(flags.log) : 'NASA'}, ${usual.title}` : usual.title,
     seconds,
     warmUp: numberOf(flags, 'warm-up', 0, seconds - 1, (usual.warmUp * seconds) / usual.seconds),
@@ -71,17 +76,20 @@ function heatsOf({ cases, flags }: BenchOptions): Heat[] {
     return [];
   });
   const seeds = Array.from({ length: numberOf(flags, 'runs', 1, 100, 1) }, (_, index) => index + 1);
-  return seeds.flatMap((seed) => courses.map((course) => ({ ...course, seed, site: flags.site ?? '' })));
+  return seeds.flatMap((seed) =>
+    courses.map((course) => ({ ...course, seed, site: flags.site ?? course.course.site ?? '' })),
+  );
 }
 
-const keyOf = ({ course: { title, seconds, warmUp, rate }, seed, site }: Heat): string =>
-  JSON.stringify([title, seconds, warmUp, rate, site, seed]);
+const keyOf = ({ course: { title, seconds, warmUp, rate, world }, seed, site }: Heat): string =>
+  JSON.stringify([title, seconds, warmUp, rate, site, seed, world]);
 
 async function runHeat(heat: Heat, out: string | undefined, signal: AbortSignal): Promise<Run> {
   const { name, course, seed, log, site } = heat;
   const load = await course.generate({ ...course, seed }, log);
   const plan: Plan = {
-    world: WORLDS[course.world],
+    world: { ...WORLDS[course.world], uplinkMbit: course.uplinkMbit, loss: course.loss },
+    isEvent: course.isEvent === true,
     load,
     warmUpMs: 1000 * course.warmUp,
     budget: Math.ceil(course.storage * uniqueBytes(load)),
@@ -106,7 +114,7 @@ async function runHeat(heat: Heat, out: string | undefined, signal: AbortSignal)
     nginx: figures('nginx'),
     shield: figures('nginx-shield'),
     presage: figures('presage'),
-    predicted: await predictedRatio(plan, lanes.nginx!.samples, beganAt),
+    predicted: plan.isEvent ? null : await predictedRatio(plan, lanes.nginx!.samples, beganAt),
   };
 }
 

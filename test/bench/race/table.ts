@@ -16,8 +16,8 @@ export interface Run {
   readonly nginx: Figures;
   readonly shield: Figures;
   readonly presage: Figures;
-  /** The ratio of the means that `presage simulate` predicts. */
-  readonly predicted: number;
+  /** The ratio of the means that `presage simulate` predicts. It knows no uplinks or players, so events have none. */
+  readonly predicted: number | null;
 }
 
 const isDisturbed = ({ conditions }: Run): boolean =>
@@ -55,7 +55,7 @@ function ratioRow(title: string, runs: readonly Run[]): string[] {
     of((run) => ratioOf(run, 'p99')),
     of(({ presage, nginx }) => presage.originBytes / nginx.originBytes),
     worstPop(runs),
-    of(({ predicted }) => predicted),
+    runs[0]?.predicted === null ? '' : of(({ predicted }) => predicted ?? 0),
   ];
 }
 
@@ -71,6 +71,8 @@ function absoluteRow(title: string, runs: readonly Run[]): string[] {
     ofEach(({ mean }) => mean, 0),
     ofEach(({ routes }) => 100 * (routes.hit?.share ?? 0), 0),
     ofEach(({ originBytes }) => originBytes / 1e6, 1),
+    ofEach(({ originBytes, fileBytes }) => originBytes / fileBytes, 2),
+    ofEach(({ late }) => late, 0),
     ofEach(({ cpuSeconds, requests }) => (1000 * cpuSeconds) / requests, 1),
   ];
 }
@@ -123,6 +125,8 @@ export function tablesOf(all: readonly Run[]): string {
         'mean, ms',
         'hits, %',
         'origin, MB',
+        '÷ size of the files',
+        'late segments',
         'processor, ms per request',
       ],
       courses.map(([title, runs]) => absoluteRow(title, runs)),
@@ -147,7 +151,7 @@ export function progressOf(run: Run): string {
   });
   const machine = `processors ${Math.round(100 * busy)} % busy (harness: ${Math.round(100 * own)} % of one), packets up to ${lateMs + 1} ms late`;
   return [
-    `  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx, simulated ${run.predicted.toFixed(2)}; ${machine}`,
+    `  mean ${ratioOf(run, 'mean').toFixed(2)} of the better nginx, simulated ${run.predicted?.toFixed(2) ?? 'never'}; ${machine}`,
     ...lines,
   ].join('\n');
 }

@@ -10,7 +10,7 @@ import type { Server } from './contenders/contender.ts';
 import { startNginx } from './contenders/nginx.ts';
 import { startPresage } from './contenders/presage.ts';
 import { serveIsolated } from './isolation.ts';
-import { bodyOf, type Load, type Request } from './loads/load.ts';
+import { bodyOf, type Request } from './loads/load.ts';
 import { Network } from './network/network.ts';
 import { addressOf, type ContenderName, portOf } from './network/ports.ts';
 import { type Fetch, startOrigin } from './origin.ts';
@@ -26,14 +26,23 @@ interface Contender {
   readonly clients: readonly Clients[];
   readonly fetches: readonly Fetch[];
   readonly samples: Sample[];
+  /** See `Load.turnMs`. */
+  readonly delayMs: number;
 }
 
-async function startContender(name: ContenderName, plan: Plan, network: Network): Promise<Contender> {
+async function startContender(
+  name: ContenderName,
+  plan: Plan,
+  network: Network,
+  loadTime: () => number,
+): Promise<Contender> {
+  const delayMs = plan.contenders.indexOf(name) * (plan.load.turnMs ?? 0);
   const stage = { plan, network, directory: join(SCRATCH, name) };
   mkdirSync(stage.directory);
   return {
     name,
-    fetches: await startOrigin(network, portOf(name, 'origin'), plan.load),
+    delayMs,
+    fetches: await startOrigin(network, portOf(name, 'origin'), plan.load, () => loadTime() - delayMs),
     servers: await (name === 'presage' ? startPresage(stage) : startNginx(name, stage)),
     clients: ALL_POPS.map((pop) => new Clients(addressOf(pop), portOf(name, 'http'))),
     samples: [],
@@ -42,7 +51,7 @@ async function startContender(name: ContenderName, plan: Plan, network: Network)
 
 /** Sends each request to all contenders, which take turns at being first. */
 async function play(
-  { requests, files }: Load,
+  { load: { requests, files }, warmUpMs }: Plan,
   contenders: readonly Contender[],
   began: number,
 ): Promise<void> {
@@ -57,12 +66,36 @@ async function play(
     });
     await Promise.all(followers);
   };
+  /** Polls a playlist about once a second, and fetches each segment in turn. */
+  const watch = async (
+    contender: Contender,
+    request: Request,
+    segments: readonly string[],
+  ): Promise<void> => {
+    let [newest, pollAt] = [-1, 0];
+    for (const [number, path] of segments.entries()) {
+      while (newest < number) {
+        await sleep(Math.max(0, pollAt - performance.now()));
+        pollAt = performance.now() + 750 + 500 * Math.random();
+        newest = segments.indexOf((await contender.clients[request.pop]!.newestIn(request)) ?? '');
+      }
+      await visit(contender, { ...request, path, at: performance.now() - began });
+    }
+  };
+  const start = async (contender: Contender, request: Request): Promise<void> => {
+    const delayMs = request.at < warmUpMs ? 0 : contender.delayMs;
+    if (delayMs > 0) await sleep(delayMs);
+    const segments = files.get(request.path)?.segments?.map(({ path }) => path);
+    await (segments
+      ? watch(contender, request, segments)
+      : visit(contender, { ...request, at: request.at + delayMs }));
+  };
   const visits: Promise<void>[] = [];
   for (const [number, request] of requests.toSorted((a, b) => a.at - b.at).entries()) {
     const earlyMs = began + request.at - performance.now();
     if (earlyMs > 0) await sleep(earlyMs);
     for (const turn of contenders.keys())
-      visits.push(visit(contenders[(number + turn) % contenders.length]!, request));
+      visits.push(start(contenders[(number + turn) % contenders.length]!, request));
   }
   await Promise.all(visits);
 }
@@ -103,7 +136,9 @@ async function race(plan: Plan): Promise<Outcome> {
   execFileSync('mount', ['-t', 'tmpfs', 'race', SCRATCH]);
   const network = new Network(plan.world);
   await network.ready;
-  const contenders = await Promise.all(plan.contenders.map((name) => startContender(name, plan, network)));
+  const contenders = await Promise.all(
+    plan.contenders.map((name) => startContender(name, plan, network, () => performance.now() - began)),
+  );
   // A busy contender must not delay the origin and the clients of all. Servers would inherit an earlier change.
   setPriority(-15);
   // The first body takes long to make.
@@ -111,7 +146,7 @@ async function race(plan: Plan): Promise<Outcome> {
 
   const began = performance.now();
   say(`  started in ${(began / 1000).toFixed(1)} s`);
-  const playing = play(plan.load, contenders, began);
+  const playing = play(plan, contenders, began);
   // The counters start just before the first counted request.
   await sleep(Math.max(0, plan.warmUpMs - 10));
   network.resetCounters();

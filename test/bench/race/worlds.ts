@@ -1,7 +1,7 @@
 import { places, roundTripMs } from '../../../node/cli/demo/load/places.ts';
 
 export const POPS = 5;
-/** Sites 0 to 4 are the PoPs, and the next one is the origin. The shield of nginx shares its site. */
+/** Sites 0 to 4 are the PoPs, and the next one is the origin. */
 export const ORIGIN = POPS;
 export const ALL_POPS: readonly number[] = Array.from({ length: POPS }, (_, pop) => pop);
 /** Time that the origin takes for each response, ms. */
@@ -14,15 +14,23 @@ export interface World {
   readonly pops: readonly string[];
   readonly between: readonly (readonly number[])[];
   readonly origin: readonly number[];
+  /** Rate that all paths from the origin share. */
+  readonly uplinkMbit?: number | undefined;
+  /** Chance that a path loses a TCP segment. */
+  readonly loss?: number | undefined;
 }
 
+/** The regions of the demo. */
+const GLOBE = {
+  pops: places(POPS).map(({ region }) => region),
+  between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : roundTripMs(from, to)))),
+};
+
+/** In each world, the first PoP is the nearest to the origin. */
 export const WORLDS = {
-  /** The regions of the demo, with the origin near us-east. */
-  global: {
-    pops: places(POPS).map(({ region }) => region),
-    between: ALL_POPS.map((from) => ALL_POPS.map((to) => (from === to ? 0 : roundTripMs(from, to)))),
-    origin: [20, 65, 131, 160, 192],
-  },
+  global: { ...GLOBE, origin: [20, 65, 131, 160, 192] },
+  /** No PoP is near the origin. */
+  remote: { ...GLOBE, origin: [120, 170, 200, 270, 300] },
   /** PoPs near each other, with the origin on another continent. */
   regional: {
     pops: ['london', 'frankfurt', 'madrid', 'stockholm', 'warsaw'],

@@ -359,7 +359,7 @@ describe('A cluster with every feature', () => {
       .filter((name) => !heard.allowed.has(name));
     expect(unused.sort()).toEqual([
       'charter',
- 'claim',
+      'claim',
       'clearance',
       'farewell',
       'generation',

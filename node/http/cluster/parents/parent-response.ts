@@ -131,10 +131,10 @@ export class ParentResponse {
   }
 }
 
-/** Turns a refusal into the origin's own error, if the parent has only passed that on. */
+/** Turns a refusal into the origin's own error, if the parent has only passed that on. Each PoP has its own secrets. */
 function passedOn(error: PresageError): PresageError {
   const { code } = error.data;
   const isOfOrigin =
-    typeof code === 'string' && /^(?:ORIGIN_|CONTENT_UNCACHEABLE)/.test(code) && isErrorCode(code);
+    typeof code === 'string' && /^(?:ORIGIN_(?!SECRET)|CONTENT_UNCACHEABLE)/.test(code) && isErrorCode(code);
   return error.code === 'PEER_REFUSED' && isOfOrigin ? new PresageError(code) : error;
 }

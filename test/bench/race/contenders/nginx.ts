@@ -8,12 +8,15 @@ import { ALL_POPS, ORIGIN } from '../worlds.ts';
 import type { Server, Stage } from './contender.ts';
 
 const TICK_MS = 500;
+const FOR_EVENTS =
+  'proxy_buffers 16 64k; proxy_cache_use_stale updating; proxy_cache_lock_timeout 30s; proxy_cache_lock_age 30s;';
+const FOR_PLAYERS = 'slice 1m; proxy_cache_key $uri$slice_range; proxy_set_header Range $slice_range;';
 
 /**
  * The cache manager enforces `max_size` only when it wakes up: every 10 s, or when an entry of any cache is due. The
  * only entry of the cache `tick` is always about to be due, which makes that once a second.
  */
-const configOf = (listen: string, upstream: string, tick: string, budget: number) => `
+const configOf = (listen: string, upstream: string, tick: string, budget: number, further: string) => `
 daemon off;
 user root;
 worker_processes 1;
@@ -39,19 +42,29 @@ http {
       proxy_cache cache;
       proxy_cache_lock on;
       proxy_cache_revalidate on;
+      ${further}
       add_header X-Cache $upstream_cache_status;
     }
   }
 }`;
 
-/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a sixth one beside the origin. */
+/** Starts nginx at every PoP. For `nginx-shield`, they fetch through a sixth one near the origin. */
 export function startNginx(contender: ContenderName, { plan, network, directory }: Stage): Promise<Server[]> {
+  const shieldSite = plan.isEvent ? 0 : ORIGIN;
+  const hasPlayers = plan.load.requests.some(({ startBytes }) => startBytes);
+  const further = (plan.isEvent ? FOR_EVENTS : '') + (hasPlayers ? FOR_PLAYERS : '');
   const start = async (site: number, service: Service, upstream: Service): Promise<Server> => {
-    const name = plan.world.pops[site] ?? 'shield';
+    const name = service === 'shield' ? service : plan.world.pops[site]!;
     const home = join(directory, name);
     const listen = `${addressOf(site)}:${portOf(contender, service)}`;
-    const next = `${addressOf(ORIGIN)}:${portOf(contender, upstream)}`;
-    const config = configOf(listen, next, `127.0.0.1:${portOf(contender, 'tick')}`, plan.budget);
+    const next = `${addressOf(upstream === 'shield' ? shieldSite : ORIGIN)}:${portOf(contender, upstream)}`;
+    const config = configOf(
+      listen,
+      next,
+      `127.0.0.${service === 'shield' ? 2 : 1}:${portOf(contender, 'tick')}`,
+      plan.budget,
+      further,
+    );
     mkdirSync(home);
     writeFileSync(join(home, 'nginx.conf'), config);
     const { pid } = network.at(site, () =>
@@ -65,5 +78,5 @@ export function startNginx(contender: ContenderName, { plan, network, directory 
   };
   const hasShield = contender === 'nginx-shield';
   const pops = ALL_POPS.map((pop) => start(pop, 'http', hasShield ? 'shield' : 'origin'));
-  return Promise.all(hasShield ? [...pops, start(ORIGIN, 'shield', 'origin')] : pops);
+  return Promise.all(hasShield ? [...pops, start(shieldSite, 'shield', 'origin')] : pops);
 }

@@ -19,6 +19,10 @@ export interface File {
   readonly lifetimeS?: number;
   /** Whether the content changes once per lifetime. */
   readonly changes?: boolean;
+  /** Set for a live playlist, with the times at which its segments appear. A request for it watches them all. */
+  readonly segments?: readonly Pick<Request, 'at' | 'path'>[];
+  /** Set for a segment. It is late if its fetch takes longer. */
+  readonly playsMs?: number;
 }
 
 /** A request that follows the response to another one, as the parts of a page do. */
@@ -38,6 +42,8 @@ export interface Request {
   readonly client: number;
   readonly path: string;
   readonly parts?: readonly Part[];
+  /** Set for a player, which requests `bytes=0-`. Its time counts until it has this many bytes. */
+  readonly startBytes?: number;
   /** Row of the table of single requests. */
   readonly label?: string;
 }
@@ -47,6 +53,8 @@ export interface Load {
   readonly requests: readonly Request[];
   /** Factor by which a log is played faster than it was written. Default: 1. */
   readonly speed?: number;
+  /** Time by which each contender follows the one before after the warm-up, so that they hardly share the processors. */
+  readonly turnMs?: number;
 }
 
 /** What a load is generated from. */

@@ -8,12 +8,9 @@ const PROBES = [
   { name: '1 MB', size: 1_000_000, gapMs: 500 },
   { name: '12 MB', size: 12_000_000, gapMs: 2_400 },
 ];
-const LARGE_BYTES = 16_000_000;
-const LARGE_EVERY_MS = 5_000;
-const LARGE_CLIENTS = 2 * POPS;
 
 /** Gives every PoP misses of several sizes and folders, so that it knows the origin, and its code is compiled. */
-function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Request[] } {
+export function warmUpOf({ warmUp }: Recipe): { files: Map<string, File>; requests: Request[] } {
   const sizes = [8_000, 2_500_000, 100_000, 8_000, 100_000, 8_000];
   const stepMs = (1000 * Math.max(0, warmUp - 2)) / (sizes.length + 2);
   const files = new Map<string, File>();
@@ -45,18 +42,6 @@ export function probes(recipe: Recipe): Load {
         at += gapMs;
       }
     }
-  }
-  return { files, requests };
-}
-
-/** Every 5 s, two clients of each PoP request a new file of 16 MB within 100 ms. */
-export function largeFiles(recipe: Recipe): Load {
-  const { files, requests } = warmUpOf(recipe);
-  for (let at = 1000 * recipe.warmUp; at < 1000 * recipe.seconds; at += LARGE_EVERY_MS) {
-    const path = `/large/${recipe.seed}/${at}`;
-    const first = files.set(path, { size: LARGE_BYTES }).size + recipe.seed;
-    for (let client = 0; client < LARGE_CLIENTS; client += 1)
-      requests.push({ at: at + 10 * client, pop: (first + client) % POPS, client, path });
   }
   return { files, requests };
 }

@@ -4,6 +4,7 @@ import { setPriority } from 'node:os';
 import { workerData } from 'node:worker_threads';
 import koffi from 'koffi';
 import { BYTES_PER_MS, ORIGIN, roundTripOf, type World } from '../worlds.ts';
+import { IP_AT, survivors, TCP_AT } from './loss.ts';
 import { CONTENDERS, FIRST_PORT, PORTS, SERVICES } from './ports.ts';
 
 /** Shared counters. The first three have an entry for each port from `FIRST_PORT` on. */
@@ -33,9 +34,9 @@ interface Link {
 }
 
 const SITES = ORIGIN + 1;
-/** A virtio header precedes each packet, which may hold many TCP segments. */
-const VIRTIO_BYTES = 10;
-const IP_BYTES = 20;
+/** The origin's uplink drops a packet that would wait longer, ms. */
+const QUEUE_MS = 100;
+const IP_BYTES = TCP_AT - IP_AT;
 const SYN = 0x02;
 const POLLIN = 1;
 const IDLE_MS = 500;
@@ -44,8 +45,8 @@ const { tun, world, counters } = workerData as DelayLineTask;
 const ppoll = koffi.load(null).func('int ppoll(void *, unsigned long, void *, void *)');
 const polled = Int32Array.of(tun, POLLIN);
 const timeout = new BigInt64Array(2);
-const buffer = Buffer.alloc(VIRTIO_BYTES + 65_536);
-const ip = buffer.subarray(VIRTIO_BYTES);
+const buffer = Buffer.alloc(IP_AT + 65_536);
+const ip = buffer.subarray(IP_AT);
 const tcp = ip.subarray(IP_BYTES);
 const links = Array.from(
   { length: CONTENDERS.length * SITES * SITES },
@@ -55,6 +56,8 @@ const links = Array.from(
     freeAt: 0,
   }),
 );
+/** Like `Link.freeAt`, for the uplink of each contender's origin. */
+const uplinks = new Float64Array(CONTENDERS.length);
 /** Connections on which the client sent the last data. */
 const asking = new Set<number>();
 
@@ -83,9 +86,17 @@ function receive(): void {
   const link = links[(contender * SITES + from) * SITES + to];
   const isTcp = ip[0] === 0x45 && ip[9] === 6;
   if (!isTcp || !link || from >= SITES || to >= SITES) return;
-  if (isKnown) count(service, from, to, length - VIRTIO_BYTES);
-  link.freeAt = Math.max(link.freeAt, performance.now()) + length / BYTES_PER_MS;
-  link.queue.push({ due: link.freeAt + link.delayMs, packet: Buffer.from(buffer.subarray(0, length)) });
+  let leavesAt = performance.now();
+  if (from === ORIGIN && world.uplinkMbit) {
+    if (uplinks[contender]! > leavesAt + QUEUE_MS) return;
+    leavesAt = Math.max(leavesAt, uplinks[contender]!) + length / (125 * world.uplinkMbit);
+    uplinks[contender] = leavesAt;
+  }
+  if (isKnown) count(service, from, to, length - IP_AT);
+  link.freeAt = Math.max(link.freeAt, leavesAt) + length / BYTES_PER_MS;
+  const whole = Buffer.from(buffer.subarray(0, length));
+  for (const packet of world.loss ? survivors(whole, world.loss) : [whole])
+    link.queue.push({ due: link.freeAt + link.delayMs, packet });
 }
 
 /** Sends the packets that are due, and returns the time until the next one is, ms. */

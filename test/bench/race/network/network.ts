@@ -78,7 +78,7 @@ function createSite(site: number): Namespace {
 
 /**
  * A namespace for each PoP and for the origin. The namespace of this process routes between them, through the delay
- * line, so handshakes, slow start and idle connections cost what they cost on the Internet. No packet is lost.
+ * line, so handshakes, slow start and idle connections cost what they cost on the Internet.
  */
 export class Network {
   readonly #sites: readonly Namespace[];

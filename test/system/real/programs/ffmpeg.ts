@@ -31,6 +31,14 @@ export const encodeOnDemand = (stage: Stage, folder: string, film: Film) =>
 export const broadcast = (stage: Stage, folder: string, film: Film, flags: string) =>
   encode(stage, folder, film, '-re', `-hls_list_size 20 -hls_flags temp_file+${flags}`);
 
+/** Encodes a test picture in real time, until the stage is closed. */
+export const startEncoder = (stage: Stage, output: string): void =>
+  void ffmpeg(
+    stage,
+    `-re -f lavfi -i testsrc=size=160x90:rate=${FRAMES_PER_SECOND} -pix_fmt yuv420p
+      -c:v libx264 -preset ultrafast -tune zerolatency -threads 1 -g ${FRAMES_PER_SECOND} ${output}`,
+  ).catch(() => undefined);
+
 /** Plays a stream from its first segment to its end, or for `seconds`. Returns the number of frames of each color. */
 export async function play(
   stage: Stage,

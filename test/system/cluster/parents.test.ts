@@ -1,0 +1,66 @@
+import { randomBytes } from 'node:crypto';
+import { createServer, type IncomingHttpHeaders } from 'node:http';
+import { buffer } from 'node:stream/consumers';
+import { request } from 'undici';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
+import { AS_SHIPPED } from '../real/shipped.ts';
+import { Stage, writeFiles } from '../real/stage.ts';
+
+const FILM = randomBytes(7 << 20);
+const START_BYTES = 2 << 20;
+
+describe('A parent, with HTTP threads, cookies and originAuth,', () => {
+  const stage = new Stage();
+  let cluster: TestCluster;
+  let seen: IncomingHttpHeaders[];
+
+  beforeAll(async () => {
+    // The first response for each file stops in its middle.
+    const origin = createServer(({ url, headers }, response) => {
+      const start = Number(/^bytes=(\d+)/.exec(headers.range ?? '')?.[1] ?? 0);
+      response.writeHead(start > 0 ? 206 : 200, {
+        'cache-control': 'max-age=600',
+        'content-length': FILM.length - start,
+        ...(url?.includes('etag') && { etag: '"1"' }),
+        ...(start > 0 && { 'content-range': `bytes ${start}-${FILM.length - 1}/${FILM.length}` }),
+      });
+      if (seen.push(headers) === 1) response.write(FILM.subarray(0, START_BYTES));
+      else response.end(FILM.subarray(start));
+    });
+    cluster = await startCluster(stage.folder('cluster'), 2, {
+      origin: `http://127.0.0.1:${await stage.listen(origin)}`,
+      site: 'originAuth = { kind = "header", name = "X-Key", secret = "key" }\nrules = [{ stripCookies = true }]',
+      flags: (pop) => {
+        const secrets = stage.folder('secrets');
+        writeFiles(secrets, { key: `${pop}` });
+        return [...AS_SHIPPED, '--secrets-directory', secrets, '--http-collapse-timeout', '1m'];
+      },
+    });
+    stage.defer(() => Promise.all(cluster.pops.map((pop) => pop.stop('SIGKILL'))));
+    await cluster.meshed();
+  });
+  afterAll(() => stage.close());
+
+  it.each([
+    ['SIGSTOP', '/plain', undefined],
+    ['SIGKILL', '/etag', expect.stringMatching(/^bytes=[1-9]/)],
+  ] as const)('streams a miss once, and its %s does not cut %s', async (signal, path, range) => {
+    const skipped = async () =>
+      JSON.stringify(await Promise.all(cluster.pops.map((pop) => pop.rpc('peers'))));
+    await expect.poll(skipped).not.toContain('"fetches"');
+    seen = [];
+    const headers = { host: 'files.example', cookie: '_ga=1' };
+    const responses = await Promise.all(
+      cluster.pops.map((pop) => request(pop.ready.http + path, { headers })),
+    );
+    expect(seen).toHaveLength(1);
+    expect(seen[0]).not.toHaveProperty('cookie');
+    const parent = Number(seen[0]?.['x-key']);
+    responses[parent]?.body.on('error', () => undefined).destroy();
+    cluster.pops[parent]?.process.kill(signal);
+    expect((await buffer(responses[1 - parent]!.body)).equals(FILM)).toBe(true);
+    expect([seen[1]?.['x-key'], seen[1]?.range]).toEqual([`${1 - parent}`, range]);
+    cluster.pops[parent]?.process.kill('SIGCONT');
+  });
+});
