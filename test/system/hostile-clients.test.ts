@@ -31,9 +31,6 @@ beforeAll(async () => {
   const flags = () => [
     '--http-origin-timeout',
     '10m',
-    // Otherwise the fetcher would end the calls at once, as for a long poll.
-    '--http-collapse-timeout',
-    '10m',
     '--memory-total',
     '1GiB',
     '--dns',
@@ -59,7 +56,7 @@ async function limit(wanted: string) {
 }
 
 describe('A cluster with a hostile client', () => {
-  it('gives it half of the calls to another PoP, and frees them when it leaves', async () => {
+  it('gives it a part of the responses of a parent, and frees them when it leaves', async () => {
     let requests = 0;
     await until('the peer fills misses', async () => {
       await http({ url: `${cluster.pops[1]!.ready.http}/${++requests}`, headers: { host: 'files.example' } });
@@ -69,18 +66,16 @@ describe('A cluster with a hostile client', () => {
       });
       return String(headers['cache-status']).includes('detail=peer');
     });
-    const requestAll = ({ ready }: Daemon, localAddress: string) =>
-      Array.from({ length: 100 }, (_, n) => {
-        const socket = connect({ host: '127.0.0.1', port: portOf(ready.http), localAddress });
-        socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
-        return socket;
-      });
-    const sockets = requestAll(cluster.pops[1]!, '127.0.0.1');
-    await expect.poll(() => open).toBe(100);
-    sockets.push(...requestAll(pop, HOSTILE));
-    await expect.poll(() => open).toBeGreaterThanOrEqual(184);
-    await expect.poll(() => limit('client.requests')).toMatchObject({ used: 100 });
-    expect((await limit('client.shield')).rejected).toBeGreaterThan(0);
+    // The other PoP is the parent of about half of these URLs.
+    const sockets = Array.from({ length: 200 }, (_, n) => {
+      const socket = connect({ host: '127.0.0.1', port: portOf(pop.ready.http), localAddress: HOSTILE });
+      socket.write(`GET /slow${n} HTTP/1.1\r\nHost: files.example\r\n\r\n`);
+      return socket;
+    });
+    await expect.poll(() => limit('client.requests')).toMatchObject({ used: 200 });
+    await expect.poll(async () => (await limit('client.shield')).rejected).toBeGreaterThan(0);
+    expect(await limit('client.shield')).toMatchObject({ used: 64 });
+    await expect.poll(() => open).toBeGreaterThan(128);
     for (const socket of sockets) socket.resetAndDestroy();
     await expect.poll(() => open).toBe(0);
     for (const name of ['client.requests', 'client.shield'])

@@ -27,13 +27,13 @@ describe('Responding to a compromised PoP', () => {
       const { replicas } = await honest.rpc<{ replicas: { standing: string }[] }>('replicas', { fetchedBy });
       return [...new Set(replicas.map(({ standing }) => standing))];
     };
-    // The other PoP fetches every second response.
+    // The other PoP is the parent of about every second response.
     for (let n = 0; n < 40; n += 1)
       for (const { ready } of [cluster.pops[n % 2]!, honest])
         await http({ url: `${ready.http}/${n}`, headers: { host: 'a.test' } });
     const listed = await presage('replicas', ...target);
     expect(listed).toMatch(/valid.*pop1/);
-    expect(listed).not.toContain('pop0');
+    expect(listed).not.toMatch(/ {2}pop0$/m);
     await expect(standings('pop7')).rejects.toThrow('never known');
 
     const revoke = async (...args: string[]) => {

@@ -32,18 +32,21 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     const { replicas } = await pop.rpc<{ replicas: { key: string }[] }>('replicas', { prefix: url });
     expect(replicas.map(({ key }) => key).sort()).toEqual([url, `${url}#0`, `${url}#1`]);
 
+    /** Downloads a version at the first PoP, and waits until the others know that it has all slices. */
+    async function spread(version: Buffer): Promise<void> {
+      await download(pops[0], path, version);
+      await untilStored([pops[0]], path, 10);
+      const listed = await pops[0].rpc<{ replicas: { key16: string }[] }>('replicas', { prefix: url });
+      for (const each of pops.slice(1))
+        for (const { key16 } of listed.replicas)
+          await until(
+            'the slice is announced',
+            async () => (await each.rpc<{ holders: unknown[] }>('tag', { resource: key16 })).holders.length > 0,
+          );
+    }
+
     // After a soft purge, slices stay valid, also for other PoPs.
-    await download(pops[0], path, film);
-    await untilStored([pops[0]], path, 10);
-    // The purge ends the claim of the fetcher, so only the slices that it has announced are taken from it.
-    const listed = await pops[0].rpc<{ replicas: { key16: string }[] }>('replicas', { prefix: url });
-    for (const [each, { key16 }] of pops
-      .slice(1)
-      .flatMap((one) => listed.replicas.map((slice) => [one, slice] as const)))
-      await until(
-        'the slice is announced',
-        async () => (await each.rpc<{ holders: unknown[] }>('tag', { resource: key16 })).holders.length > 0,
-      );
+    await spread(film);
     await pop.rpc('purge', { url, soft: true, wait: true });
     await download(pop, path, film);
     expect(origin.sentBytes).toBe(film.length + repeated);
@@ -53,9 +56,9 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
     await untilStored(pops, path, 10);
     const changed = origin.put(path, Buffer.from(film).fill(0, MIB, MIB + 100), '"a"');
     const before = await pulledBytes(pop);
-    // A PoP that knows of a purge before the fetcher would make its copies from the origin.
+    // A PoP that knows of a purge before the parent would make its copies from the origin.
     await pops[0].rpc('purge', { url, wait: true });
-    await start(pop, changed);
+    await spread(changed);
     await download(pop, path, changed);
     expect((await pulledBytes(pop)) - before).toBeLessThan(MIB + 2 * HEAD_BYTES);
     expect(origin.sentBytes).toBeLessThan(2 * film.length + repeated + 3 * MIB);

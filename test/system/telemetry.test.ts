@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from 'undici';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { METRICS } from '../../protocol/core/ports/metrics.ts';
@@ -210,17 +211,31 @@ describe('Traces', () => {
       .toMatchObject([{ traceId: 'b'.repeat(32), attributes: { 'presage.cache': 'hit' } }]);
   });
 
-  it('follow a miss to the origin, and one to the PoP that has fetched the response', async () => {
-    const [traceId, second] = [randomBytes(16).toString('hex'), randomBytes(16).toString('hex')];
-    await get(plain, `/${traceId}`, traced(traceId));
-    await expect.poll(() => chain(traceId)).toEqual(['pop0 GET', 'pop0 origin request']);
-    await get(secure, `/${second}`);
-    expect(await get(plain, `/${second}`, traced(second))).toContain('peer');
-    await expect.poll(() => chain(second)).toEqual(['pop0 GET', 'pop0 peer request', 'pop1 serve peer']);
-    const last = collector.spans.find((span) => span.traceId === traceId && span.name === 'origin request');
-    expect(origin.seen.find(({ url }) => url === `/${traceId}`)?.headers.traceparent).toBe(
-      `00-${traceId}-${last?.id}-01`,
-    );
+  it('follow a miss to the origin, through a parent, and to the PoP that stores the response', async () => {
+    const chains = new Set<string>();
+    // A hash of each URL chooses its parent.
+    await until('both PoPs have been the parent', async () => {
+      const traceId = randomBytes(16).toString('hex');
+      await get(plain, `/${traceId}`, traced(traceId));
+      await expect.poll(() => String(chain(traceId))).toMatch(/^pop0 GET,.*origin request$/);
+      const last = collector.spans.find((span) => span.traceId === traceId && span.name === 'origin request');
+      expect(origin.seen.find(({ url }) => url === `/${traceId}`)?.headers.traceparent).toBe(
+        `00-${traceId}-${last?.id}-01`,
+      );
+      return chains.add(String(chain(traceId))).size === 2;
+    });
+    expect([...chains].sort()).toEqual([
+      'pop0 GET,pop0 origin request',
+      'pop0 GET,pop0 parent,pop1 serve child,pop1 origin request',
+    ]);
+    await until('a holder has been asked', async () => {
+      const traceId = randomBytes(16).toString('hex');
+      await get(secure, `/${traceId}`);
+      await sleep(500);
+      if (!String(await get(plain, `/${traceId}`, traced(traceId))).includes('peer')) return false;
+      await expect.poll(() => chain(traceId)).toHaveLength(3);
+      return String(chain(traceId)) === 'pop0 GET,pop0 peer request,pop1 serve peer';
+    });
   });
 });
 

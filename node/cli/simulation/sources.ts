@@ -199,11 +199,10 @@ export class Sources {
     // A parent shares what it is fetching for a child. The copy that it keeps afterwards is not simulated.
     const isFetching = !holder && this.#fetchedBy[resource] === (parent ?? pop);
     const shared = fetchers.find(({ cache }) => isFetching || cache === this.#caches[parent ?? pop]);
-    if (shared)
-      return fromPeer(
-        shared,
-        Math.max(firstByteMs + size * byteMs, 1000 * (shared.cache.readyAt(resource) - at)),
-      );
+    if (shared) {
+      const arrivalMs = 1000 * (shared.cache.readyAt(resource) - at) - (parent === undefined ? shared.source.firstByteMs : 0);
+      return fromPeer(shared, Math.max(firstByteMs + size * byteMs, arrivalMs));
+    }
     if (parent === undefined) return this.#fromOrigin(need);
     const fetched = this.#fromOrigin({ ...need, pop: parent });
     return { ...fetched, ms: firstByteMs + fetched.ms, isFromCache: true };

@@ -1,5 +1,6 @@
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
+import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { PeerUse } from '../cache/cluster.ts';
 import type { OriginResponse } from '../origins/origin.ts';
 import { retryDelayMs } from '../semantics/date.ts';
@@ -65,15 +66,19 @@ export function peerUseOf({ purpose, skipsPeers, isForChild, resolved }: FillReq
     : peers;
 }
 
+/** Whether the origin would refuse a background request. An audit would take that for proof that a replica is wrong. */
+export function lacksCredentials({ purpose, resolved, isBackground, isForChild }: FillRequest): boolean {
+  // This PoP or its child could read the index, and the URL names its hash, so the content is not personal.
+  const isListed = purpose === 'published' || (purpose === 'client' && isForChild);
+  return (
+    isBackground && needsClient(resolved.effectiveRules.settings) && !(isListed && namedHashOf(resolved.key))
+  );
+}
+
 /** Whether the requests of other PoPs could share the response to a fill. A preload has chosen who fetches it. */
-export function mayUseParent({
-  purpose,
-  resolved,
-  lines,
-  uncollapsed,
-  isRestored,
-  replication,
-}: FillRequest): boolean {
+export function mayUseParent(request: FillRequest): boolean {
+  const { purpose, resolved, lines, uncollapsed, isRestored, replication } = request;
+  if (request.needsForwardAuth || lacksCredentials(request)) return false;
   if (uncollapsed || isRestored || replication?.isLocal || replication?.isPeersOnly) return false;
   // A query in a feed may identify its subscriber.
   if (purpose === 'published' && resolved.hasQuery) return false;

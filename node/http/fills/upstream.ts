@@ -4,7 +4,6 @@ import { isFailure, isServerError } from '../../../protocol/core/origin-statuses
 import { arrived, type FetchTicket } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
-import { needsClient } from '../../../protocol/sites/origins.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -21,7 +20,14 @@ import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
 import { unkeyedNames, withImpliedVary, withRuledVary } from '../semantics/variants.ts';
 import type { Auditor } from './auditor.ts';
 import type { Fill, FillOutcome, FillRequest } from './fill.ts';
-import { extentOf, isPulledFromParent, mayUseParent, peerUseOf, reportResponse } from './fill-request.ts';
+import {
+  extentOf,
+  isPulledFromParent,
+  lacksCredentials,
+  mayUseParent,
+  peerUseOf,
+  reportResponse,
+} from './fill-request.ts';
 import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
 import type { Pauses } from './pauses.ts';
@@ -335,14 +341,9 @@ export class Upstream {
     method: 'GET' | 'HEAD' = 'GET',
   ): Promise<Fetched> {
     const { demand, origin, clock, fetchTimes, cluster } = this.#context.deps;
-    const { purpose, resolved, path, requester, headers, interim, staleIfError, source, isBackground } =
-      request;
+    const { resolved, path, requester, headers, interim, staleIfError, source, isBackground } = request;
     const { site, effectiveRules } = resolved;
-    // This PoP could read the index, and the URL names its hash, so the content is not personal.
-    const mayBePublic = purpose === 'published' && namedHashOf(resolved.key) !== undefined;
-    // An audit would take the origin's refusal for proof that a replica is wrong.
-    if (isBackground && !mayBePublic && needsClient(effectiveRules.settings))
-      return Promise.reject(new PresageError('CONTENT_UNCACHEABLE'));
+    if (lacksCredentials(request)) return Promise.reject(new PresageError('CONTENT_UNCACHEABLE'));
     if (isBackground && this.#hasOldRules(resolved))
       return Promise.reject(
         new PresageError('CONTENT_FENCED', 'the rules have changed since the request was planned'),

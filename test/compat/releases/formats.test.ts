@@ -8,6 +8,9 @@ import type { Formats } from './formats.ts';
 const ADVICE =
   'has changed under the same version; see "Change a format or a protocol" in docs/project/contributing.md';
 
+/** Every release asks whether a peer speaks these, and goes to the origin directly if it does not. */
+const RETIRED = /^\/presage\/(?:shield|origin-time)\/1 /;
+
 let today: Formats;
 beforeAll(async () => {
   const { stdout } = await execute(process.execPath, [join(import.meta.dirname, 'print-formats.ts')]);
@@ -19,7 +22,8 @@ describe.each(RELEASES.filter((release) => existsSync(pathOf(release, 'formats.j
   (release) => {
     const { schemas, samples }: Formats = JSON.parse(readFixture(release, 'formats.json'));
 
-    it.each(Object.entries(schemas))('%s is still spoken, with the same schema', (name, schema) => {
+    const needed = Object.entries(schemas).filter(([name]) => !RETIRED.test(name));
+    it.each(needed)('%s is still spoken, with the same schema', (name, schema) => {
       expect(Object.keys(today.schemas), 'PoPs of this release need it').toContain(name);
       expect(today.schemas[name], `${name} ${ADVICE}`).toEqual(schema);
     });

@@ -149,13 +149,13 @@ describe.runIf(installed(...REGISTRY_PROGRAMS, ...S3_PROGRAMS, 'htpasswd'))(
       expect(await skopeo(stage, visitor.host, ANN).pull('disk/new:v1')).toEqual(other.hashes);
     });
 
-    it('sends each layer once if all PoPs want it at the same time', async () => {
+    it('sends each layer once if all PoPs of a mirror want it at the same time', async () => {
       const hashes = [...new Set(downloads())].filter((hash) => image.hashes.includes(hash ?? ''));
       const [before, repeats] = [downloads().length, await site.repeats()];
       const read = (pop: number, hash = '') =>
         http({
           url: `http://${hostOf(pop)}/v2/team/app/blobs/sha256:${hash}`,
-          headers: { host: 'crowd.test', ...basic(ANN) },
+          headers: { host: 'localhost:1' },
         });
       const responses = await Promise.all(hashes.flatMap((hash) => [0, 1, 2].map((pop) => read(pop, hash))));
       expect(responses.filter(({ status }) => status !== 200)).toEqual([]);

@@ -119,7 +119,7 @@ class Children {
   }
 
   /** Throws `CONTENT_FORBIDDEN` unless a client of that PoP could have caused the request, under the same rules. */
-  #admit(from: PopId, { key, path, configHash, headers }: ChildRequest): ResolvedRequest {
+  #admit(from: PopId, { key, path, configHash, headers, isBackground }: ChildRequest): ResolvedRequest {
     const { sites, audience } = this.#deps;
     const site = sites.ofKey(key);
     const isServed =
@@ -140,10 +140,10 @@ class Children {
     const address = firstOf(headers, ADDRESS_FIELD) ?? '';
     const request = new EdgeRequest(head, false, this.#harmless, isAddress(address) ? address : '');
     request.resolved = resolved;
-    request.shape(effectiveRules.settings, true);
+    if (!isBackground) request.shape(effectiveRules.settings, true);
     // A path that is no usual spelling of the key counts as unknown.
     const isPlain = mayLeavePop(resolved, headers) && request.lines(FACTS.unknown).length === 0;
-    if (effectiveRules.configHash !== configHash || !isPlain)
+    if (effectiveRules.configHash !== configHash || !isPlain || request.needsForwardAuth)
       throw new PresageError('CONTENT_FORBIDDEN', 'the request was made under other rules, or is personal');
     return { request, resolved };
   }

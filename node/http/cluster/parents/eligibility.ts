@@ -13,12 +13,8 @@ export const streamsFromParents = ({ shield, verify = 'none' }: Site): boolean =
   shield !== 'off' && verify === 'none';
 
 /** Whether another PoP may see a request, because it has no cookie, credential or token. Child and parent both check. */
-export function mayLeavePop(
-  { site, key, spelled, signed, host, effectiveRules }: Resolved,
-  headers: Fields,
-): boolean {
-  if (signed || effectiveRules.settings.authorize !== undefined) return false;
-  if (Math.max(key.length, spelled.length) > KEY_MAX || !areStorable(headers)) return false;
+export function mayLeavePop({ site, key, spelled, signed, host }: Resolved, headers: Fields): boolean {
+  if (signed || Math.max(key.length, spelled.length) > KEY_MAX || !areStorable(headers)) return false;
   return headers.every(([name, value]) => {
     if (ADDED.has(name)) return name !== 'x-forwarded-host' || value === host;
     // On a private site, the URL of a page has its token.

@@ -65,10 +65,11 @@ export class ParentLink {
     return this.#open.size >= RESPONSES_MAX;
   }
 
-  openFor(network: string): number {
-    let count = 0;
-    for (const open of this.#open.values()) if (open.network === network) count += 1;
-    return count;
+  /** Returns the number of open responses of each client network. */
+  networks(): Map<string, number> {
+    const counts = new Map<string, number>();
+    for (const { network } of this.#open.values()) counts.set(network, (counts.get(network) ?? 0) + 1);
+    return counts;
   }
 
   request(request: ChildRequest, options: ResponseOptions): ParentResponse {
