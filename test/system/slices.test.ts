@@ -41,7 +41,8 @@ it('mirrors, completes, purges and updates a file in slices', { timeout: 300_000
         for (const { key16 } of listed.replicas)
           await until(
             'the slice is announced',
-            async () => (await each.rpc<{ holders: unknown[] }>('tag', { resource: key16 })).holders.length > 0,
+            async () =>
+              (await each.rpc<{ holders: unknown[] }>('tag', { resource: key16 })).holders.length > 0,
           );
     }
 

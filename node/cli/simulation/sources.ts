@@ -200,7 +200,8 @@ export class Sources {
     const isFetching = !holder && this.#fetchedBy[resource] === (parent ?? pop);
     const shared = fetchers.find(({ cache }) => isFetching || cache === this.#caches[parent ?? pop]);
     if (shared) {
-      const arrivalMs = 1000 * (shared.cache.readyAt(resource) - at) - (parent === undefined ? shared.source.firstByteMs : 0);
+      const arrivalMs =
+        1000 * (shared.cache.readyAt(resource) - at) - (parent === undefined ? shared.source.firstByteMs : 0);
       return fromPeer(shared, Math.max(firstByteMs + size * byteMs, arrivalMs));
     }
     if (parent === undefined) return this.#fromOrigin(need);

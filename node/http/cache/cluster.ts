@@ -102,6 +102,8 @@ export interface ParentRoute {
   /** The parent, and the one that replaces it. */
   readonly pops: readonly PopId[];
   readonly source: FetchSource;
+  /** Whether the request first tries the direct way, which has failed, and takes the parent only if that still holds. */
+  readonly isReserve?: boolean;
   /**
    * Like `OriginClient.fetch`. Returns `undefined` if the request must go directly. Throws `CONTENT_UNCACHEABLE` if the
    * response to a background or stripped request is of no use. Absent if the site takes no byte before its hash.

@@ -53,6 +53,8 @@ import type { UrlRecords } from './url-records.ts';
 const REPEATS_MAX = 2;
 /** Maximum time that a client waits for other PoPs before the fill falls back to the origin, real ms. */
 const PEERS_TIMEOUT_MS = 10_000;
+/** Time that a client waits to learn whether this PoP reaches the origin again, real ms. */
+const PROBE_MS = 1_000;
 
 /** A replica, or an origin response. A `replaced` one has the body of an older replica or none, and must not be stored. */
 export type Obtained =
@@ -290,9 +292,10 @@ export class Upstream {
     const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
     const route = conditions.length > 0 || isPulledFromParent(request) ? undefined : fill.route;
-    const send = async (fields: Fields) =>
-      (route && (await this.#throughParent(route, request, fields, fill))) ??
-      this.#send(request, [...conditions, ...fields], fill);
+    const send = (fields: Fields) =>
+      route
+        ? this.#sendBy(route, request, fields, fill)
+        : this.#send(request, [...conditions, ...fields], fill);
     if (slice) return this.#slicer.fetchSlice(slice, request, fill, send);
     if (request.ownRange) return this.#slicer.fetchOwnRange(request, request.ownRange, send);
     if (extentOf(request) === 'head') return this.#slicer.fetchHead(request, send);
@@ -304,6 +307,22 @@ export class Upstream {
     const known =
       stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
     return known ? fetchRest(known, send, deps.clock.now()) : send([]);
+  }
+
+  async #sendBy(route: ParentRoute, request: FillRequest, fields: Fields, fill: Fill): Promise<Fetched> {
+    const throughParent = () => this.#throughParent(route, request, fields, fill);
+    if (!route.isReserve) return (await throughParent()) ?? this.#send(request, fields, fill);
+    return hedged<Fetched>(this.#context.deps.clock, {
+      origin: this.#send(request, fields, fill),
+      afterMs: PROBE_MS,
+      isFailure: ({ response }) => isFailure(response.status),
+      discard: ({ response }) => response.body.destroy(),
+      reserve: async (signal) => {
+        const fetched = await throughParent().catch(() => undefined);
+        if (signal.aborted) fetched?.response.body.destroy();
+        return fetched;
+      },
+    });
   }
 
   async #throughParent(

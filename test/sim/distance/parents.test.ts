@@ -145,6 +145,16 @@ describe('A parent', () => {
     expect([cluster.calls.get('shield'), cluster.origin.requests, stored()]).toEqual([1, 2, before]);
   });
 
+  it('stands by while a PoP tests its own way to the origin, every ten seconds', async () => {
+    await start();
+    cluster.origin.cutOff = [FAR];
+    await cluster.wait(10_000);
+    for (const requests of [2, 1]) {
+      expect(await cluster.get(`/a/${requests}~100`, FAR)).toMatchObject([{ isWhole: true }]);
+      expect(cluster.origin).toMatchObject({ requests, last: { pop: NEAR } });
+    }
+  });
+
   it('collapses the blocking requests of all PoPs for a playlist', async () => {
     await start();
     cluster.origin.state = 'slow';

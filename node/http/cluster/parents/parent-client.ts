@@ -1,6 +1,6 @@
-import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { coded, PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
+import { highest } from '../../../../protocol/core/ports/limits.ts';
 import { declareLimit, exceeds, type Limit } from '../../../../protocol/core/ports/metrics.ts';
 import { NO_TRACER } from '../../../../protocol/core/ports/tracer.ts';
 import type { World } from '../../../../protocol/core/ports/world.ts';
@@ -40,7 +40,10 @@ export class ParentClient {
 
   constructor(deps: ParentClientDeps) {
     this.#deps = deps;
-    this.#limit = declareLimit(deps.metrics, 'client.shield', { max: RESPONSES_MAX / 4, used: () => highest(this.#links.values(), (link) => Math.max(0, ...link.networks().values())) });
+    this.#limit = declareLimit(deps.metrics, 'client.shield', {
+      max: RESPONSES_MAX / 4,
+      used: () => highest(this.#links.values(), (link) => Math.max(0, ...link.networks().values())),
+    });
   }
 
   /** See `ParentRoute.fetch`. */
@@ -74,7 +77,8 @@ export class ParentClient {
     for (let pop = untried.shift(); pop; pop = untried.shift()) {
       const link = this.#links.get(pop) ?? new ParentLink(pop, this.#deps);
       this.#links.set(pop, link);
-      if (link.isFull || (hasQuotas && exceeds(this.#limit, (link.networks().get(network) ?? 0) + 1))) continue;
+      if (link.isFull || (hasQuotas && exceeds(this.#limit, (link.networks().get(network) ?? 0) + 1)))
+        continue;
       const earlier = sources.length;
       try {
         this.#rely(sources, [pop], file);

@@ -6,6 +6,7 @@ import { fileKeyOf, isSizeOfHead, sliceOf } from '../../../../protocol/core/slic
 import type { FetchSource } from '../../../../protocol/placement/miss-cost.ts';
 import { rankParents, throughParent, whyParent } from '../../../../protocol/placement/parents.ts';
 import type { SizeGuesses } from '../../../../protocol/placement/size-guesses.ts';
+import { SKIP_MS } from '../../../../protocol/replication/breakers.ts';
 import {
   MISS_PROTOCOL,
   ORIGIN_TIMES_MAX,
@@ -82,7 +83,8 @@ export class Parents implements ParentFinder {
     const file = key === resolved.key ? resolved : { ...resolved, key, key16: key16Of(key, site.secret) };
     const origin = fetchTimes.origin(site.id, site.originPrice);
     const sizes = this.#sizesOf(resolved);
-    const isForced = site.shield === 'home' || use !== 'if-faster' || fetchTimes.isFailing(site.id);
+    const isFailing = fetchTimes.isFailing(site.id);
+    const isForced = site.shield === 'home' || use !== 'if-faster' || isFailing;
     const ways = this.#candidates(site, file.key16, origin)
       .map(({ pop, peer, through }) => {
         const isHeld = replicas.holders(resolved.key16, [pop]).length > 0;
@@ -97,10 +99,16 @@ export class Parents implements ParentFinder {
       .slice(0, ATTEMPTS_MAX);
     const [first] = ways;
     if (!first || !mayLeavePop(file, headers)) return undefined;
-    if (file === resolved && this.#isProbe(site.id, first.why)) return undefined;
+    const isProbe = file === resolved && this.#isProbe(site.id, isFailing ? 'failing' : first.why);
+    if (isProbe && !isFailing) return undefined;
     const pops = ways.map(({ pop }) => pop);
     if (!streamsFromParents(site)) return { pops, source: origin };
-    return { pops, source: first.through, fetch: (request) => this.#client.fetch(pops, file, request) };
+    return {
+      pops,
+      source: first.through,
+      isReserve: isProbe,
+      fetch: (request) => this.#client.fetch(pops, file, request),
+    };
   }
 
   detourMs(site: Site): number {
@@ -135,14 +143,14 @@ export class Parents implements ParentFinder {
     return size ? [size].filter((one) => !isSizeOfHead(one)) : this.#deps.sizeGuesses.recent(key);
   }
 
-  /** Without a direct request now and then, a PoP would never learn that its own way has become faster. */
+  /** Without a direct request now and then, a PoP would never learn that its own way has become faster, or works again. */
   #isProbe(site: SiteId, why: string | undefined): boolean {
     const now = this.#deps.clock.monotonic();
     const last = this.#direct.get(site);
     const isDue =
-      why === 'faster'
-        ? !last || ++last.misses >= PROBED_EVERY
-        : why === 'large' && last !== undefined && now >= last.at + PERIOD_MS;
+      (why === 'faster' && (!last || ++last.misses >= PROBED_EVERY)) ||
+      (why === 'failing' && (!last || now >= last.at + SKIP_MS)) ||
+      (why === 'large' && last !== undefined && now >= last.at + PERIOD_MS);
     if (isDue) this.#direct.set(site, { at: now, misses: 0 });
     return isDue;
   }
