@@ -175,8 +175,8 @@ describe('Logs', () => {
     expect(await metric(plain, 'origin_down_since_timestamp_seconds', 'main')).toBeGreaterThan(0);
     origin.handler = cacheable;
     await until('the origin has recovered', async () => {
-      await get(plain, `/up/${Math.random()}`);
-      return plain.log().includes('origin recovered');
+      for (const pop of [plain, secure]) await get(pop, `/up/${Math.random()}`);
+      return plain.log().includes('origin recovered') && (await metric(secure, 'origin_down_since_timestamp_seconds')) === 0;
     });
     expect(
       plain
