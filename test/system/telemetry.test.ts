@@ -176,7 +176,10 @@ describe('Logs', () => {
     origin.handler = cacheable;
     await until('the origin has recovered', async () => {
       for (const pop of [plain, secure]) await get(pop, `/up/${Math.random()}`);
-      return plain.log().includes('origin recovered') && (await metric(secure, 'origin_down_since_timestamp_seconds')) === 0;
+      return (
+        plain.log().includes('origin recovered') &&
+        (await metric(secure, 'origin_down_since_timestamp_seconds')) === 0
+      );
     });
     expect(
       plain

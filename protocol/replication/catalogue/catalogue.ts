@@ -219,7 +219,13 @@ export class Catalogue {
     const { key, key16, site } = ticket;
     if (!this.#options.trust.hasCurrentConfigHash(ticket)) return undefined;
     if (this.#purges.writes.isReportedAfter(key16, response.requestedAt)) return undefined;
-    const handle = this.#purges.handle({ key, key16, site, tags: response.tags, provenance: response.provenance });
+    const handle = this.#purges.handle({
+      key,
+      key16,
+      site,
+      tags: response.tags,
+      provenance: response.provenance,
+    });
     const fence = this.#purges.fenceAt(ticket.ordinal, handle);
     if (this.#purges.check(fence, handle, ticket.ordinal) !== 'valid') return undefined;
     const { variant, status, headers, content, size, body, requestedAt, receivedAt, tags, source } = response;

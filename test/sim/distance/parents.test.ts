@@ -148,6 +148,10 @@ describe('A parent', () => {
   it('stands by while a PoP tests its own way to the origin, every ten seconds', async () => {
     await start();
     cluster.origin.cutOff = [FAR];
+    // These requests cannot use a parent, so the PoP notices its loss.
+    cluster.headers = ['cookie', 'id=1'];
+    for (const file of ['one', 'two']) await cluster.get(`/a/${file}~100`, FAR);
+    cluster.headers = [];
     await cluster.wait(10_000);
     for (const requests of [2, 1]) {
       expect(await cluster.get(`/a/${requests}~100`, FAR)).toMatchObject([{ isWhole: true }]);

@@ -209,6 +209,7 @@ function wiretap({ mentions }: History, clock: VirtualClock): Tampering {
     return bytes;
   };
   // A parent returns to a PoP what the origin would have sent it directly.
-  const reply: typeof read = (protocol, bytes, to) => (protocol === 'shield' ? bytes : read(protocol, bytes, to));
+  const reply: typeof read = (protocol, bytes, to) =>
+    protocol === 'shield' ? bytes : read(protocol, bytes, to);
   return { gossip: (topic, bytes, to) => [read(topic, bytes, to)], request: read, reply };
 }
