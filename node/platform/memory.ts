@@ -1,11 +1,11 @@
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { getHeapStatistics } from 'node:v8';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
 import { machineBytes, reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
+import { collectGarbage } from './garbage.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */
 const SAMPLE = { leastMs: 100, mostMs: 1_000, bytesPerMs: 4 * 1024 * 1024 };
@@ -151,14 +151,4 @@ function residentBytes(): number | undefined {
   } catch {
     return undefined;
   }
-}
-
-let collect: ((options: { type: 'major'; flavor: 'last-resort' }) => void) | undefined;
-
-/** Collects all garbage, and returns free pages to the operating system. */
-export function collectGarbage(): void {
-  // `--expose-gc` only affects contexts that are created after it is set.
-  if (!collect) setFlagsFromString('--expose-gc');
-  collect ??= runInNewContext('gc');
-  collect?.({ type: 'major', flavor: 'last-resort' });
 }

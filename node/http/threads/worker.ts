@@ -6,7 +6,7 @@ import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
-import { collectGarbage } from '../../platform/memory.ts';
+import { collectGarbage } from '../../platform/garbage.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { type StorePlace, StoreView } from '../../storage/store-view.ts';

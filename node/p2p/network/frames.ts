@@ -1,5 +1,6 @@
 import type { Stream } from '@libp2p/interface';
 import { PresageError } from '../../../protocol/core/errors.ts';
+import { leftGarbage } from '../../platform/garbage.ts';
 
 /**
  * Size of a frame header on a request stream: `payload length (4, big endian) | call (4) | kind (1)`. The reader checks
@@ -61,6 +62,7 @@ export function frameReader(sink: FrameSink): FrameReader {
     const limit = sink.limit(kind);
     if (limit === undefined) throw new PresageError('WIRE_SCHEMA', `a frame of unknown kind ${kind}`);
     if (left > limit) throw new PresageError('WIRE_TOO_LARGE', `a frame of ${left} bytes, at most ${limit}`);
+    leftGarbage(left);
     payload = sink.begin(call, kind, left) ? new Uint8Array(Buffer.allocUnsafeSlow(left).buffer) : undefined;
   };
   const close = () => {
@@ -152,6 +154,7 @@ export function frameWriter(stream: Stream, failed: (error: unknown) => void): F
     for (let at = joined; at < last.length; at += SLICE_BYTES) {
       if (!stream.send(last.subarray(at, at + SLICE_BYTES))) await drained(stream);
     }
+    leftGarbage(last.length);
     done?.();
   };
   const run = async () => {

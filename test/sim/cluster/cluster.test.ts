@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { collectGarbage } from '../../../node/platform/memory.ts';
+import { collectGarbage } from '../../../node/platform/garbage.ts';
 import type { DecidedState } from '../../../protocol/consensus/decision/state.ts';
 import { IS_LONG } from '../../support/programs.ts';
 import type { SimulatedPop } from '../world/pop.ts';
