@@ -161,7 +161,8 @@ class Divider implements Behavior<Message> {
     const owner = location.otherOwnerOf(tagOf(key16), site);
     location.retained.delete(key16);
     const isFromPeer = provenance?.signature !== undefined;
-    if (!owner || (isFromPeer && isHeldBy(key16, owner))) return;
+    const isFromOwner = !isFromPeer && provenance?.sources.some(({ pop }) => pop === owner);
+    if (!owner || isFromOwner || (isFromPeer && isHeldBy(key16, owner))) return;
     if (!isShareable(replica)) {
       // A slice lacks some fields of its file. The requests for it tell whether it is shareable.
       if (!sliceOf(replica.key)) location.retained.set(key16, 'unwanted');

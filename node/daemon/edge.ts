@@ -142,6 +142,7 @@ export function createEdge(
     audience,
     purges,
     originFailed,
+    passedOn: (slice) => store.utility.passedOn(slice, demand.now()),
     region: home,
     tracer: world.tracer,
   });

@@ -204,6 +204,8 @@ export class ReplicaUtility {
   readonly #secondReplicas = new SecondReplicas();
   /** Slices that a client of a location has not read yet, with the time when they were stored. */
   readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
+  /** Slices that a child has begun to read, with that time. No request for them will be counted here. */
+  readonly #passedOn = new BoundedMap<Key16, number>(UNREAD_MAX);
 
   constructor(
     self: PopId,
@@ -638,11 +640,19 @@ export class ReplicaUtility {
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(key, fileOfHead(replica)?.size ?? size);
     const resource = this.#use(key16, size, site);
     this.#storedAt[resource] = now;
-    if (source === 'client') this.#uncounted.add(key16);
+    const isAwaited = now > (this.#passedOn.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
+    if (source === 'client' && isAwaited) this.#uncounted.add(key16);
     // A client may have read the slice while it arrived.
-    const isUnread = 1000 * this.#utility.counts.silence(resource, now / 1000) > UNREAD_MS;
+    const isUnread = isAwaited && 1000 * this.#utility.counts.silence(resource, now / 1000) > UNREAD_MS;
     if (this.#policy.location?.siblings.length && isUnread && sliceOf(key)) this.#unread.set(key16, now);
     this.onStored(replica);
+  }
+
+  /** Ends the protection of a slice that was fetched for a child, which counts the request itself. */
+  passedOn(key16: Key16, now: number): void {
+    this.#passedOn.set(key16, now);
+    this.#uncounted.delete(key16);
+    this.#unread.delete(key16);
   }
 
   evicted(tag: number, now: number): void {

@@ -1,4 +1,5 @@
 import type { Writable } from 'node:stream';
+import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
 import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
 import type { Action } from '../../../protocol/sites/actions.ts';
@@ -29,6 +30,8 @@ export interface Child extends Pick<ChildRequest, 'isBackground' | 'stripped'> {
   readonly via: string;
   /** Called before the response includes bytes of a stored slice. */
   reads(replica: Replica): void;
+  /** Called when the response reaches a slice. */
+  passedOn(slice: Key16): void;
 }
 
 /** An admitted request whose turn has come. It gives no access to the client's connection. */

@@ -19,7 +19,7 @@ import type { Audience } from '../../../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import type { Sites } from '../../../../protocol/sites/sites.ts';
-import type { Exchange } from '../../admission/exchange.ts';
+import type { Child, Exchange } from '../../admission/exchange.ts';
 import type { Quotas } from '../../admission/quotas.ts';
 import { EdgeRequest, type ResolvedRequest } from '../../admission/request.ts';
 import type { EdgeContext } from '../../cache/context.ts';
@@ -35,7 +35,7 @@ import { ChildResponse } from './child-response.ts';
 import { mayLeavePop, streamsFromParents } from './eligibility.ts';
 import { purgeableOf } from './fence.ts';
 
-export interface ChildrenDeps {
+export interface ChildrenDeps extends Pick<Child, 'passedOn'> {
   readonly context: EdgeContext;
   readonly quotas: Quotas;
   readonly streams: Streams;
@@ -100,6 +100,7 @@ class Children {
         via: firstOf(request.headers, 'via') ?? context.via,
         isBackground: request.isBackground,
         stripped: request.stripped,
+        passedOn: this.#deps.passedOn,
         reads: (replica) => response.reliesOn(replica),
       },
     };

@@ -239,7 +239,7 @@ export class Slices {
           (end - start > SMALL_BYTES && end < file.size) ||
           !this.#isFirstRead(key16)),
       // A child has counted the demand of its client.
-      used: child ? () => undefined : used,
+      used: child ? ({ key16 }) => child.passedOn(key16) : used,
       reads: child?.reads,
     });
   }
