@@ -3,21 +3,23 @@ import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { CANARY_MAX_MS, CANARY_MIN_MS } from '../../protocol/admin/canary/reports.ts';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
-import { openCharterKey } from '../cluster/charter-keys.ts';
-import { readText } from '../cluster/files.ts';
-import { openOperator } from '../cluster/issue.ts';
+import { rpcClient } from '../admin/rpc/client.ts';
 import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
 import { readToml, type TomlFile } from '../config/toml.ts';
 import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
 import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
+import { meansCluster, signerOf } from './apply/access.ts';
+import { chooseRevision, recall } from './apply/base.ts';
+import { type ClusterChange, ClusterTarget } from './apply/cluster.ts';
 import { loggedRequests } from './apply/logged-requests.ts';
 import { type ApplyProgress, type RunResult, runChange } from './apply/run.ts';
+import { connect } from './apply/signer.ts';
 import { StandaloneTarget } from './apply/standalone.ts';
 import type { ApplyTarget } from './apply/target.ts';
 import { canaryLines, outcomeLines, planLines } from './apply/text.ts';
-import { type DaemonOptions, dataDirOf, duration } from './daemon-options.ts';
+import { type DaemonOptions, dataDirOf, duration, integer } from './daemon-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
@@ -44,8 +46,9 @@ Exit codes:
   3  the change needs --force; nothing was changed
   4  the canary has failed, and its PoP has rolled back
   5  the change is in effect, but a PoP has not acknowledged it
-  6  another change was in progress; nothing was changed
-
+  6  another change was in progress, or a charter key would undo another signer's; nothing was changed
+`;
+const EXAMPLES = `
 Examples:
   presage apply charter.toml --dry-run
   presage apply charter.toml --key ci.key --json
@@ -72,21 +75,60 @@ function canaryDuration(text: string): number {
   throw new InvalidArgumentError(`expected ${CANARY_MIN_MS / 1000}s to ${CANARY_MAX_MS / 1000}s`);
 }
 
-/** Defines `presage apply`. `fail` prints an error, and sets the exit code. */
-export function applyCommand(
-  command: Command,
-  io: CommandIo,
-  { exit, fail }: { exit(code: number): void; fail(error: unknown, code: number): void },
-): void {
+interface Ending {
+  exit(code: number): void;
+  /** Prints an error, and sets the exit code. */
+  fail(error: unknown, code: number): void;
+}
+
+/** What a run puts into effect. */
+interface Subject {
+  /** For messages. */
+  readonly name: string;
+  readonly warnings: readonly string[];
+  open(run: string): Promise<ApplyTarget>;
+}
+
+/** Defines `presage apply`. */
+export function applyCommand(command: Command, io: CommandIo, ending: Ending): void {
   command
     .description(
       'Show how a file differs from what the PoPs run, and what would change for recent requests. Then try it on one ' +
         'canary PoP, which rolls back if errors rise, and roll it out to all. The version is raised automatically.',
     )
-    .argument('<FILE>', 'Charter in TOML, or configuration file of a standalone PoP on this machine')
+    .argument('<FILE>', 'Charter in TOML, or configuration file of a standalone PoP on this machine');
+  withAccess(withRollout(command), io, 'Configuration file of the standalone PoP, which FILE replaces [FILE]')
+    .addHelpText('after', HELP + EXAMPLES)
+    .action((file: string, options: ApplyOptions) => {
+      const path = resolve(io.cwd, file);
+      const toml = readToml(path, 'CHARTER_INVALID');
+      const open = (run: string) => targetOf(run, path, toml, options, io);
+      return end(apply({ name: file, warnings: toml.warnings, open }, options, io), ending);
+    });
+}
+
+/** Defines `presage rollback`. */
+export function rollbackCommand(command: Command, io: CommandIo, ending: Ending): void {
+  command
+    .description(
+      'Apply an earlier version that the PoPs have kept, as a new version and with all checks of `presage apply`. ' +
+        'Your charter in TOML stays as it is. A standalone PoP gets its earlier configuration file back.',
+    )
+    .argument('[VERSION]', 'Version from `presage changes` [the one before the active one]', integer(1));
+  withAccess(withRollout(command), io, 'Configuration file of the standalone PoP')
+    .addHelpText('after', HELP)
+    .action((version: number | undefined, options: ApplyOptions) => {
+      const name = version === undefined ? 'the earlier version' : `version ${version}`;
+      const open = (run: string) => earlierTarget(run, version, options, io);
+      return end(apply({ name, warnings: [], open }, options, io), ending);
+    });
+}
+
+function withRollout(command: Command): Command {
+  return command
     .option('--dry-run', 'Only show the difference and the effect')
     .option('--force', 'Accept risks, such as a removed site or many new errors. The canary still applies')
-    .option('--now', 'Skip the canary')
+    .option('--now', 'Skip the canary, and end that of another change')
     .addOption(
       new Option('--trial <DURATION>', 'Duration of the canary [10s]')
         .argParser(canaryDuration)
@@ -96,30 +138,33 @@ export function applyCommand(
     .option('--wait <DURATION>', 'Maximum wait for another `presage apply` to end [2m]', duration)
     .option('--log <FILE>', "Access log whose last 10,000 requests replace the PoPs' samples")
     .option('--host <NAME>', 'Host name of its lines without one')
-    .addOption(new Option('--format <FORMAT>', 'Its format [auto]').choices(LOG_FORMATS))
+    .addOption(new Option('--format <FORMAT>', 'Its format [auto]').choices(LOG_FORMATS));
+}
+
+/** Adds the `AccessOptions`. `config` describes that option. */
+export function withAccess(command: Command, io: CommandIo, config: string): Command {
+  command
     .option('--dir <DIR>', "Operator's directory", operatorDirectory(io.cwd, '.'))
     .option(
       '--key <FILE>',
       `Key from \`presage keys delegate\`, instead of --dir [the text in ${CHARTER_KEY_VARIABLE}]`,
     );
-  withVia(command)
-    .option('--config <FILE>', 'Configuration file of the standalone PoP, which FILE replaces [FILE]')
-    .option('--data-dir <DIR>', 'Data directory of the standalone PoP')
-    .option('--json', 'Print the result as JSON')
-    .addHelpText('after', HELP)
-    .action(async (file: string, options: ApplyOptions) => {
-      try {
-        exit(EXIT_CODES[await apply(file, options, io)]);
-      } catch (error) {
-        if (codeOf(error) !== 'CHANGE_BUSY') throw error;
-        fail(error, EXIT_CODES.busy);
-      }
-    });
+  return withVia(command)
+    .option('--config <FILE>', config)
+    .option('--data-dir <DIR>', 'Data directory of that PoP')
+    .option('--json', 'Print the result as JSON');
 }
 
-async function apply(file: string, options: ApplyOptions, io: CommandIo): Promise<RunResult['outcome']> {
-  const path = resolve(io.cwd, file);
-  const toml = readToml(path, 'CHARTER_INVALID');
+async function end(outcome: Promise<RunResult['outcome']>, { exit, fail }: Ending): Promise<void> {
+  try {
+    exit(EXIT_CODES[await outcome]);
+  } catch (error) {
+    if (!['CHANGE_BUSY', 'CHANGE_REVERTS'].includes(codeOf(error))) throw error;
+    fail(error, EXIT_CODES.busy);
+  }
+}
+
+async function apply(subject: Subject, options: ApplyOptions, io: CommandIo): Promise<RunResult['outcome']> {
   const requests =
     options.log === undefined ? undefined : await loggedRequests(resolve(io.cwd, options.log), options);
   const print = (stream: NodeJS.WritableStream, lines: readonly string[]) => {
@@ -133,7 +178,7 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
     );
     for (const one of warnings) shown.add(one);
   };
-  warn(toml.warnings);
+  warn(subject.warnings);
   const interrupted = new AbortController();
   const interrupt = () => interrupted.abort();
   const stopListening = () => void process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
@@ -167,26 +212,27 @@ async function apply(file: string, options: ApplyOptions, io: CommandIo): Promis
     dryRun,
     force,
     canaryMs: options.now ? undefined : trial,
+    isUrgent: options.now === true,
     waitMs,
     requests,
     signal: interrupted.signal,
   };
-  const result = await runChange(await targetOf(path, toml, options, io), steps, progress).finally(
+  const result = await runChange(await subject.open(randomBytes(8).toString('hex')), steps, progress).finally(
     stopListening,
   );
   warn(result.warnings);
-  print(io.stdout, outcomeLines(result, file));
+  print(io.stdout, outcomeLines(result, subject.name));
   if (options.json) io.stdout.write(`${jsonText({ ...result, warnings: [...shown] })}\n`);
   return result.outcome;
 }
 
 async function targetOf(
+  run: string,
   file: string,
   toml: TomlFile,
   options: ApplyOptions,
   io: CommandIo,
 ): Promise<ApplyTarget> {
-  const run = randomBytes(8).toString('hex');
   const { table } = toml;
   const { env, cwd } = io;
   if (!('regions' in table || 'version' in table || options.key || options.via)) {
@@ -197,14 +243,39 @@ async function targetOf(
       "Apply the charter's TOML instead. For other settings of this PoP, restart it or send SIGHUP.";
     throw new PresageError('CONFIG_INVALID', `${file} takes its sites from ${charter}`, { remedy });
   }
-  const where = options.key ?? CHARTER_KEY_VARIABLE;
-  const key = options.key === undefined ? env[where] : await readText(resolve(cwd, where), '--key');
-  const signer =
-    key || options.key ? openCharterKey(key ?? '', where) : await openOperator(resolve(cwd, options.dir));
-  // Imported on demand, because libp2p loads slowly.
-  const [{ ClusterTarget }, { connect }] = await Promise.all([
-    import('./apply/cluster.ts'),
-    import('./apply/signer.ts'),
-  ]);
-  return new ClusterTarget(await connect(signer, options.via), signer, { run, file, table, on: options.on });
+  const signer = await signerOf(options, io);
+  return new ClusterTarget(
+    await connect(signer, options.via),
+    signer,
+    changeOf(run, { file, table }, options),
+  );
 }
+
+async function earlierTarget(
+  run: string,
+  version: number | undefined,
+  options: ApplyOptions,
+  io: CommandIo,
+): Promise<ApplyTarget> {
+  if (await meansCluster(options, io)) {
+    const signer = await signerOf(options, io);
+    const link = await connect(signer, options.via);
+    return new ClusterTarget(
+      link,
+      signer,
+      changeOf(run, (active) => recall(link, signer, active, version), options),
+    );
+  }
+  const dataDir = dataDirOf(options, io);
+  const client = rpcClient(dataDir);
+  const { changes } = await client.call('changes', {});
+  const { hash } = chooseRevision(changes, changes[0]?.version ?? 0, version);
+  const { path } = await client.call('apply.recall', { hash });
+  return new StandaloneTarget(run, path, readToml(path), dataDir);
+}
+
+const changeOf = (
+  run: string,
+  source: ClusterChange['source'],
+  { on, force = false }: ApplyOptions,
+): ClusterChange => ({ run, source, on, force });

@@ -51,7 +51,7 @@ export async function defineCommands(
   startCommand(program, io);
   demoCommand(program, io, exit);
   await membershipCommands(program, io, args);
-  await applyCommand(program, io, args, exit);
+  await changeCommands(program, io, args, exit);
   signCommand(program, io);
   await rulesCommand(program, io, args);
   configCommand(program, io);
@@ -211,20 +211,24 @@ async function membershipCommands(program: Command, io: CommandIo, args: readonl
   if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
 }
 
-/** Adds `apply`, but loads its definition only if it or its help is requested. */
-async function applyCommand(
+/** Adds `apply`, `changes` and `rollback`, but loads a definition only if it or its help is requested. */
+async function changeCommands(
   program: Command,
   io: CommandIo,
   args: readonly string[],
   exit: (code: number) => void,
 ): Promise<void> {
   const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a canary');
-  if (args[args[0] === 'help' ? 1 : 0] !== 'apply') return;
+  const changes = program.command('changes').summary('List the last charters, with signers and differences');
+  const rollback = program.command('rollback').summary('Go back to an earlier charter');
+  const requested = args[args[0] === 'help' ? 1 : 0];
   const fail = (error: unknown, code: number) => {
     printError(error, io, args.includes('--json'));
     exit(code);
   };
-  (await import('./apply.ts')).applyCommand(apply, io, { exit, fail });
+  if (requested === 'apply') (await import('./apply.ts')).applyCommand(apply, io, { exit, fail });
+  if (requested === 'rollback') (await import('./apply.ts')).rollbackCommand(rollback, io, { exit, fail });
+  if (requested === 'changes') (await import('./changes.ts')).changesCommand(changes, io);
 }
 
 /** Adds `rules`, but loads its definition only if it or its help is requested. */

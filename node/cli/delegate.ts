@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { coded } from '../../protocol/core/errors.ts';
 import { createCharterKey } from '../cluster/charter-keys.ts';
 import { type OperatorFiles, openOperator, revocationsOf } from '../cluster/issue.ts';
 import { CHARTER_KEY_VARIABLE } from '../config/config.ts';
 import { knownAddresses } from '../p2p/operator/addresses.ts';
+import { tryLink } from '../p2p/operator/connect.ts';
 import { type CommandIo, fields, instant, jsonText, printable } from '../platform/terminal.ts';
 import { duration } from './daemon-options.ts';
 import { type ViaOptions, withVia } from './via.ts';
@@ -30,7 +30,7 @@ export function delegateCommand(command: Command, io: CommandIo): void {
     .action(async (name: string, options: DelegateOptions) => {
       const operator = await openOperator(options.dir);
       const expiry = Math.round(Date.now() + (options.expires ?? VALID_MS));
-      const { addresses, warnings } = await findAddresses(operator, options);
+      const { addresses, pops, warnings } = await findAddresses(operator, options);
       const { revoked } = await revocationsOf(operator);
       const made = await createCharterKey(
         operator,
@@ -38,6 +38,7 @@ export function delegateCommand(command: Command, io: CommandIo): void {
         {
           path: options.out,
           addresses,
+          pops,
           isValid: (earlier) =>
             Date.now() < earlier.expiry && !revoked.some(({ pop }) => pop === earlier.key),
         },
@@ -58,13 +59,11 @@ async function findAddresses(operator: OperatorFiles, { via }: ViaOptions) {
   const known = (via ?? (await knownAddresses(operator))).map((address) => address.replace(/\/p2p\/.*/, ''));
   if (known.length === 0)
     return { addresses: [], warnings: ['no address of a PoP is known, so `apply` will need --via'] };
-  try {
-    // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('../p2p/operator/link.ts');
-    const link = await ClusterLink.open(operator, { via, guess: false });
-    await link.close();
-    return { addresses: link.addresses, warnings: [] };
-  } catch (error) {
-    return { addresses: known, warnings: [coded(error).message] };
-  }
+  const { link, failure } = await tryLink(operator, { via });
+  await link?.close();
+  return {
+    addresses: link?.addresses ?? known,
+    pops: link?.survey.pops,
+    warnings: failure ? [failure.message] : [],
+  };
 }

@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import { REVOKE_CALL } from '../../protocol/admin/operator/calls.ts';
 import { prefetchesFromOrigin } from '../../protocol/cluster/charter/charter.ts';
 import { openCharter } from '../../protocol/cluster/charter/document.ts';
 import { inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
@@ -11,7 +10,7 @@ import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key
 import { verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { delegationIn } from '../cluster/charter-keys.ts';
-import { decodeCertificateFile, fromPem, readDocument, readPrivateKey, readText } from '../cluster/files.ts';
+import { decodeCertificateFile, fromPem, readPrivateKey, readText } from '../cluster/files.ts';
 import {
   CLUSTER_FILE,
   createCharter,
@@ -20,9 +19,7 @@ import {
   createPop,
   type OperatorFiles,
   openOperator,
-  popIdFrom,
   regionWarnings,
-  revoke,
 } from '../cluster/issue.ts';
 import { readToml } from '../config/toml.ts';
 import { printKey } from '../dns/records/key.ts';
@@ -47,7 +44,8 @@ import { membersCommand, replaceCommand, retireCommand, retireDisplaced } from '
 import { operatorDirectory } from './operator-directory.ts';
 import { recoverCommand } from './recover.ts';
 import { renewCommand } from './renew.ts';
-import { deliver, type ViaOptions, withVia } from './via.ts';
+import { revokeCommand } from './revoke.ts';
+import { type ViaOptions, withVia } from './via.ts';
 
 /** Adds the subcommands of `keys`. They run on the operator's machine, because the operator's key belongs on no PoP. */
 export function keysCommand(keys: Command, io: CommandIo): void {
@@ -152,36 +150,6 @@ function foundersCommand(command: Command, print: Print, warn: (warning: string)
       });
       if (made.warning !== undefined) warn(made.warning);
       print(options, made, `${made.path}: ${made.founders.join(', ')}`);
-    });
-}
-
-/** Parses a time into Unix ms. */
-function pastTime(text: string): number {
-  const at = /^\d{4}-/.test(text) ? Date.parse(text) : Number.NaN;
-  if (at >= 0 && at <= Date.now()) return at;
-  throw new PresageError(
-    'CONFIG_INVALID',
-    `--since ${text}: expected a past time such as 2026-12-01T20:00:00Z`,
-  );
-}
-
-function revokeCommand(command: Command, print: Print): void {
-  withVia(command)
-    .argument('<POP...>', 'Peer ids, certificate files, or files of charter keys')
-    .option('--reason <TEXT>', 'Reason, for the log', '')
-    .option(
-      '--since <TIME>',
-      'Keep trusting the responses that other PoPs received from it before this time, ISO 8601 [trust none]',
-      pastTime,
-    )
-    .action(async (pops: string[], options: Common & ViaOptions & { reason: string; since?: number }) => {
-      const operator = await openOperator(options.dir);
-      const ids = await Promise.all(pops.map(popIdFrom));
-      const made = await revoke(operator, ids, { ...options, now: Date.now() });
-      const list = await readDocument('REVOCATIONS', made.path);
-      const { delivered, text, warnings } = await deliver(operator, REVOKE_CALL, list, options);
-      const signed = `${made.path}: version ${made.version}, ${made.revoked} revoked`;
-      print(options, { ...made, delivered }, `${signed}\n${text}`, warnings);
     });
 }
 

@@ -187,10 +187,7 @@ async function enact(
   return {
     result: { path, generation, members, retired, delivered, decided },
     text: lines.join('\n'),
-    warnings: [
-      ...(reform.failure ? [reform.failure.message] : []),
-      ...failures.map((failure) => `not delivered to ${failure}`),
-    ],
+    warnings: [...reform.warnings, ...failures.map((failure) => `not delivered to ${failure}`)],
   };
 }
 

@@ -1,10 +1,9 @@
 import { join } from 'node:path';
 import type { Command } from 'commander';
-import { coded, PresageError } from '../../protocol/core/errors.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
 import { readCertificate } from '../cluster/files.ts';
 import { draftCertificate, type OperatorFiles, openOperator, regionWarnings } from '../cluster/issue.ts';
-import { guessedAddresses, knownAddresses } from '../p2p/operator/addresses.ts';
-import type { ClusterLink } from '../p2p/operator/link.ts';
+import { tryLink } from '../p2p/operator/connect.ts';
 import { install, type Renewal, renewAll } from '../p2p/operator/renewal.ts';
 import { type CommandIo, instant, jsonText, table } from '../platform/terminal.ts';
 import {
@@ -58,7 +57,8 @@ export function renewCommand(command: Command, io: CommandIo): void {
 async function renewPop(operator: OperatorFiles, name: string, options: Options): Promise<Outcome> {
   const { pop } = await readCertificate(join(options.dir, `${name}.pem`));
   const draft = await draftCertificate(operator, pop, { name, ...fieldsOf(options) }, { now: Date.now() });
-  const { link, warnings } = await connect(operator, options, false);
+  const connection = await tryLink(operator, options);
+  const { link } = connection;
   const renewal = await install(operator, link, draft, options.out).finally(() => link?.close());
   const { certificate, delivered } = renewal;
   const state = delivered ? `Delivered to ${name}.` : NOT_DELIVERED;
@@ -67,7 +67,7 @@ async function renewPop(operator: OperatorFiles, name: string, options: Options)
     text: `${printCertificate(draft)}\ncertificate  ${certificate}\n${state}`,
     warnings: [
       ...(await regionWarnings(operator, draft.certificate.region)),
-      ...warnings,
+      ...warningsOf(connection),
       ...failuresOf([renewal]),
     ],
   };
@@ -79,7 +79,8 @@ async function renewCluster(operator: OperatorFiles, options: Options): Promise<
       'CONFIG_INVALID',
       '--all takes only --days: name a PoP to change its other fields',
     );
-  const { link, warnings } = await connect(operator, options, true);
+  const connection = await tryLink(operator, { ...options, guess: true });
+  const { link } = connection;
   const renewed = await renewAll(operator, link, { ...options, now: Date.now() }).finally(() =>
     link?.close(),
   );
@@ -90,13 +91,13 @@ async function renewCluster(operator: OperatorFiles, options: Options): Promise<
     one.delivered ? 'in use' : 'not delivered',
     one.certificate,
   ]);
-  const hasFailed = rest.length > 0 && (link !== undefined || warnings.length > 0);
+  const hasFailed = rest.length > 0 && (link !== undefined || connection.failure !== undefined);
   const remedy = `Repeat this when they run, or ${BY_HAND}. A release that takes no calls needs a restart instead.`;
   const end = rest.length === 0 ? 'All PoPs use their new certificates.' : NOT_DELIVERED;
   return {
     result: { renewed },
     text: `${table(['PoP', 'valid until', 'state', 'file'], rows)}${hasFailed ? '' : `\n${end}`}`,
-    warnings: [...warnings, ...failuresOf(renewed)],
+    warnings: [...warningsOf(connection), ...failuresOf(renewed)],
     failure: hasFailed
       ? new PresageError('CLUSTER_UNREACHABLE', `not delivered to ${rest.join(', ')}`, { remedy })
       : undefined,
@@ -106,19 +107,5 @@ async function renewCluster(operator: OperatorFiles, options: Options): Promise<
 const failuresOf = (renewals: readonly Renewal[]): string[] =>
   renewals.flatMap(({ name, failure }) => (failure === null ? [] : [`not delivered to ${name}: ${failure}`]));
 
-/** Never throws, because signing must also work without a network. A wrong `guess` is no reason for a warning. */
-async function connect(
-  operator: OperatorFiles,
-  { via }: ViaOptions,
-  guess: boolean,
-): Promise<{ link?: ClusterLink; warnings: string[] }> {
-  const hasAddress = via !== undefined || (await knownAddresses(operator)).length > 0;
-  if (!hasAddress && !(guess && (await guessedAddresses(operator)).length > 0)) return { warnings: [] };
-  try {
-    // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('../p2p/operator/link.ts');
-    return { link: await ClusterLink.open(operator, { via, guess }), warnings: [] };
-  } catch (error) {
-    return { warnings: hasAddress ? [coded(error).message] : [] };
-  }
-}
+const warningsOf = ({ link, failure }: Awaited<ReturnType<typeof tryLink>>): readonly string[] =>
+  failure ? [failure.message] : (link?.warnings ?? []);

@@ -1,5 +1,6 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { join } from 'node:path';
+import { FULL_SURVEY_CALL, type Survey } from '../../protocol/admin/operator/calls.ts';
 import {
   DELEGATE_NAME,
   type Delegation,
@@ -20,9 +21,12 @@ import { exists, fromPem, readText, toPem, writePrivate } from './files.ts';
 
 /**
  * Files of keys that may only sign charters. `NAME.key` has all that `presage apply` needs on another machine: the private
- * key, the cluster, the delegation, and a line with the address of each PoP. `NAME.pem` is the operator's record of it.
+ * key, the cluster, the delegation, some PoPs that must reply, and a line with the address of each PoP.
+ * `NAME.pem` is the operator's record of it.
  */
 const DIRECTORY = 'charter-keys';
+/** Maximum number of PoPs in a file. CI services limit the size of a secret. */
+const POPS_MAX = 8;
 
 /** A private key, and the cluster for which it signs. */
 interface ClusterKey {
@@ -37,6 +41,8 @@ export interface CharterKey extends ClusterKey, Omit<Delegation, 'key'> {
   readonly delegation: Uint8Array;
   /** Multiaddrs of the PoPs when the key was created. */
   readonly addresses: readonly string[];
+  /** Some of those PoPs. With them, a single PoP cannot pass for the whole cluster. */
+  readonly known?: Survey | undefined;
 }
 
 const publicPart = ({ cluster }: ClusterKey, delegation: Uint8Array): string =>
@@ -49,6 +55,7 @@ export async function createCharterKey(
   options: {
     readonly path?: string | undefined;
     readonly addresses: readonly string[];
+    readonly pops?: Survey['pops'] | undefined;
     readonly isValid?: (earlier: Delegation) => boolean;
   },
 ): Promise<{ key: string; path: string; record: string; expiry: number; changed: boolean }> {
@@ -74,8 +81,10 @@ export async function createCharterKey(
   const key = popIdOf(privateKey);
   const known = publicPart(operator, issueDelegation({ key, name, expiry }, operator.genesis, operator.key));
   const addresses = options.addresses.map((address) => `${address}\n`).join('');
+  const pops = options.pops?.slice(0, POPS_MAX);
+  const survey = pops ? toPem('SURVEY', FULL_SURVEY_CALL.reply.encode({ pops, revocations: undefined })) : '';
   await writePrivate(record, known);
-  await writePrivate(path, privateKey.export({ format: 'pem', type: 'pkcs8' }) + known + addresses);
+  await writePrivate(path, privateKey.export({ format: 'pem', type: 'pkcs8' }) + known + survey + addresses);
   return { key, path, record, expiry, changed: true };
 }
 
@@ -103,6 +112,9 @@ export function openCharterKey(text: string, where: string): CharterKey {
     name,
     expiry,
     addresses,
+    known: text.includes('PRESAGE SURVEY')
+      ? FULL_SURVEY_CALL.reply.decode(fromPem('SURVEY', text, where))
+      : undefined,
   };
 }
 

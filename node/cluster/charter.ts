@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { objectionTo } from '../../protocol/admin/operator/authority.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import {
   CHARTER_BYTES,
@@ -14,6 +15,7 @@ import type { Profile } from '../../protocol/cluster/membership/profile.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
 import { coded, codeOf, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database, Table, TableSpec } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Metrics } from '../../protocol/core/ports/metrics.ts';
@@ -44,10 +46,11 @@ export interface ActiveCharterOptions {
   /** Path of `cluster.charter`, which `reread` reloads. */
   readonly file: string | undefined;
   /** Whether a charter key has been revoked. */
-  readonly isRevoked?: (key: PopId) => boolean;
+  readonly isRevoked: (key: PopId) => boolean;
 }
 
 export interface ActiveCharterDeps {
+  readonly clock: Pick<Clock, 'now'>;
   readonly database: Database;
   readonly log: Log;
   readonly metrics: Metrics;
@@ -83,6 +86,11 @@ export class ActiveCharter implements Gated {
   #fetching = false;
   /** The newest charter that a peer has sent and this release cannot read. */
   #unreadable: { readonly version: number; readonly reason: string } | undefined;
+  /** The last charter that was not admitted. */
+  #refused: { readonly version: number; readonly reason: string } | undefined;
+  /** Hash of the last charter that operator.key has delivered, whoever has signed it. */
+  #endorsed: string | undefined;
+  #stored = Promise.resolve();
   #onCandidate: () => void = () => undefined;
   #onStanding: () => void = () => undefined;
 
@@ -103,10 +111,12 @@ export class ActiveCharter implements Gated {
     if (stored && options.trust) {
       try {
         const signed = openCharter(stored, options.trust.operatorKey, options.trust.genesis);
-        const own = charters.#active?.terms;
+        const filed = charters.#active;
+        const own = filed?.terms;
         if (own?.version === signed.terms.version && own.hash !== signed.terms.hash)
           charters.#reportConflict(own);
-        const isNewest = signed.terms.version >= (own?.version ?? 0);
+        const isNewest =
+          !filed || signed.terms.version >= filed.terms.version || !charters.#admits(filed, signed);
         const addsFeature = charters.#active?.features.some((name) => !signed.features.includes(name));
         if (isNewest || !addsFeature) charters.#candidate = undefined;
         if (isNewest || charters.#candidate) charters.#put(signed);
@@ -156,6 +166,28 @@ export class ActiveCharter implements Gated {
     return newest && newest.version > this.terms().version ? newest.reason : undefined;
   }
 
+  /** Returns why a newer charter was not admitted. */
+  refusal(): string | undefined {
+    return (
+      this.#refused && `version ${this.#refused.version} of the charter was refused: ${this.#refused.reason}`
+    );
+  }
+
+  /** The highest version that this PoP knows of, in effect or not. */
+  get highestVersion(): number {
+    return Math.max(this.standing().charterSeen, this.#candidate?.terms.version ?? 0, this.#decided.version);
+  }
+
+  /** Resolves when the last write of the active charter has ended. */
+  get stored(): Promise<void> {
+    return this.#stored;
+  }
+
+  /** Returns why the signer of a charter or a draft may not make that change. */
+  objectionTo(next: Parameters<typeof objectionTo>[0], active = this.#charter): PresageError | undefined {
+    return objectionTo(next, active, { now: this.#deps.clock.now(), isRevoked: this.#options.isRevoked });
+  }
+
   /** Returns the features of the cluster's charter, which every PoP must be able to read. */
   featuresInUse(): readonly string[] {
     return this.#shared?.features ?? [];
@@ -180,7 +212,8 @@ export class ActiveCharter implements Gated {
   }
 
   release(): void {
-    if (this.#candidate) this.#activate(this.#candidate);
+    if (this.#candidate && this.#admits(this.#candidate)) this.#activate(this.#candidate);
+    else this.#candidate = undefined;
   }
 
   standing(): Pick<Standing, 'charter' | 'charterSeen'> {
@@ -240,7 +273,7 @@ export class ActiveCharter implements Gated {
   receive(encoded: Uint8Array): void {
     const signed = this.#open(encoded);
     const active = this.terms();
-    if (!signed || !outranks(signed.terms, active) || this.#isDisowned(signed)) return;
+    if (!signed || !outranks(signed.terms, active) || !this.#admits(signed)) return;
     if (signed.terms.version === active.version) {
       if (active.hash === this.#decided.hash) return;
       this.#reportConflict(active);
@@ -260,14 +293,18 @@ export class ActiveCharter implements Gated {
     }
   }
 
-  /** Takes a verified charter from the operator. A newer one takes effect immediately, unless it adds a feature. */
-  consider(signed: SignedCharter): void {
-    if (this.#isDisowned(signed)) return;
+  /**
+   * Takes a verified charter from a file or a command. A newer one takes effect immediately, unless it adds a feature.
+   * `isEndorsed` says that the command has operator.key.
+   */
+  consider(signed: SignedCharter, isEndorsed = false): void {
     const { version, hash } = signed.terms;
+    if (isEndorsed) this.#endorsed = hash;
     const active = this.terms();
     if (version < active.version || hash === active.hash) {
       if (this.#shared) this.#candidate = undefined;
     } else if (version === active.version) this.#reportConflict(signed.terms);
+    else if (!this.#admits(signed)) return;
     else if (this.#addedBy(signed).length === 0) {
       this.#candidate = undefined;
       this.#activate(signed);
@@ -285,11 +322,15 @@ export class ActiveCharter implements Gated {
     return true;
   }
 
-  /** Whether a revoked charter key has signed a charter. One that is already in effect stays. */
-  #isDisowned({ signer, terms: { version, hash } }: SignedCharter): boolean {
-    if (!signer || hash === this.terms().hash || !this.#options.isRevoked?.(signer.key)) return false;
-    this.#deps.log.warn('a charter of a revoked key is ignored', { version, key: signer.name });
-    return true;
+  /** The one way in: a charter passes this before it replaces `active`, from a file, a command, a peer or a decision. */
+  #admits(signed: SignedCharter, active = this.#active): boolean {
+    const { version, hash } = signed.terms;
+    if (hash === active?.terms.hash || hash === this.#endorsed) return true;
+    const reason = this.objectionTo(signed, active?.charter)?.message;
+    if (reason === undefined || this.#documents?.isWitnessed(hash)) return true;
+    if (this.#refused?.version !== version) this.#deps.log.warn('a charter was refused', { version, reason });
+    this.#refused = { version, reason };
+    return false;
   }
 
   /** Reports two different charters with the same version. */
@@ -349,7 +390,7 @@ export class ActiveCharter implements Gated {
         this.#fetching = false;
         // Fetch again only for a new decision. A closed exchange returns immediately, so retries would never end.
         if (this.#decided.hash !== hash) this.#fetch();
-        else if (signed && this.#lacksDecided()) this.#activate(signed);
+        else if (signed && this.#lacksDecided() && this.#admits(signed)) this.#activate(signed);
       });
   }
 
@@ -361,6 +402,7 @@ export class ActiveCharter implements Gated {
     this.#shared = signed;
     this.#store(signed);
     if (isNew) {
+      this.#refused = undefined;
       this.#report();
       this.#notify();
     }
@@ -389,8 +431,8 @@ export class ActiveCharter implements Gated {
   }
 
   #store(signed: SignedCharter): void {
-    this.#table
-      .batch([{ type: 'put', key: RECORD, value: signed.encoded }], { sync: true })
+    this.#stored = this.#stored
+      .then(() => this.#table.batch([{ type: 'put', key: RECORD, value: signed.encoded }], { sync: true }))
       .catch((error: unknown) => {
         this.#deps.log.warn('charter could not be stored', { reason: String(error) });
       });

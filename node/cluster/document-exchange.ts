@@ -2,12 +2,14 @@ import type { ActorRef } from '../../actors/kernel/actor.ts';
 import type { Supervisor } from '../../actors/kernel/supervisor.ts';
 import type { ActorSystem } from '../../actors/kernel/system.ts';
 import { INTENSITY } from '../../actors/supervision/intensity.ts';
+import { witnessesAmong } from '../../protocol/admin/operator/authority.ts';
 import type { WantedDocument } from '../../protocol/cluster/charter/messages.ts';
 import type { Standing } from '../../protocol/cluster/charter/standing.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { coded, type PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { Peers } from '../../protocol/core/ports/peers.ts';
 import {
   Courier,
   type CourierDeps,
@@ -43,6 +45,7 @@ export interface DocumentExchangeDeps extends CourierDeps {
  */
 export class DocumentExchange {
   readonly #clock: Clock;
+  readonly #peers: Peers;
   readonly #actor: ActorRef<CourierMessage>;
   readonly #spreader: ActorRef<SpreaderMessage>;
   readonly #standings = new BoundedMap<PopId, Standing>(PEERS);
@@ -54,6 +57,7 @@ export class DocumentExchange {
     const { system, clock, failed } = deps;
     const duties = new Duties();
     this.#clock = clock;
+    this.#peers = deps.peers;
     this.#actor = system.reference('documents', { capacity: 4_096, overflow: 'refuse' });
     system.run<CourierMessage, CourierInput>(this.#actor, (context) => new Courier(deps, duties, context));
     this.#spreader = system.reference('spreader', { capacity: 4_096, overflow: 'refuse' });
@@ -72,6 +76,13 @@ export class DocumentExchange {
   /** Returns what a peer has reported last. Undefined if it has not been connected, or its release does not report it. */
   standingOf(peer: PopId): Standing | undefined {
     return this.#standings.get(peer);
+  }
+
+  /** Whether so many peers obey the charter with this hash that a correct one is among them. */
+  isWitnessed(hash: string): boolean {
+    const peers = this.#peers.connected();
+    const witnesses = peers.filter((peer) => this.standingOf(peer)?.charter.hash === hash);
+    return witnesses.length >= witnessesAmong(peers.length);
   }
 
   /** Gives a peer the documents that it lacks, and returns its standing after that. Throws `PEER_*`. */

@@ -5,11 +5,9 @@ import type { Decision } from '../../protocol/consensus/decision/decision.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
-import type { Database } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
-import type { Metrics } from '../../protocol/core/ports/metrics.ts';
 import type { Config } from '../config/config.ts';
-import { ActiveCharter } from './charter.ts';
+import { ActiveCharter, type ActiveCharterDeps } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import type { DocumentHolder } from './document-spreader.ts';
 import { Founders } from './founders.ts';
@@ -29,6 +27,7 @@ import { type Readers, UpgradeGate } from './upgrade-gate.ts';
 //
 // - A newer charter takes effect without a quorum. Consensus has the last word between two with the same version.
 // - A charter or list of members that a connected PoP could not follow waits for its upgrade; see upgrade-gate.ts.
+// - Each kind has one way in: `ActiveCharter` asks `objectionTo`, and lists of revocations add up in a `RevocationSet`.
 // - The active charter is stored, so a restart with an older file does not roll it back.
 
 /** An operation that proposes an operator document. It replaces earlier ones with the same purpose. */
@@ -86,16 +85,21 @@ export class ClusterDocuments implements DocumentHolder {
   static async open(
     config: Pick<Config, 'cluster'>,
     { membership: trust, cluster, charter, own }: Identity,
-    deps: { readonly database: Database; readonly log: Log; readonly metrics: Metrics },
+    deps: ActiveCharterDeps,
+    earlierRevocations?: Uint8Array,
   ): Promise<ClusterDocuments> {
     const founders = await Founders.open({ cluster, signed: trust?.founders?.signed, trust }, deps);
-    const revocations = new Revocations({ trust, paths: config.cluster }, deps);
+    const revocations = await Revocations.open(
+      { trust, paths: config.cluster },
+      [earlierRevocations, trust?.revocations],
+      deps,
+    );
     const charters = await ActiveCharter.open(
       {
         own: trust?.charter ?? charter,
         trust,
         file: config.cluster.charter,
-        isRevoked: (key) => revocations.revoked.some(({ pop }) => pop === key),
+        isRevoked: (key) => revocations.has(key),
       },
       deps,
     );

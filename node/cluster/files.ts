@@ -190,7 +190,7 @@ export async function isExposed(path: string): Promise<boolean> {
   return process.platform !== 'win32' && ((await stat(path)).mode & 0o077) !== 0;
 }
 
-/** Credentials and documents of a PoP in a cluster. The first five fields match `NetworkOptions`. */
+/** Credentials and documents of a PoP in a cluster. The first four fields match `NetworkOptions`. */
 export interface Membership {
   readonly privateKey: KeyObject;
   readonly certificate: Uint8Array;

@@ -3,6 +3,7 @@ import { readdir, rm } from 'node:fs/promises';
 import { isIP, isIPv4, isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { FULL_SURVEY_CALL, revocationsIn, type Survey } from '../../protocol/admin/operator/calls.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { countryWarnings } from '../../protocol/cluster/charter/countries.ts';
 import { encodeCharter, featuresNeeded, openCharter } from '../../protocol/cluster/charter/document.ts';
@@ -21,11 +22,8 @@ import {
 } from '../../protocol/cluster/membership/genesis.ts';
 import { type MemberList, retires } from '../../protocol/cluster/membership/members.ts';
 import { popIdOf, rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
-import {
-  issueRevocations,
-  type RevocationList,
-  verifyRevocations,
-} from '../../protocol/cluster/membership/revocation.ts';
+import { issueRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { mergeRevocations, RevocationSet } from '../../protocol/cluster/membership/revocation-set.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, RegionId } from '../../protocol/core/ids.ts';
 import { siteWarnings } from '../../protocol/sites/warnings.ts';
@@ -61,6 +59,8 @@ export const CHARTER_FILE = 'charter.pem';
 export const FOUNDERS_FILE = 'founders.pem';
 /** The export from which `keys recover` has created this cluster. */
 export const INHERITED_FILE = 'inherited.export';
+/** The PoPs and their lists at the last connection. */
+export const SURVEY_FILE = 'last.survey';
 /** Names that a PoP cannot have, because its files would overwrite the operator's. */
 const RESERVED = [
   OPERATOR_KEY,
@@ -115,7 +115,8 @@ export async function createOperator(options: {
   const document = encodeCluster(cluster);
   decodeCluster(document);
   await absent([join(directory, OPERATOR_KEY), join(directory, CLUSTER_FILE)], force);
-  if (force) await rm(join(directory, INHERITED_FILE), { force: true });
+  for (const file of force ? [INHERITED_FILE, SURVEY_FILE] : [])
+    await rm(join(directory, file), { force: true });
   await writePrivateKey(join(directory, OPERATOR_KEY), privateKey);
   await writePrivate(join(directory, CLUSTER_FILE), toPem('CLUSTER', document));
   return {
@@ -221,7 +222,7 @@ export async function draftCertificate(
   if (RESERVED.includes(name)) {
     throw new PresageError('CONFIG_INVALID', `--name ${name} is reserved for a file of the operator`);
   }
-  if ((await revocationsOf(operator)).revoked.some((entry) => entry.pop === pop)) {
+  if ((await revocationsOf(operator)).has(pop)) {
     throw new PresageError('ADMIT_REVOKED', `the key of ${name} has been revoked`);
   }
   if (retires(await membersOf(operator), pop))
@@ -280,7 +281,7 @@ export async function standingCertificate(
       ([name, value]) => value === undefined || isDeepStrictEqual(value, has.get(name)),
     ) &&
     !retires(await membersOf(operator), certificate.pop) &&
-    !(await revocationsOf(operator)).revoked.some(({ pop }) => pop === certificate.pop);
+    !(await revocationsOf(operator)).has(certificate.pop);
   return stands ? { ...issued, previous: certificate } : undefined;
 }
 
@@ -482,14 +483,17 @@ async function readIssued({ operatorKey, genesis }: OperatorFiles, path: string)
 export const membersOf = (operator: OperatorFiles): Promise<MemberList | undefined> =>
   readMembers({ charter: join(operator.directory, CHARTER_FILE) }, operator);
 
-/** Returns the operator's revocation list. Before the first revocation, it is empty and has version 0. */
-export async function revocationsOf({
-  directory,
-  operatorKey,
-  genesis,
-}: OperatorFiles): Promise<RevocationList> {
-  const signed = await readRevocations({ charter: join(directory, CHARTER_FILE) });
-  return signed ? verifyRevocations(signed, operatorKey, genesis) : { genesis, version: 0, revoked: [] };
+/** Returns what the last connection has found. Undefined if that is missing or damaged. */
+export const lastSurveyOf = ({ directory }: OperatorFiles): Promise<Survey | undefined> =>
+  readDocument('SURVEY', join(directory, SURVEY_FILE))
+    .then(FULL_SURVEY_CALL.reply.decode)
+    .catch(() => undefined);
+
+/** Returns the revocations that the operator has signed here, or has found at the last connection. */
+export async function revocationsOf(operator: OperatorFiles): Promise<RevocationSet> {
+  const own = await readRevocations({ charter: join(operator.directory, CHARTER_FILE) });
+  const survey = await lastSurveyOf(operator);
+  return new RevocationSet(operator, [...(own ? [own] : []), ...(survey ? revocationsIn(survey) : [])]);
 }
 
 /** Signs a new version of the revocation list, with these PoPs added. */
@@ -497,32 +501,24 @@ export async function revoke(
   operator: OperatorFiles,
   pops: readonly string[],
   options: { readonly reason?: string; readonly since?: number; readonly now: number },
-): Promise<{ path: string; version: number; revoked: number }> {
+): Promise<{ path: string; version: number; revoked: number; signed: Uint8Array }> {
   const path = join(operator.directory, REVOCATIONS_FILE);
   const before = await revocationsOf(operator);
   const { since } = options;
-  const known = new Set(before.revoked.map(({ pop }) => pop));
-  const added = [...new Set(pops)]
-    .filter((pop) => !known.has(pop as PopId))
-    .map((pop) => ({
-      pop: pop as PopId,
-      at: options.now,
-      reason: options.reason ?? '',
-      ...(since !== undefined && { since }),
-    }));
-  // Revoking a PoP again can only move the time of its compromise back.
-  const kept = before.revoked.map((one) =>
-    one.since !== undefined && pops.includes(one.pop)
-      ? { ...one, since: Math.min(one.since, since ?? 0) }
-      : one,
-  );
+  const added = pops.map((pop) => ({
+    pop: pop as PopId,
+    at: options.now,
+    reason: options.reason ?? '',
+    ...(since !== undefined && { since }),
+  }));
   const list = {
     genesis: operator.genesis,
     version: before.version + 1,
-    revoked: [...kept, ...added],
+    revoked: mergeRevocations([...before.revoked, ...added]),
   };
-  await writePrivate(path, toPem('REVOCATIONS', issueRevocations(list, operator.key)));
-  return { path, version: list.version, revoked: list.revoked.length };
+  const signed = issueRevocations(list, operator.key);
+  await writePrivate(path, toPem('REVOCATIONS', signed));
+  return { path, version: list.version, revoked: list.revoked.length, signed };
 }
 
 /** Returns `text` if it is a peer id, or else the peer id in the file of a certificate or charter key at that path. */

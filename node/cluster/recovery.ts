@@ -1,11 +1,12 @@
 import { join } from 'node:path';
-import { SURVEY_CALL } from '../../protocol/admin/operator/calls.ts';
+import { revocationsIn, SURVEY_CALL } from '../../protocol/admin/operator/calls.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { encodeCharter } from '../../protocol/cluster/charter/document.ts';
 import { type Certificate, inspectCertificate } from '../../protocol/cluster/membership/certificate.ts';
 import { type Cluster, encodeCluster } from '../../protocol/cluster/membership/genesis.ts';
 import { retires, verifyMembers } from '../../protocol/cluster/membership/members.ts';
-import { issueRevocations, verifyRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { issueRevocations } from '../../protocol/cluster/membership/revocation.ts';
+import { RevocationSet } from '../../protocol/cluster/membership/revocation-set.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import {
   charterWithCluster,
@@ -39,17 +40,14 @@ export async function createSuccessor(file: string, directory: string): Promise<
   const { cluster, genesis, charter } = charterWithCluster(text, file);
   const { operatorKey, name, generation } = cluster;
   const survey = SURVEY_CALL.reply.decode(fromPem('SURVEY', text, file));
-  const revocations = survey.revocations && verifyRevocations(survey.revocations, operatorKey, genesis);
+  const revocations = new RevocationSet({ operatorKey, genesis }, revocationsIn(survey));
   const members = survey.members && verifyMembers(survey.members, operatorKey, genesis);
   const pops = survey.pops
     .map(({ signed, addresses }) => ({
       certificate: inspectCertificate(signed, operatorKey, genesis),
       addresses,
     }))
-    .filter(
-      ({ certificate: { pop } }) =>
-        !retires(members, pop) && !revocations?.revoked.some((one) => one.pop === pop),
-    )
+    .filter(({ certificate: { pop } }) => !retires(members, pop) && !revocations.has(pop))
     .sort((a, b) => a.certificate.notBefore - b.certificate.notBefore);
 
   const inherited = join(directory, INHERITED_FILE);
@@ -62,7 +60,9 @@ export async function createSuccessor(file: string, directory: string): Promise<
   const operator = await createOperator({ directory, name, generation: generation + 1 });
   if (!(await exists(join(directory, CHARTER_FILE)))) {
     // Without them, the responses that a stolen PoP has fetched would be trusted again.
-    const list = revocations && issueRevocations({ ...revocations, genesis: operator.genesis }, operator.key);
+    const { version, revoked } = revocations;
+    const list =
+      version > 0 && issueRevocations({ version, revoked, genesis: operator.genesis }, operator.key);
     if (list) await writePrivate(join(directory, REVOCATIONS_FILE), toPem('REVOCATIONS', list));
     const signed = encodeCharter(charter, operator.genesis, operator.key);
     await writePrivate(join(directory, CHARTER_FILE), toPem('CHARTER', signed));

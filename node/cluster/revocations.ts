@@ -1,15 +1,23 @@
+import { hash } from 'node:crypto';
 import type { Genesis } from '../../protocol/cluster/membership/genesis.ts';
 import {
   isDecidable,
   type Revocation,
   verifyRevocations,
 } from '../../protocol/cluster/membership/revocation.ts';
+import { RevocationSet } from '../../protocol/cluster/membership/revocation-set.ts';
 import { operationBytesMax } from '../../protocol/consensus/decision/proposal.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
 import { codeOf, PresageError } from '../../protocol/core/errors.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
+import type { Database, Table } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
+import { OPERATOR_DOCUMENTS } from './charter.ts';
 import type { DocumentExchange } from './document-exchange.ts';
 import { type RevocationPaths, readRevocations } from './files.ts';
+
+/** The range of the keys under which lists are stored. */
+const STORED = { gte: 'revocations ', lt: 'revocations!' };
 
 export interface RevocationsOptions {
   /** Undefined for a standalone PoP. */
@@ -18,43 +26,98 @@ export interface RevocationsOptions {
 }
 
 /**
- * Tracks the newest revocation list. The peer exchange spreads a list and closes connections immediately. Consensus
+ * Stores the revocation lists. The peer exchange spreads a list and closes connections immediately. Consensus
  * then removes the revoked PoPs from the roster, at the same height on every PoP.
  */
 export class Revocations {
   readonly #options: RevocationsOptions;
   readonly #log: Log;
-  #newest: { readonly version: number; readonly signed: Uint8Array } | undefined;
+  readonly #table: Table<Uint8Array>;
+  /** Undefined for a standalone PoP. */
+  readonly #set: RevocationSet | undefined;
+  #stored = new Set<string>();
+  #writes = Promise.resolve();
   #documents: DocumentExchange | undefined;
   #revoke: (signed: Uint8Array) => void = () => undefined;
   /** Highest decided version that this PoP has requested from peers. */
   #wanted = 0;
   #warned = 0;
-  #revoked: readonly Revocation[] = [];
   readonly #watchers: (() => void)[] = [];
 
-  constructor(options: RevocationsOptions, { log }: { log: Log }) {
+  private constructor(options: RevocationsOptions, table: Table<Uint8Array>, log: Log) {
     this.#options = options;
+    this.#table = table;
     this.#log = log;
+    this.#set = options.trust && new RevocationSet(options.trust);
+  }
+
+  /** Restores the stored lists, and adds `others` to them. */
+  static async open(
+    options: RevocationsOptions,
+    others: readonly (Uint8Array | undefined)[],
+    { database, log }: { database: Database; log: Log },
+  ): Promise<Revocations> {
+    const revocations = new Revocations(options, database.table(OPERATOR_DOCUMENTS), log);
+    const add = (signed: Uint8Array): boolean => {
+      try {
+        return revocations.#set?.add(signed) === true;
+      } catch (error) {
+        log.warn('saved revocations are damaged or belong to another cluster', { code: codeOf(error) });
+        return false;
+      }
+    };
+    for await (const [key, signed] of revocations.#table.entries(STORED))
+      if (add(signed)) revocations.#stored.add(key);
+    for (const signed of others) if (signed && add(signed)) void revocations.save();
+    return revocations;
   }
 
   get revoked(): readonly Revocation[] {
-    return this.#revoked;
+    return this.#set?.revoked ?? [];
   }
 
-  /** Calls `changed` after each newer list. */
+  /** See `RevocationSet.lists`. */
+  get lists(): Uint8Array[] {
+    return this.#set?.lists ?? [];
+  }
+
+  get #newest(): { readonly version: number; readonly signed: Uint8Array } | undefined {
+    const [signed] = this.lists;
+    return this.#set && signed && { version: this.#set.version, signed };
+  }
+
+  has(key: PopId): boolean {
+    return this.#set?.has(key) === true;
+  }
+
+  /** Resolves when all lists are on disk. Throws `STORE_*`, and also logs it. */
+  save(): Promise<void> {
+    const written = this.#writes.then(async () => {
+      const wanted = new Map(this.lists.map((list) => [STORED.gte + hash('sha256', list), list]));
+      const writes = [
+        ...[...wanted].flatMap(([key, value]) =>
+          this.#stored.has(key) ? [] : { type: 'put' as const, key, value },
+        ),
+        ...[...this.#stored].flatMap((key) => (wanted.has(key) ? [] : { type: 'del' as const, key })),
+      ];
+      if (writes.length > 0) await this.#table.batch(writes, { sync: true });
+      this.#stored = new Set(wanted.keys());
+    });
+    this.#writes = written.catch((error: unknown) =>
+      this.#log.warn('revocations could not be stored', { code: codeOf(error) }),
+    );
+    return written;
+  }
+
+  /** Calls `changed` after each new list. */
   watch(changed: () => void): void {
     this.#watchers.push(changed);
   }
 
   /** Records a list that the network has applied. */
   learned(signed: Uint8Array): void {
-    const { trust } = this.#options;
-    if (!trust) return;
-    const { version, revoked } = verifyRevocations(signed, trust.operatorKey, trust.genesis);
-    if (version <= (this.#newest?.version ?? 0)) return;
-    this.#newest = { version, signed };
-    this.#revoked = revoked;
+    if (!this.#set?.add(signed)) return;
+    void this.save();
     for (const changed of this.#watchers) changed();
   }
 
@@ -99,7 +162,7 @@ export class Revocations {
     });
   }
 
-  /** Reloads `cluster.revocations` on SIGHUP. An older list has no effect. */
+  /** Reloads `cluster.revocations` on SIGHUP. */
   async reread(): Promise<void> {
     try {
       const signed = await readRevocations(this.#options.paths);

@@ -3,18 +3,20 @@ import {
   type CharterStanding,
   COMMIT_CALL,
   HOLD_CALL,
+  INTERRUPT_CALL,
   PRELOAD_CALL,
   PREVIEW_CALL,
   STANDING_CALL,
   TRY_CALL,
 } from '../../protocol/admin/operator/change-calls.ts';
-import type { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
-import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import type { Caller, OperatorHandler } from '../../protocol/admin/operator/handler.ts';
+import type { Charter, Site } from '../../protocol/cluster/charter/charter.ts';
 import { openCharter, openDraft, type SignedCharter } from '../../protocol/cluster/charter/document.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { Canary } from '../admin/canary/canary.ts';
+import type { CharterHistory } from '../admin/canary/history.ts';
 import { unreachableOrigins } from '../admin/canary/new-origins.ts';
 import { OPERATOR_DOCUMENTS } from '../cluster/charter.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -23,15 +25,13 @@ import type { OnClose, Pop } from './pop.ts';
 /** Longest wait for a charter with a new feature to take effect, and the interval between checks, real ms. */
 const GATE_MS = 6_000;
 const CHECK_MS = 50;
-/** Maximum rise of the version by a charter key, which could otherwise use up all versions. */
-const VERSION_STEP_MAX = 1_000;
 /** Keys of the stored charters that had secrets which a later one lacks, the newest first. */
 const FORMER = ['former charter 1', 'former charter 2'] as const;
 
 /** Prepares a PoP for `presage apply`, and in a cluster answers its calls. */
 export function openChanges(
   operatorHandler: OperatorHandler,
-  pop: Pop,
+  pop: Pop & { readonly charterHistory: CharterHistory },
   { membership }: Identity,
   world: World,
   onClose: OnClose,
@@ -55,36 +55,44 @@ export function openChanges(
 
   const { operatorKey, genesis } = membership;
   const formerCharters = keepFormerCharters(pop, world);
+  /** Every draft must come through here before a request is sent under it, or it could give a secret away. */
+  const admitDraft = (draft: Uint8Array, { delegation: signer }: Caller): Charter => {
+    const charter = openDraft(draft);
+    const objection = charters.objectionTo({ charter, signer });
+    if (objection) throw objection;
+    return charter;
+  };
   operatorHandler.handle(STANDING_CALL, () => standingOf(pop));
   operatorHandler.handle(CHARTERS_CALL, async () => {
     const active = charters.signed();
     return active ? [active.encoded, ...(await formerCharters())] : [];
   });
-  operatorHandler.handle(PREVIEW_CALL, (draft) => canary.preview(openDraft(draft).sites));
+  operatorHandler.handle(PREVIEW_CALL, (draft, caller) => canary.preview(admitDraft(draft, caller).sites));
   operatorHandler.handle(HOLD_CALL, (run) => canary.hold(run));
   operatorHandler.handle(PRELOAD_CALL, (run) => canary.release(run));
-  operatorHandler.handle(TRY_CALL, ({ run, base, draft, durationMs }) => {
+  operatorHandler.handle(INTERRUPT_CALL, () => canary.interrupt());
+  operatorHandler.handle(TRY_CALL, ({ run, base, draft, durationMs }, caller) => {
     if (charters.terms().hash !== base)
       throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
-    return canary.try(run, openDraft(draft).sites, durationMs);
+    return canary.try(run, admitDraft(draft, caller).sites, durationMs);
   });
-  operatorHandler.handle(COMMIT_CALL, async ({ run, charter }) => {
+  operatorHandler.handle(COMMIT_CALL, async ({ run, charter, base }, { delegation }) => {
     const signed = openCharter(charter, operatorKey, genesis);
     const { version, hash } = signed.terms;
-    const { version: own, seen } = standingOf(pop);
-    if (signed.signer && version > seen + VERSION_STEP_MAX)
-      throw new PresageError(
-        'OPERATOR_REFUSED',
-        `a charter key cannot raise the version from ${own} to ${version}`,
-      );
-    if (run !== null && charters.terms().hash !== hash) {
-      canary.checkHold(run);
-      if (version <= own) throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
+    const own = charters.terms();
+    if (own.hash !== hash) {
+      if (run !== null) canary.checkHold(run);
+      if ((run !== null && version <= own.version) || (base !== undefined && base !== own.hash))
+        throw new PresageError('CHANGE_BUSY', 'another charter has taken effect');
     }
-    if (version > own) charters.consider(signed);
+    if (version > own.version) charters.consider(signed, !delegation);
     const deadline = clock.monotonic() + GATE_MS;
     while (charters.candidate()?.version === version && clock.monotonic() < deadline)
       await sleep(clock, CHECK_MS);
+    const objection = charters.terms().version < version && charters.objectionTo(signed);
+    if (objection) throw objection;
+    if (delegation && charters.terms().hash === hash) pop.charterHistory.noteApplied(delegation.key, version);
+    await Promise.all([charters.stored, pop.charterHistory.report()]);
     await served.purged;
     return standingOf(pop);
   });
@@ -92,10 +100,9 @@ export function openChanges(
 }
 
 function standingOf({ operator: { charters }, drains, network }: Pop): CharterStanding {
-  const { charter, charterSeen } = charters.standing();
   return {
-    ...charter,
-    seen: Math.max(charterSeen, charters.candidate()?.version ?? 0, charters.missingVersion() ?? 0),
+    ...charters.standing().charter,
+    seen: charters.highestVersion,
     needsRestart: charters.needsRestart,
     drained: (network?.known() ?? []).filter((pop) => drains.of(pop) !== undefined),
   };

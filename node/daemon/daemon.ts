@@ -4,7 +4,7 @@ import { startPlanner } from '../../forecasting/planner/thread.ts';
 import type { Series } from '../../forecasting/series/series.ts';
 import { NetworkTrainer } from '../../forecasting/training/trainer.ts';
 import { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
-import { codeOf, type PresageError } from '../../protocol/core/errors.ts';
+import type { PresageError } from '../../protocol/core/errors.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Database } from '../../protocol/core/ports/database.ts';
 import type { Log } from '../../protocol/core/ports/log.ts';
@@ -44,6 +44,7 @@ import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
 import { sampleGauges } from './gauges.ts';
+import { openHistory } from './history.ts';
 import { openHttp, serveUntilQuiet } from './http.ts';
 import { startHttpThreads } from './http-threads.ts';
 import { KeptSockets } from './kept-sockets.ts';
@@ -171,11 +172,12 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
   followRenewals({ ...pop, config, identity, operatorHandler }, world, onClose);
-  const canary = openChanges(operatorHandler, pop, identity, world, onClose);
+  const charterHistory = openHistory(operatorHandler, pop, identity, world);
+  const canary = openChanges(operatorHandler, { ...pop, charterHistory }, identity, world, onClose);
   const siteFile = await followSites(
     explained,
     identity,
-    { charters: pop.operator.charters, canary },
+    { charters: pop.operator.charters, canary, charterHistory },
     world,
     onClose,
   );
@@ -199,6 +201,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     operatorHandler,
     canary,
     siteFile,
+    charterHistory,
     reload: () => void process.emit('SIGHUP', 'SIGHUP'),
     trainer,
     signals,
@@ -362,6 +365,7 @@ async function connect(
       announce,
       bootstrap,
       known: known.cards,
+      revocationLists: operator.revocations.lists,
       inEffect: operator.members.list,
       clones: known.clones,
       transfer: transfers,
@@ -375,10 +379,7 @@ async function connect(
       },
       onClones: (pop, machines) => known.putClones(pop, machines),
       onRemoved: (pop) => transfers.dismiss(pop),
-      onRevocations: (list) => {
-        known.putRevocations(list);
-        operator.revocations.learned(list);
-      },
+      onRevocations: (list) => operator.revocations.learned(list),
     },
   ).catch(async (error: unknown) => {
     // The thread would keep the process alive after it has reported the error.
@@ -386,15 +387,6 @@ async function connect(
     throw error;
   });
   peers = network.peers;
-  // Apply the saved revocations now, so that a restart does not readmit a revoked PoP.
-  if (known.revocations) {
-    try {
-      network.revoke(known.revocations);
-    } catch (error) {
-      deps.metrics.count('errors_total', { code: codeOf(error) });
-      deps.log.warn('saved revocations are damaged or belong to another cluster', { code: codeOf(error) });
-    }
-  }
   const close = async () => {
     await Promise.all([network.close(), transfers.close()]);
   };

@@ -1,16 +1,18 @@
 import {
+  FULL_SURVEY_CALL,
   MEMBERS_CALL,
   REVOKE_CALL,
   SURVEY_CALL,
   SURVEYED_ADDRESSES,
   SURVEYED_POPS,
   type Survey,
+  withRevocations,
 } from '../../protocol/admin/operator/calls.ts';
 import type { OperatorHandler } from '../../protocol/admin/operator/handler.ts';
-import { CHARTER_FEATURES } from '../../protocol/cluster/charter/features.ts';
 import type { Membership } from '../cluster/files.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Network } from '../p2p/network/network.ts';
+import { OWN_FEATURES } from '../p2p/network/protocols.ts';
 import { VERSION } from '../platform/version.ts';
 import type { Pop } from './pop.ts';
 
@@ -18,8 +20,15 @@ import type { Pop } from './pop.ts';
 export function answerOperator(operatorHandler: OperatorHandler, pop: Pop, { membership }: Identity): void {
   const { network } = pop;
   if (!network || !membership) return;
-  operatorHandler.handle(SURVEY_CALL, () => survey(pop, network, membership));
-  operatorHandler.handle(REVOKE_CALL, (list) => network.revoke(list));
+  operatorHandler.handle(FULL_SURVEY_CALL, () => survey(pop, network, membership));
+  operatorHandler.handle(SURVEY_CALL, async () => ({
+    ...(await survey(pop, network, membership)),
+    forks: [],
+  }));
+  operatorHandler.handle(REVOKE_CALL, (list) => {
+    network.revoke(list);
+    return pop.operator.revocations.save();
+  });
   operatorHandler.handle(MEMBERS_CALL, async (list) => {
     const { operator, nameOf } = pop;
     await operator.members.consider(list);
@@ -36,9 +45,9 @@ async function survey({ known, operator }: Pop, network: Network, membership: Me
       .map((address) => address.replace(/\/p2p\/[^/]+$/, ''))
       .slice(0, SURVEYED_ADDRESSES),
     release: VERSION,
-    features: CHARTER_FEATURES,
+    features: OWN_FEATURES,
   };
-  const { records, revocations } = await known.read(membership);
+  const records = await known.read(membership);
   const others = records.map(({ certificate, certificateBytes, addresses, version }) => ({
     signed: certificateBytes,
     addresses,
@@ -47,7 +56,7 @@ async function survey({ known, operator }: Pop, network: Network, membership: Me
   }));
   return {
     pops: [own, ...others].slice(0, SURVEYED_POPS),
-    revocations,
+    ...withRevocations(operator.revocations.lists),
     members: (operator.members.candidate ?? operator.members.list)?.signed,
   };
 }

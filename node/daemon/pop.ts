@@ -156,13 +156,18 @@ export async function startPop(
 ): Promise<Pop> {
   const { clock, log, metrics } = world;
   const { database, origin, disks, openBlobs, openDisk, yieldTurn } = platform;
-  const operator = await ClusterDocuments.open(config, identity, { database, log, metrics });
+  const known = await KnownPeers.open(database, { log });
+  const operator = await ClusterDocuments.open(
+    config,
+    identity,
+    { clock, database, log, metrics },
+    known.revocations,
+  );
   const charter = operator.charters.current();
   const sites = new Sites(charter);
   const geography = new Geography(charter, platform.countries, platform.bundledCountries);
   const names = new Names(config.memory.history / HISTORY_BYTES);
 
-  const known = await KnownPeers.open(database, { log });
   // The first PoP of a cluster has no peer to compare purges with until another one has joined.
   const alone = !identity.membership || (config.p2p.bootstrap.length === 0 && known.cards.length === 0);
   const estimates = newEstimates();

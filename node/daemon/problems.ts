@@ -225,6 +225,13 @@ function* documentProblems({ operator: { founders, members, charters } }: Examin
     );
   if (charters.needsRestart)
     yield problem('RESTART_NEEDED', 'the epoch or horizon in the charter has changed', 'restart this PoP');
+  const refusal = charters.refusal();
+  if (refusal)
+    yield problem(
+      'CHARTER_REFUSED',
+      refusal,
+      'run `presage apply` with operator.key; revoke a key that was misused',
+    );
   const missing = charters.missingVersion();
   const unreadable = charters.unreadable();
   if (unreadable) yield problem('CHARTER_UNREADABLE', unreadable, 'upgrade Presage');

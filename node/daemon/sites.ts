@@ -1,7 +1,5 @@
 import type { World } from '../../protocol/core/ports/world.ts';
-import type { Canary } from '../admin/canary/canary.ts';
-import { SiteFile } from '../admin/canary/site-file.ts';
-import type { ActiveCharter } from '../cluster/charter.ts';
+import { SiteFile, type SiteFileDeps } from '../admin/canary/site-file.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { Explained } from '../config/config.ts';
 import type { OnClose } from './pop.ts';
@@ -10,13 +8,14 @@ import type { OnClose } from './pop.ts';
 export async function followSites(
   explained: Explained,
   { membership, privateKey }: Identity,
-  parts: { readonly charters: ActiveCharter; readonly canary: Canary },
+  parts: Omit<SiteFileDeps, 'privateKey' | 'log' | 'metrics'>,
   { log, metrics }: Pick<World, 'log' | 'metrics'>,
   onClose: OnClose,
 ): Promise<SiteFile | undefined> {
   if (membership) return undefined;
   const file = new SiteFile(explained, { ...parts, privateKey, log, metrics });
   await file.restore();
+  file.record();
   const reload = () => file.reload();
   process.on('SIGHUP', reload);
   onClose('reloading of sites', () => void process.off('SIGHUP', reload));

@@ -22,11 +22,12 @@ const machine = v.object({ run: v.string(), addresses: v.pipe(v.array(v.string()
 const CLONE_LIST = recordTable('pops', v.map(popId, v.array(machine)));
 type Clones = ReturnType<typeof CLONE_LIST.decode>;
 
-/** Stores signed peer records, revocations and clones, so that a restarted PoP finds its peers without the bootstrap list. */
+/** Stores signed peer records and clones, so that a restarted PoP finds its peers without the bootstrap list. */
 export class KnownPeers {
   readonly #table: Table<Uint8Array>;
   readonly #log: Log;
   readonly cards: readonly Uint8Array[];
+  /** The list that an earlier release has stored here. */
   readonly revocations: Uint8Array | undefined;
   #clones: Clones = new Map();
 
@@ -93,15 +94,11 @@ export class KnownPeers {
         this.#log.debug('stored peer record is invalid', { pop: key, reason: String(error) });
       }
     }
-    return { records, revocations: await this.#table.get(REVOCATIONS) };
+    return records;
   }
 
   put(pop: PopId, card: Uint8Array): void {
     this.#write(pop, card);
-  }
-
-  putRevocations(list: Uint8Array): void {
-    this.#write(REVOCATIONS, list);
   }
 
   /** Stores the machines that run with the key of a PoP. Without any, the PoP is no longer cloned. */
@@ -113,7 +110,7 @@ export class KnownPeers {
 
   #write(key: string, value: Uint8Array): void {
     this.#table.put(key, new Uint8Array(value)).catch((error: unknown) => {
-      this.#log.warn('peer record or revocation list could not be saved', { reason: String(error) });
+      this.#log.warn('peer record could not be saved', { reason: String(error) });
     });
   }
 }

@@ -84,6 +84,10 @@ export const ERRORS = {
     'A PoP does not accept the key of a command.',
     "Use the operator's directory of this cluster, or a charter key that has neither expired nor been revoked.",
   ],
+  CHANGE_REVERTS: [
+    'A charter key would undo what another signer has changed since its last `apply`.',
+    'Add that change to your file, or undo it on purpose with --force. Nothing was changed.',
+  ],
   CHANGE_BUSY: [
     'Another change of the charter or the sites came in between.',
     'Run `presage apply` again when the other change has ended. Nothing was changed.',

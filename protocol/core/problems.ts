@@ -103,6 +103,7 @@ const KINDS = {
   PURGES_UNRECONCILED: { meaning: 'This PoP no longer compares its purges with a peer.', followsLoss: true },
   MEMORY_SHORT: { meaning: 'Memory is short.' },
   PEER_LEFT_BEHIND: { meaning: 'The version of a peer cannot follow the cluster.', subject: 'PoP' },
+  CHARTER_REFUSED: { meaning: 'A newer charter was signed by a charter key that may not make that change.' },
   CHARTER_WITHHELD: { meaning: 'A new charter waits for PoPs that cannot read it.' },
   MEMBERS_WITHHELD: { meaning: 'A new list of members waits for PoPs that cannot read it.' },
   PEER_CHARTER_DIFFERS: {

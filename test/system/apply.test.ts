@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
@@ -57,7 +57,33 @@ describe('presage apply', () => {
     // The operator's key keeps the secret that the charter key has chosen for the new site.
     expect(await apply(moved, ...operator)).toEqual(saying(0, 'Unchanged: version 2'));
 
-    await presage(directory, 'keys', 'revoke', join(directory, 'charter-keys/ci.pem'), ...operator);
+    const leak = 'rules = [{ path = ["/leak.pdf"], respond = 403 }]';
+    expect(await apply(moved + leak, '--now', ...operator)).toEqual(saying(0, 'Applied version 3'));
+    expect(await apply(moved, ...ci)).toEqual(saying(6, '/leak.pdf'));
+    expect((await presage(directory, 'changes', ...ci)).said).toMatch(
+      /Version 3, by operator.key.*leak.pdf.*Version 2, by ci/s,
+    );
+    expect(await presage(directory, 'rollback', '--now', '--force', ...ci)).toEqual(
+      saying(0, 'Applied version 4'),
+    );
+
+    // A backup knows of neither the revocation with which the cluster starts, nor that of `spare`.
+    await presage(directory, 'keys', 'delegate', 'spare', ...operator);
+    for (const file of ['operator.key', 'cluster.pem'])
+      cpSync(join(directory, file), join(directory, 'backup', file));
+    const revoke = (name: string, ...options: string[]) =>
+      presage(
+        directory,
+        'keys',
+        'revoke',
+        join(directory, `charter-keys/${name}.pem`),
+        ...operator,
+        ...options,
+      );
+    await revoke('spare');
+    expect(await revoke('ci', '--dir', join(directory, 'backup'))).toEqual(
+      saying(0, 'version 3, 3 revoked\nDelivered to pop0, pop1'),
+    );
     expect(await apply(site(origin.url), ...ci)).toMatchObject({ code: 1 });
     await second.stop('SIGKILL');
     expect(await apply(moved, ...operator)).toEqual(saying(5, 'pop1 has not acknowledged'));
@@ -92,5 +118,10 @@ describe('presage apply', () => {
     expect(await apply('next.toml', '--now', '--wait', '1m')).toEqual(saying(0, 'Applied'));
     expect((await get(pop)).headers['x-release']).toBe('2');
     expect(readFileSync(file, 'utf8')).toBe(good);
+
+    expect(await presage(directory, 'changes', '--data-dir', 'data')).toEqual(saying(0, 'X-Release'));
+    expect(await presage(directory, 'rollback', '--now', '--data-dir', 'data')).toEqual(saying(0, 'Applied'));
+    expect((await get(pop)).headers['x-release']).toBeUndefined();
+    expect(readFileSync(file, 'utf8')).toBe(site(origin.url));
   });
 });

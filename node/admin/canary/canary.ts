@@ -3,6 +3,7 @@ import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts
 import type { CanaryReport, Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { judge, type SiteFigures, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
+import { INTERRUPTED } from '../../../protocol/admin/operator/change-calls.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
@@ -108,6 +109,11 @@ export class Canary {
     const report = this.#hold.canary?.report;
     if (report && report.state !== 'passed')
       throw new PresageError('CHANGE_BUSY', report.reasons[0] ?? 'the canary has not ended');
+  }
+
+  /** Ends a running canary in favor of an urgent change. */
+  interrupt(): void {
+    if (this.#serving?.report.state === 'running') this.#fail([INTERRUPTED]);
   }
 
   release(run: string): void {

@@ -1,6 +1,7 @@
-import type { KeyObject } from 'node:crypto';
+import { hash, type KeyObject } from 'node:crypto';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
@@ -11,14 +12,18 @@ import type { ActiveCharter } from '../../cluster/charter.ts';
 import { writePrivate } from '../../cluster/files.ts';
 import { SITE_KEYS, standaloneCharter } from '../../cluster/standalone.ts';
 import { type Explained, explainConfig } from '../../config/config.ts';
+import { readToml } from '../../config/toml.ts';
 import type { Canary } from './canary.ts';
 import { type Difference, differencesOf } from './difference.ts';
+import type { CharterHistory } from './history.ts';
 import { type ChangePlan, NO_PREVIEW, planOf } from './plan.ts';
 
 type Table = Explained['table'];
 
 /** Exists from the start of a canary until the file is loaded. A restart must not load unconfirmed sites. */
 const UNCONFIRMED_FILE = 'unconfirmed.json';
+/** An earlier version of the file, for `presage rollback`. */
+const RECALLED_FILE = 'recalled.toml';
 const table = v.record(v.string(), v.unknown());
 const UNCONFIRMED = v.pipe(v.string(), v.parseJson(), v.object({ written: table, inEffect: table }));
 
@@ -27,6 +32,7 @@ const isSame = (a: Table, b: Table): boolean => JSON.stringify(a) === JSON.strin
 export interface SiteFileDeps extends Pick<World, 'log' | 'metrics'> {
   readonly charters: ActiveCharter;
   readonly canary: Canary;
+  readonly charterHistory: CharterHistory;
   readonly privateKey: KeyObject;
 }
 
@@ -109,6 +115,38 @@ export class SiteFile {
     await this.#forget();
   }
 
+  /** Adds the file to the history, if its sites are in effect. */
+  record(): void {
+    const { file } = this.#explained;
+    const { charters, charterHistory, log } = this.#deps;
+    try {
+      const toml = file === undefined ? undefined : readToml(file);
+      if (!toml || !isSame(toml.table, this.#inEffect)) return;
+      const document = Buffer.from(toml.text);
+      charterHistory.record(
+        {
+          charter: charters.current(),
+          document,
+          hash: hash('sha256', document),
+          signer: 'configuration file',
+          key: null,
+        },
+        (earlier) => this.#charterOf(this.#explain(parse(Buffer.from(earlier).toString()))),
+      );
+    } catch (error) {
+      log.warn('the configuration file could not be added to the history', { error });
+    }
+  }
+
+  /** Writes the version with this hash to the data directory, and returns its path. It may contain secrets. */
+  async recall(digest: string): Promise<string> {
+    const document = await this.#deps.charterHistory.documentOf(digest);
+    if (!document) throw new PresageError('RPC_PARAMS', 'the PoP no longer has that version of its file');
+    const path = join(this.#explained.config.dataDir, RECALLED_FILE);
+    await writePrivate(path, Buffer.from(document).toString());
+    return path;
+  }
+
   #explain(content?: Table): Explained {
     return explainConfig({ ...this.#explained.sources, table: content });
   }
@@ -150,6 +188,7 @@ export class SiteFile {
       );
       this.#inEffect = next.table;
       this.#problems = [];
+      this.record();
       return true;
     } catch (error) {
       const { code, message } = coded(error);

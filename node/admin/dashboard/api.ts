@@ -1,3 +1,4 @@
+import type { Changes } from '../rpc/methods/changes.ts';
 import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesResult as Sites } from '../rpc/methods/sites.ts';
@@ -5,7 +6,7 @@ import type { Spread } from '../rpc/methods/spread.ts';
 import type { CheckResults as Checks } from '../rpc/results/checks.ts';
 
 export type { OverviewProblem, PopRow } from '../rpc/methods/overview.ts';
-export type { Checks, HistoryResult, Overview, Sites, Spread };
+export type { Changes, Checks, HistoryResult, Overview, Sites, Spread };
 
 interface Named {
   readonly name: string;
@@ -32,6 +33,7 @@ export interface Api {
   checks: { params: { site?: string }; result: Checks };
   spread: { params: { resource?: string }; result: { resources: Spread[] } };
   purges: { params: { limit: number }; result: { purges: PurgeRow[]; unreachable: string[] } };
+  changes: { params: Record<string, never>; result: Changes };
   purge: { params: { url?: string; tag?: string; prefix?: string; soft: boolean }; result: unknown };
   announce: { params: { url: string; at: number; expect?: number; region?: string }; result: unknown };
   drain: { params: { pop: string; reason: string; forMs?: number; wait: false }; result: unknown };

@@ -1,26 +1,37 @@
 import { effectOf, sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import type { Preview } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
+import { endOf, objectionTo } from '../../../protocol/admin/operator/authority.ts';
 import {
-  CHARTERS_CALL,
   type CharterStanding,
   COMMIT_CALL,
   HOLD_CALL,
+  INTERRUPT_CALL,
   PRELOAD_CALL,
   PREVIEW_CALL,
-  STANDING_CALL,
   TRY_CALL,
 } from '../../../protocol/admin/operator/change-calls.ts';
-import { draftOf, openCharter, type SignedCharter } from '../../../protocol/cluster/charter/document.ts';
+import { revertedBy } from '../../../protocol/admin/operator/history.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import { draftOf, type SignedCharter } from '../../../protocol/cluster/charter/document.ts';
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { type Difference, differencesOf } from '../../admin/canary/difference.ts';
 import { NO_PREVIEW, planOf } from '../../admin/canary/plan.ts';
-import type { Answer, OperatorLink } from '../../p2p/operator/link.ts';
+import { type Answer, type ClusterLink, NO_REPLY, type Replied, replied } from '../../p2p/operator/link.ts';
 import { renewDue } from '../../p2p/operator/renewal.ts';
 import type { FoundPop } from '../../p2p/operator/survey.ts';
-import { type CharterSigner, isOperator, saveCharter, savedVersion, signTable } from './signer.ts';
+import { type Base, findBase, historiesOf, keyStatusOf } from './base.ts';
+import {
+  type CharterSigner,
+  isOperator,
+  saveCharter,
+  savedVersion,
+  signCharter,
+  signTable,
+} from './signer.ts';
 import type { ApplyTarget, Committed } from './target.ts';
+import { revisionLines } from './text.ts';
 
 /** Number of PoPs that a run holds. Two runs exclude each other if both can reach one of them. */
 const HOLDERS = 3;
@@ -31,36 +42,34 @@ const ENOUGH_TRAFFIC = 600;
 
 export interface ClusterChange {
   readonly run: string;
-  readonly file: string;
-  readonly table: Record<string, unknown>;
+  /** A charter in TOML, or a function that derives the new charter from the active one. */
+  readonly source:
+    | { readonly file: string; readonly table: Record<string, unknown> }
+    | ((active: Charter) => Promise<Charter>);
+  /** Whether a charter key may undo the changes of other signers. */
+  readonly force: boolean;
   /** Name of the canary PoP. */
   readonly on: string | undefined;
 }
 
 interface Planned {
-  /** Undefined if no PoP has a charter. */
-  readonly base: SignedCharter | undefined;
+  readonly base: SignedCharter;
   /** The same as `base` if nothing differs. */
   readonly next: SignedCharter;
-  readonly standings: readonly Answer<CharterStanding>[];
+  readonly standings: Base['standings'];
   readonly previews: readonly Replied<Preview>[];
 }
 
-type Replied<Reply> = { readonly pop: FoundPop; readonly reply: Reply };
-
-const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
-  answers.flatMap((answer) => (answer.error ? [] : [answer]));
-
 /** Changes the charter of a cluster. The signed charter leaves this machine only after its canary. */
 export class ClusterTarget implements ApplyTarget {
-  readonly #link: OperatorLink;
+  readonly #link: ClusterLink;
   readonly #signer: CharterSigner;
   readonly #change: ClusterChange;
   readonly #held = new Set<FoundPop>();
   #planned: Planned | undefined;
   #trier: FoundPop | undefined;
 
-  constructor(link: OperatorLink, signer: CharterSigner, change: ClusterChange) {
+  constructor(link: ClusterLink, signer: CharterSigner, change: ClusterChange) {
     this.#link = link;
     this.#signer = signer;
     this.#change = change;
@@ -85,24 +94,26 @@ export class ClusterTarget implements ApplyTarget {
     if (this.#held.size === 0) throw failure;
   }
 
-  async plan(requests: readonly SampledRequest[] | undefined) {
-    const standings = await this.#link.callAll(STANDING_CALL, undefined);
-    const known = await this.#charters(standings);
-    const [base] = known;
-    const seen = replied(standings).map(({ reply }) => reply.seen);
-    const version = 1 + Math.max(await savedVersion(this.#signer), ...seen);
-    const signed = signTable(
-      this.#signer,
-      this.#change,
-      version,
-      known.map(({ charter }) => charter),
+  async interrupt(): Promise<void> {
+    await Promise.allSettled(
+      this.#link.pops.map((pop) => this.#link.call(pop, INTERRUPT_CALL, undefined, BRIEF_MS)),
     );
-    const [before, after] = [base?.charter ?? { ...signed.charter, sites: [] }, signed.charter];
-    const differences = [...differencesOf(before, after), ...this.#revokedSigner(base)];
-    const next = differences.length === 0 && base ? base : signed;
-    if (next !== base) this.#checkReaders(next, base);
+  }
 
-    const current = replied(standings).filter(({ reply }) => !base || reply.hash === base.terms.hash);
+  async plan(requests: readonly SampledRequest[] | undefined) {
+    const found = await findBase(this.#link, this.#signer);
+    const { active: base, standings } = found;
+    const signed = await this.#sign(found);
+    const [before, after] = [base.charter, signed.charter];
+    const changed = differencesOf(before, after);
+    const differences = changed.length > 0 ? changed : this.#whySignAgain(found);
+    const next = differences.length === 0 ? base : signed;
+    if (next !== base) {
+      this.#checkReaders(next, base);
+      await this.#checkSigner(next, base, changed);
+    }
+
+    const current = standings.filter(({ reply }) => reply.hash === base.terms.hash);
     const pops = next === base ? [] : current.map(({ pop }) => pop);
     const answers = await this.#link.callAll(PREVIEW_CALL, draftOf(next.encoded), pops);
     const previews = replied(answers);
@@ -116,11 +127,11 @@ export class ClusterTarget implements ApplyTarget {
       effect,
       unreachable: unreachableIn(previews),
     });
-    return { ...plan, version: base?.terms.version ?? 0 };
+    return { ...plan, version: base.terms.version };
   }
 
   async try(durationMs: number): Promise<string> {
-    const { base, next, standings, previews } = this.#plan();
+    const { base, next, previews } = this.#plan();
     const { run, on } = this.#change;
     const pop = on === undefined ? chooseTrier(previews) : previews.find((one) => one.pop.name === on)?.pop;
     if (!pop) {
@@ -130,7 +141,7 @@ export class ClusterTarget implements ApplyTarget {
         `--on ${on}: expected a PoP that can try the charter: ${names}`,
       );
     }
-    const hash = base?.terms.hash ?? replied(standings)[0]?.reply.hash ?? '';
+    const { hash } = base.terms;
     this.#trier = pop;
     this.#held.add(pop);
     await this.#link.call(pop, TRY_CALL, { run, base: hash, draft: draftOf(next.encoded), durationMs });
@@ -146,22 +157,27 @@ export class ClusterTarget implements ApplyTarget {
     const { version, hash } = next.terms;
     const [first = this.#trier] = this.#trier ? [] : this.#held;
     if (next !== base && first) {
-      await this.#link
-        .call(first, COMMIT_CALL, { run: this.#change.run, charter: next.encoded })
-        .catch((error) => {
-          // Without a reply, the PoP may be passing the charter on.
-          if (!['CLUSTER_UNREACHABLE', 'PEER_TIMEOUT', 'PEER_UNKNOWN'].includes(codeOf(error))) throw error;
-        });
+      // A PoP that has lagged behind may have caught up since.
+      const isCurrent = standings.some(({ pop, reply }) => pop === first && reply.hash === base.terms.hash);
+      const request = {
+        run: this.#change.run,
+        charter: next.encoded,
+        ...(isCurrent && { base: base.terms.hash }),
+      };
+      await this.#link.call(first, COMMIT_CALL, request).catch((error) => {
+        // Without a reply, the PoP may be passing the charter on.
+        if (!NO_REPLY.includes(codeOf(error))) throw error;
+      });
     }
-    const obeying = replied(standings).filter(({ reply }) => reply.hash === hash);
-    const lagging = this.#link.pops.filter((pop) => !obeying.some((one) => one.pop === pop));
-    const delivered = await this.#link.callAll(COMMIT_CALL, { run: null, charter: next.encoded }, lagging);
-    const answers: Answer<CharterStanding>[] = [...obeying, ...delivered];
+    const answers = await this.#link.callAll(COMMIT_CALL, { run: null, charter: next.encoded });
     const done = replied(answers).filter(({ reply }) => reply.hash === hash);
-    const drained = new Set(done.flatMap(({ reply }) => reply.drained));
-    const missing = answers.filter(
-      ({ pop }) => !drained.has(pop.pop) && !done.some((one) => one.pop === pop),
-    );
+    // One PoP must not be able to excuse the others by calling them drained.
+    const isDrained = ({ pop }: FoundPop) =>
+      done.filter(({ reply }) => reply.drained.includes(pop)).length >= (answers.length > 2 ? 2 : 1);
+    const missing = answers.filter(({ pop }) => !isDrained(pop) && !done.some((one) => one.pop === pop));
+    const excused = answers
+      .filter((answer) => !missing.includes(answer) && !done.some(({ pop }) => pop === answer.pop))
+      .map(({ pop }) => `${pop.name} is drained, and has not acknowledged`);
     const warnings = done.some(({ reply }) => reply.needsRestart)
       ? ['the new epoch or horizon takes effect when you restart the PoPs']
       : [];
@@ -169,14 +185,15 @@ export class ClusterTarget implements ApplyTarget {
     return {
       version,
       acknowledged: done.map(({ pop }) => pop.name).sort(),
+      unverified: this.#link.unverified,
       missing: missing.map((answer) => ({ name: answer.pop.name, reason: whyMissing(answer) })),
-      warnings,
+      warnings: [...warnings, ...excused, ...this.#link.warnings],
     };
   }
 
   async renew(): Promise<readonly string[]> {
     if (!isOperator(this.#signer)) return [];
-    const renewals = await renewDue(this.#signer, this.#link, Date.now());
+    const renewals = await renewDue(this.#signer, this.#link, Math.floor(this.#link.clock.now()));
     return renewals.filter(({ delivered }) => delivered).map(({ name }) => name);
   }
 
@@ -198,28 +215,44 @@ export class ClusterTarget implements ApplyTarget {
     );
   }
 
-  /** Fetches the charters of the PoP with the newest one. */
-  async #charters(standings: readonly Answer<CharterStanding>[]): Promise<SignedCharter[]> {
-    const [newest] = replied(standings).sort(
-      ({ reply: a }, { reply: b }) => b.version - a.version || (a.hash < b.hash ? 1 : -1),
-    );
-    if (!newest) throw standings.find(({ pop }) => !pop.failure)?.error;
-    const { operatorKey, genesis } = this.#signer;
-    const encoded = await this.#link.call(newest.pop, CHARTERS_CALL, undefined);
-    return encoded.map((one) => openCharter(one, operatorKey, genesis));
+  async #sign({ active, known, version: taken }: Base): Promise<SignedCharter> {
+    const { source } = this.#change;
+    const version = 1 + Math.max(await savedVersion(this.#signer), taken);
+    return typeof source === 'function'
+      ? signCharter(this.#signer, { ...(await source(active.charter)), version })
+      : signTable(this.#signer, source, version, known);
   }
 
-  /** PoPs that lack a charter refuse it once its key is revoked, so it must be signed again. */
-  #revokedSigner(base: SignedCharter | undefined): Difference[] {
-    const signer = base?.signer;
-    if (!signer || !this.#link.revocations?.revoked.some(({ pop }) => pop === signer.key)) return [];
+  /** An unchanged charter needs a new version if a PoP that lacks it could refuse it. */
+  #whySignAgain({ active: { signer }, isContested }: Base): Difference[] {
+    const reason = isContested
+      ? 'a PoP obeys another charter'
+      : signer && endOf(signer, keyStatusOf(this.#link));
+    if (!reason) return [];
     const to = isOperator(this.#signer) ? 'operator.key' : this.#signer.name;
-    return [{ where: '', key: 'signed by', from: `${signer.name} (revoked)`, to }];
+    return [{ where: '', key: 'signed by', from: `${signer?.name ?? 'operator.key'} (${reason})`, to }];
+  }
+
+  /** Throws `OPERATOR_REFUSED` or `CHANGE_REVERTS` for a change that a charter key may not make. */
+  async #checkSigner(
+    next: SignedCharter,
+    base: SignedCharter,
+    differences: readonly Difference[],
+  ): Promise<void> {
+    const objection = objectionTo(next, base.charter, keyStatusOf(this.#link));
+    if (objection) throw objection;
+    if (!next.signer || this.#change.force) return;
+    const reverted = revertedBy(differences, next.signer.key, await historiesOf(this.#link));
+    if (reverted.length > 0)
+      throw new PresageError(
+        'CHANGE_REVERTS',
+        ['this would undo what another signer has changed:', ...reverted.flatMap(revisionLines)].join('\n'),
+      );
   }
 
   /** Throws `CHARTER_TOO_NEW` if a running PoP cannot read what `next` adds. The cluster would withhold it. */
-  #checkReaders(next: SignedCharter, base: SignedCharter | undefined): void {
-    const added = next.features.filter((name) => !base?.features.includes(name));
+  #checkReaders(next: SignedCharter, base: SignedCharter): void {
+    const added = next.features.filter((name) => !base.features.includes(name));
     const lacking = this.#link.pops.flatMap(({ name, release, features, failure }) => {
       const unread = added.filter((feature) => features?.includes(feature) === false);
       const isRunning = !failure || failure.code === 'PEER_INCOMPATIBLE';
@@ -255,6 +288,8 @@ function unreachableIn(previews: readonly Replied<Preview>[]): Preview['unreacha
 
 function whyMissing(answer: Answer<CharterStanding>): string {
   if (!answer.error) return `it obeys another charter, of version ${answer.reply.version}`;
+  if (answer.error.code === 'OPERATOR_REFUSED')
+    return `${answer.error.message}; repeat this with operator.key`;
   if (answer.error.code !== 'PEER_INCOMPATIBLE')
     return `${answer.error.message}; it gets the charter when it is back`;
   return "its release cannot acknowledge; it takes the charter with the cluster's next decision";

@@ -1,7 +1,11 @@
+import type { ActorContext, Behavior } from '../../../actors/kernel/actor.ts';
+import { runAlone } from '../../../actors/kernel/alone.ts';
+import { begin, type Steps, wait } from '../../../actors/kernel/steps.ts';
 import type { CanaryReport } from '../../../protocol/admin/canary/reports.ts';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
 import { hitWarnings, sumOfFigures } from '../../../protocol/admin/canary/verdict.ts';
-import { coded, codeOf } from '../../../protocol/core/errors.ts';
+import { INTERRUPTED } from '../../../protocol/admin/operator/change-calls.ts';
+import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import { HOLD_MS } from '../../admin/canary/canary.ts';
@@ -17,7 +21,7 @@ import type { ApplyTarget, Committed } from './target.ts';
 // (4) commits the change and collects acknowledgments. admin/canary/canary.ts is the PoP's side.
 //
 // - A dry run takes no hold, and ends after step 2. A risk also ends a run there, unless `--force` is given.
-// - Only changes to sites get a canary. `--force` does not skip it; `--now` does.
+// - Only changes to sites get a canary. `--force` does not skip it; `--now` does, and ends that of another run.
 // - A canary that is interrupted, restarts or stops replying has failed, and nothing is committed.
 // - A missing acknowledgment does not undo a commit. The outcome is then `incomplete`.
 
@@ -31,6 +35,8 @@ export interface ApplyRunOptions {
   readonly force: boolean;
   /** Undefined for no canary. */
   readonly canaryMs: number | undefined;
+  /** Whether to end the canary of another run, instead of waiting for it. */
+  readonly isUrgent: boolean;
   /** Longest wait for another run, ms. */
   readonly waitMs: number;
   readonly requests: readonly SampledRequest[] | undefined;
@@ -59,61 +65,94 @@ export interface ApplyProgress {
 }
 
 /** Takes a change through its steps, and closes the target. Nothing has changed if it throws. */
-export async function runChange(
+export function runChange(
   target: ApplyTarget,
   options: ApplyRunOptions,
   progress: ApplyProgress,
 ): Promise<RunResult> {
-  let stopExtending: (() => void) | undefined;
-  let extended = Promise.resolve();
-  const keepExtending = (): void => {
-    stopExtending = options.clock.after(EXTEND_MS, () => {
-      extended = target.hold().catch(() => undefined);
-      keepExtending();
-    });
-  };
-  try {
-    if (!options.dryRun) {
-      await waitForHold(target, options, progress);
-      keepExtending();
-    }
-    return await steps(target, options, progress);
-  } finally {
-    stopExtending?.();
+  return runAlone<RolloutMessage, RunResult>('rollout', options.clock, (context, finish) => {
+    context.send({ type: 'start', finish });
+    return new Rollout(target, options, progress, context);
+  });
+}
+
+type RolloutMessage =
+  { readonly type: 'start'; finish(result: RunResult): void } | { readonly type: 'extend' };
+
+/** The actor of one run. It extends its hold between the steps, and gives it up however they end. */
+class Rollout implements Behavior<RolloutMessage> {
+  readonly #target: ApplyTarget;
+  readonly #options: ApplyRunOptions;
+  readonly #progress: ApplyProgress;
+  readonly #context: ActorContext<RolloutMessage>;
+  #extended: Promise<unknown> = Promise.resolve();
+
+  constructor(
+    target: ApplyTarget,
+    options: ApplyRunOptions,
+    progress: ApplyProgress,
+    context: ActorContext<RolloutMessage>,
+  ) {
+    this.#target = target;
+    this.#options = options;
+    this.#progress = progress;
+    this.#context = context;
+  }
+
+  receive(message: RolloutMessage): void {
+    if (message.type === 'start') void begin(this.#context, this.#run()).then(message.finish);
+    else this.#extended = Promise.allSettled([this.#extended, this.#target.hold()]);
+  }
+
+  async release(): Promise<void> {
     // A hold that arrives after `close` would keep the next run waiting.
-    await extended;
-    await target.close();
+    await this.#extended;
+    await this.#target.close();
+  }
+
+  *#run(): Steps<RunResult> {
+    if (!this.#options.dryRun) {
+      yield* waitForHold(this.#target, this.#options, this.#progress);
+      this.#context.every(EXTEND_MS, { type: 'extend' });
+    }
+    return yield* steps(this.#target, this.#options, this.#progress);
   }
 }
 
-async function steps(
-  target: ApplyTarget,
-  options: ApplyRunOptions,
-  progress: ApplyProgress,
-): Promise<RunResult> {
+function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyProgress): Steps<RunResult> {
   // 1 and 2: the difference, and its effect.
-  const { version, changesSites, ...plan } = await target.plan(options.requests);
+  const { version, changesSites, ...plan } = yield* wait(target.plan(options.requests));
   progress.planned({ ...plan, changesSites }, version);
   const isUnchanged = plan.differences.length === 0;
-  const result = { ...plan, previousVersion: version, version, acknowledged: [], missing: [], renewed: [] };
+  const result = {
+    ...plan,
+    previousVersion: version,
+    version,
+    acknowledged: [],
+    unverified: [],
+    missing: [],
+    renewed: [],
+  };
   if (plan.risks.length > 0 && !options.force) return { outcome: 'refused', ...result, trial: null };
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
   // 3: the canary.
   const { canaryMs } = options;
   const trial =
-    changesSites && canaryMs !== undefined ? await runCanary(target, canaryMs, options, progress) : null;
+    changesSites && canaryMs !== undefined ? yield* runCanary(target, canaryMs, options, progress) : null;
   if (trial) progress.tried(trial);
   if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
 
   // 4: the acknowledgments. A renewal comes first, because PoPs with expired certificates have no peers.
   const warnings = trial ? hitWarnings(trial) : [];
-  const renewed = await target.renew().catch((error: unknown) => {
-    warnings.push(`certificates were not renewed: ${coded(error).message}`);
-    return [];
-  });
-  const committed = await target.commit();
-  const outcome = isUnchanged ? 'unchanged' : committed.missing.length > 0 ? 'incomplete' : 'applied';
+  const renewed = yield* wait(
+    target.renew().catch((error: unknown) => {
+      warnings.push(`certificates were not renewed: ${coded(error).message}`);
+      return [];
+    }),
+  );
+  const committed = yield* wait(target.commit());
+  const outcome = committed.missing.length > 0 ? 'incomplete' : isUnchanged ? 'unchanged' : 'applied';
   return {
     outcome,
     ...result,
@@ -124,40 +163,41 @@ async function steps(
   };
 }
 
-async function waitForHold(
+function* waitForHold(
   target: ApplyTarget,
-  { clock, waitMs }: ApplyRunOptions,
+  { clock, waitMs, isUrgent }: ApplyRunOptions,
   progress: ApplyProgress,
-): Promise<void> {
+): Steps {
   const deadline = clock.monotonic() + waitMs;
   for (let attempt = 0; ; attempt += 1) {
     try {
-      return await target.hold();
+      return yield* wait(target.hold());
     } catch (error) {
       if (codeOf(error) !== 'CHANGE_BUSY' || clock.monotonic() >= deadline) throw error;
     }
     if (attempt === 0) progress.waiting();
-    await sleep(clock, 2 * WATCH_MS);
+    if (isUrgent) yield* wait(target.interrupt());
+    yield* wait(sleep(clock, 2 * WATCH_MS));
   }
 }
 
-async function runCanary(
+function* runCanary(
   target: ApplyTarget,
   durationMs: number,
   { clock, signal }: ApplyRunOptions,
   progress: ApplyProgress,
-): Promise<CanaryRun> {
-  const pop = await target.try(durationMs);
+): Steps<CanaryRun> {
+  const pop = yield* wait(target.try(durationMs));
   progress.trying(pop, durationMs);
   const none = sumOfFigures([]);
   let last: CanaryReport = { state: 'running', elapsedMs: 0, before: none, during: none, reasons: [] };
   let heardAt = clock.monotonic();
   const failed = (reason: string): CanaryRun => ({ ...last, pop, state: 'failed', reasons: [reason] });
   while (last.state === 'running') {
-    await sleep(clock, WATCH_MS);
+    yield* wait(sleep(clock, WATCH_MS));
     if (signal.aborted) return failed('the command was interrupted');
     try {
-      const report = await target.watch();
+      const report = yield* wait(target.watch());
       if (!report) return failed(`${pop} has restarted, or has not heard from this command`);
       [last, heardAt] = [report, clock.monotonic()];
       if (report.state === 'running') progress.trying(pop, durationMs, report);
@@ -166,5 +206,6 @@ async function runCanary(
         return failed(`${pop} no longer replies (${coded(error).message})`);
     }
   }
+  if (last.reasons.includes(INTERRUPTED)) throw new PresageError('CHANGE_BUSY', INTERRUPTED);
   return { ...last, pop };
 }

@@ -13,7 +13,8 @@ import { withInherited, withSecrets } from '../../cluster/delegated-secrets.ts';
 import { loadCharter, toPem, writePrivate } from '../../cluster/files.ts';
 import { CHARTER_FILE, type OperatorFiles } from '../../cluster/issue.ts';
 import { inFile } from '../../cluster/toml-issues.ts';
-import { ClusterLink } from '../../p2p/operator/link.ts';
+import { dialCluster, openLink } from '../../p2p/operator/connect.ts';
+import type { ClusterLink } from '../../p2p/operator/link.ts';
 
 /** The key with which a run of `presage apply` connects and signs. */
 export type CharterSigner = OperatorFiles | CharterKey;
@@ -22,9 +23,9 @@ export const isOperator = (signer: CharterSigner): signer is OperatorFiles => 'd
 
 /** Throws `CLUSTER_UNREACHABLE` or `OPERATOR_REFUSED`. */
 export function connect(signer: CharterSigner, via: readonly string[] | undefined): Promise<ClusterLink> {
-  if (isOperator(signer)) return ClusterLink.open(signer, { via });
+  if (isOperator(signer)) return openLink(signer, { via });
   checkDelegation({ ...signer, key: popIdOf(signer.key) }, Date.now(), () => false);
-  return ClusterLink.connect(signer, via ?? signer.addresses);
+  return dialCluster(signer, via ?? signer.addresses, signer.known);
 }
 
 /** Signs the table of `file` as `version`. `known` are the cluster's charters, the newest first. */
@@ -34,16 +35,21 @@ export function signTable(
   version: number,
   known: readonly Charter[],
 ): SignedCharter {
-  const { cluster, genesis, key, operatorKey } = signer;
+  const { cluster, genesis, key } = signer;
   return inFile(file, () => {
     const stated = {
       ...(isOperator(signer) ? withInherited(table, signer.inherited) : withSecrets(table, known, key)),
       version,
     };
     const charter = charterFromTable(stated, cluster.name, genesis, key, known[0], dirname(file));
-    const delegation = isOperator(signer) ? undefined : signer.delegation;
-    return openCharter(encodeCharter(charter, genesis, key, delegation), operatorKey, genesis);
+    return signCharter(signer, charter);
   });
+}
+
+export function signCharter(signer: CharterSigner, charter: Charter): SignedCharter {
+  const { genesis, key, operatorKey } = signer;
+  const delegation = isOperator(signer) ? undefined : signer.delegation;
+  return openCharter(encodeCharter(charter, genesis, key, delegation), operatorKey, genesis);
 }
 
 /** Returns the version of the signed charter in the operator's directory, which a PoP may yet be given; or 0. */

@@ -28,6 +28,10 @@ export class StandaloneTarget implements ApplyTarget {
     await this.watch();
   }
 
+  async interrupt(): Promise<void> {
+    await this.#client.call('apply.interrupt', { run: this.#run }).catch(() => undefined);
+  }
+
   async plan(requests: readonly SampledRequest[] | undefined) {
     const listed = requests?.map((request) => ({ ...request, raw: [...request.raw] }));
     const [{ name }, { file, ...plan }] = await Promise.all([
@@ -51,7 +55,7 @@ export class StandaloneTarget implements ApplyTarget {
   }
 
   async commit(): Promise<Committed> {
-    const result = { version: null, acknowledged: [this.#name], missing: [], warnings: [] };
+    const result = { version: null, acknowledged: [this.#name], unverified: [], missing: [], warnings: [] };
     const installed = this.#installed;
     if (!this.#isChanged && installed) return result;
     const previous = installed === undefined ? undefined : await readFile(installed).catch(this.#unwritable);

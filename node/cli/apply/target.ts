@@ -7,6 +7,8 @@ export interface Committed {
   readonly version: number | null;
   /** Names of the PoPs that obey it. */
   readonly acknowledged: readonly string[];
+  /** Those of them whose acknowledgment has no proof; see `ClusterLink.unverified`. */
+  readonly unverified: readonly string[];
   /** The other PoPs that may be serving. */
   readonly missing: readonly { readonly name: string; readonly reason: string }[];
   readonly warnings: readonly string[];
@@ -16,6 +18,8 @@ export interface Committed {
 export interface ApplyTarget {
   /** Keeps other runs out for `HOLD_MS`. */
   hold(): Promise<void>;
+  /** Ends the canary of another run. Never throws. */
+  interrupt(): Promise<void>;
   /** Compares the file with what is in effect. Without `requests`, the PoPs use their samples. */
   plan(
     requests: readonly SampledRequest[] | undefined,

@@ -1,7 +1,8 @@
 import type { CanaryFigures, Effect } from '../../../protocol/admin/canary/reports.ts';
 import type { Difference } from '../../admin/canary/difference.ts';
 import type { ChangePlan } from '../../admin/canary/plan.ts';
-import { counted, percent, span, table } from '../../platform/terminal.ts';
+import type { Changes } from '../../admin/rpc/methods/changes.ts';
+import { counted, instant, percent, span, table } from '../../platform/terminal.ts';
 import type { CanaryRun, RunResult } from './run.ts';
 
 /** Maximum number of lines of one list. `--json` has all. */
@@ -21,6 +22,26 @@ function differenceLine({ where, key, from, to }: Difference): string {
   const place = [where, key].filter(Boolean).join(': ');
   if (from === null) return `+ ${place} = ${to}`;
   return to === null ? `- ${place} = ${from}` : `~ ${place} = ${from} → ${to}`;
+}
+
+export function revisionLines({
+  version,
+  at,
+  signer,
+  previous,
+  differences,
+  omitted,
+}: Changes['changes'][number]): string[] {
+  const lines = [
+    ...differences.map(differenceLine),
+    ...(omitted > 0 ? [`… and ${number(omitted)} more`] : []),
+  ];
+  const nothing =
+    previous === null ? 'the first version on record' : `the same sites as in version ${previous}`;
+  return [
+    `Version ${version}, by ${signer}, ${instant(at)}:`,
+    ...indented(lines.length > 0 ? lines : [nothing]),
+  ];
 }
 
 function effectLines({ requests, sites, shifts }: Effect): string[] {
@@ -67,7 +88,10 @@ export function canaryLines({ pop, state, elapsedMs, before, during, reasons }: 
 }
 
 export function outcomeLines(result: RunResult, file: string): string[] {
-  const { outcome, version, acknowledged, missing, renewed, trial } = result;
+  const { outcome, version, unverified, missing, renewed, trial } = result;
+  const acknowledged = result.acknowledged.map((name) =>
+    unverified.includes(name) ? `${name} (unverified)` : name,
+  );
   const subject = version === null ? 'the configuration' : `version ${version}`;
   const others = [
     ...indented(missing.map(({ name, reason }) => `${name} has not acknowledged: ${reason}`)),

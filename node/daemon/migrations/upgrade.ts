@@ -74,8 +74,8 @@ export async function migrate(
   });
   const trust = identity.membership;
   const charters = await ActiveCharter.open(
-    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter },
-    { database, log, metrics },
+    { own: trust?.charter ?? identity.charter, trust, file: config.cluster.charter, isRevoked: () => false },
+    { clock, database, log, metrics },
   );
   const migration: Migration = { ...world, config, identity, database, sites: new Sites(charters.current()) };
   try {

@@ -15,7 +15,8 @@ import {
   signPeerRecord,
   verifyPeerRecord,
 } from '../../../protocol/cluster/membership/peer-record.ts';
-import { REVOCATION_BYTES, verifyRevocations } from '../../../protocol/cluster/membership/revocation.ts';
+import { REVOCATION_BYTES } from '../../../protocol/cluster/membership/revocation.ts';
+import { RevocationSet } from '../../../protocol/cluster/membership/revocation-set.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { streamProtocol } from '../../../protocol/core/ports/streams.ts';
@@ -82,7 +83,7 @@ export interface DirectoryDeps {
   readonly now: () => number;
   /** Called with each new or updated peer record, even if its certificate has expired. */
   readonly learned: (record: PeerRecord, bytes: Uint8Array) => void;
-  /** Called with each newer revocation list and the PoPs that it adds. */
+  /** Called with each new revocation list and the PoPs that it adds. */
   readonly revoked: (pops: readonly PopId[], list: Uint8Array) => void;
 }
 
@@ -99,14 +100,14 @@ export class Directory {
   /** Digests of verified records. Every peer sends all records, and each would cost two signature checks. */
   readonly #seen = new Set<string>();
   #own: Founder;
-  #revocations: { readonly bytes: Uint8Array; readonly version: number } | undefined;
-  #revoked: ReadonlySet<PopId> = new Set();
+  readonly #revocations: RevocationSet;
   #retired: ReadonlySet<PopId> = new Set();
   #ownRecord: { bytes: Uint8Array; fields: OwnFields; sequence: number } | undefined;
 
   constructor(options: DirectoryOptions, deps: DirectoryDeps) {
     this.#options = options;
     this.#deps = deps;
+    this.#revocations = new RevocationSet(options);
     this.#own = this.#inspectOwn(options.certificate);
   }
 
@@ -161,7 +162,7 @@ export class Directory {
   }
 
   isRevoked(pop: PopId): boolean {
-    return this.#revoked.has(pop);
+    return this.#revocations.has(pop);
   }
 
   isRetired(pop: PopId): boolean {
@@ -176,14 +177,11 @@ export class Directory {
     return added;
   }
 
-  /** Applies a revocation list if it is newer. Throws `ADMIT_CERTIFICATE`. */
+  /** Adds a revocation list. Throws `ADMIT_CERTIFICATE`. */
   revoke(list: Uint8Array): void {
-    const { version, revoked } = verifyRevocations(list, this.#options.operatorKey, this.#options.genesis);
-    if (this.#revocations && version <= this.#revocations.version) return;
-    this.#revocations = { bytes: list, version };
-    const before = this.#revoked;
-    this.#revoked = new Set(revoked.map(({ pop }) => pop));
-    const added = [...this.#revoked].filter((pop) => !before.has(pop));
+    const before = new Set(this.#revocations.revoked.map(({ pop }) => pop));
+    if (!this.#revocations.add(list)) return;
+    const added = this.#revocations.revoked.map(({ pop }) => pop).filter((pop) => !before.has(pop));
     for (const pop of added) this.#forget(pop);
     this.#deps.revoked(added, list);
   }
@@ -230,7 +228,12 @@ export class Directory {
       if (size > RECORDS_BYTES) break;
       records.push(record.bytes);
     }
-    return { records, revocations: this.#revocations?.bytes };
+    return { records, revocations: this.#revocations.lists[0] };
+  }
+
+  /** Returns a message for each further revocation list, because a message has room for only one. */
+  forks(): PeerExchange[] {
+    return this.#revocations.lists.slice(1).map((revocations) => ({ records: [], revocations }));
   }
 
   /** Applies a peer's message. Returns one error per rejected document. */

@@ -1,7 +1,6 @@
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
 import { multiaddr } from '@multiformats/multiaddr';
 import { FORWARD_PROTOCOL } from '../../../protocol/admin/operator/orders.ts';
-import { CHARTER_FEATURES } from '../../../protocol/cluster/charter/features.ts';
 import { FAREWELL_PROTOCOL } from '../../../protocol/cluster/charter/standing.ts';
 import { ADMIT_DEADLINE_MS, ADMIT_PROTOCOLS } from '../../../protocol/cluster/membership/admission.ts';
 import { warningLeadMs } from '../../../protocol/cluster/membership/certificate.ts';
@@ -31,7 +30,14 @@ import { Dialer } from './dialer.ts';
 import { Directory, type DirectoryOptions, PEERS_PROTOCOL, type PeerExchange } from './directory.ts';
 import { createKeepAlive, type KeepAlive } from './keepalive.ts';
 import { DIAL_MS, type Node } from './node.ts';
-import { AWAITED_PROTOCOLS, missingProtocols, PROTOCOLS, TOPICS, takesPurges } from './protocols.ts';
+import {
+  AWAITED_PROTOCOLS,
+  missingProtocols,
+  OWN_FEATURES,
+  PROTOCOLS,
+  TOPICS,
+  takesPurges,
+} from './protocols.ts';
 import { RequestStreams } from './streams.ts';
 
 /** Maximum connections per peer. The oldest is closed, because it may be left over from before a restart. */
@@ -84,7 +90,7 @@ const PROTOCOL_VERSIONS = [
 export const OWN_PROFILE: Profile = {
   release: VERSION,
   protocols: [...PROTOCOL_VERSIONS, ...TOPICS.flatMap(versionsOf)].map(({ id }) => id),
-  features: CHARTER_FEATURES,
+  features: OWN_FEATURES,
 };
 
 export interface MeshDeps extends Pick<World, 'log' | 'metrics' | 'clock' | 'random'> {
@@ -470,10 +476,10 @@ export class Mesh {
 
   /** Exchanges peer records and revocations with a peer. */
   async #exchange(peer: PopId): Promise<void> {
-    const request = this.directory.exchange(false);
     const options = { deadlineMs: EXCHANGE_DEADLINE_MS };
     try {
-      this.#receive(peer, await this.streams.call(peer, PEERS_PROTOCOL, request, options));
+      for (const request of [this.directory.exchange(false), ...this.directory.forks()])
+        this.#receive(peer, await this.streams.call(peer, PEERS_PROTOCOL, request, options));
     } catch (error) {
       this.#deps.log.debug('peer exchange failed', { peer, reason: (error as Error).message });
     }

@@ -39,7 +39,7 @@ export interface NetworkOptions {
   /** Certificate fingerprint and address of the HTTPS server for blob transfers. */
   readonly transfer: { readonly fingerprint: string; readonly address: Endpoint | undefined };
   readonly bootstrap?: readonly string[];
-  readonly revocations?: Uint8Array;
+  readonly revocationLists?: readonly Uint8Array[];
   /** The list of members in effect. */
   readonly inEffect?: MemberList | undefined;
   /** Signed peer records from an earlier run. Invalid ones are skipped. */
@@ -80,7 +80,7 @@ export interface Network {
   renew(certificate: Uint8Array): void;
   /** Multiaddrs for a bootstrap list, with the peer id. */
   addresses(): readonly string[];
-  /** Applies a revocation list if it is newer, and disconnects the revoked PoPs. Throws `ADMIT_CERTIFICATE`. */
+  /** Adds a revocation list, and disconnects the revoked PoPs. Throws `ADMIT_CERTIFICATE`. */
   revoke(list: Uint8Array): void;
   /** Disconnects and forgets the PoPs that the list of members retires. */
   retire(list: MemberList): void;
@@ -128,7 +128,7 @@ export async function startNetwork(options: NetworkOptions, deps: MeshDeps): Pro
 
   for (const [pop, machines] of options.clones ?? []) mesh.clones.restore(pop, machines);
   // Apply revocations before listening, or a revoked PoP could connect during startup.
-  if (options.revocations) directory.revoke(options.revocations);
+  for (const list of options.revocationLists ?? []) directory.revoke(list);
   if (options.inEffect) mesh.retire(options.inEffect);
   try {
     await node.start();

@@ -1,7 +1,9 @@
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
 import { COPIES_PROTOCOL, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
 import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
+import { RECEIPTS } from '../../../protocol/admin/operator/receipts.ts';
 import { CERTIFICATE_KEY_PROTOCOL, CERTIFICATES_PROTOCOL } from '../../../protocol/certificates/messages.ts';
+import { CHARTER_FEATURES } from '../../../protocol/cluster/charter/features.ts';
 import { DOCUMENT_PROTOCOL } from '../../../protocol/cluster/charter/messages.ts';
 import { FAREWELL_PROTOCOL, STANDING_PROTOCOL } from '../../../protocol/cluster/charter/standing.ts';
 import { CENSUS_PROTOCOL } from '../../../protocol/cluster/membership/census.ts';
@@ -40,6 +42,9 @@ import {
 } from '../../../protocol/replication/preload/messages.ts';
 import { REMOVAL_PROTOCOL } from '../../../protocol/replication/removals.ts';
 import { ROUTING_TOPIC } from '../../../protocol/routing/report.ts';
+
+/** What this release can do besides its protocols. Peers tell the operator, too. */
+export const OWN_FEATURES: readonly string[] = [...CHARTER_FEATURES, RECEIPTS];
 
 /** Protocols and topics that a PoP offers from its first connection on, before its actors have started. */
 export const PROTOCOLS: readonly StreamProtocol[] = [

@@ -1,18 +1,21 @@
 import { type KeyObject, randomBytes } from 'node:crypto';
-import type { Libp2p } from '@libp2p/interface';
-import { type OperatorCall, SURVEY_CALL } from '../../../protocol/admin/operator/calls.ts';
-import { OPERATOR_PROTOCOL, OUTCOME, signOrder } from '../../../protocol/admin/operator/orders.ts';
+import {
+  FULL_SURVEY_CALL,
+  type OperatorCall,
+  SURVEY_CALL,
+  type Survey,
+  withRevocations,
+} from '../../../protocol/admin/operator/calls.ts';
+import { OUTCOME, signOrder } from '../../../protocol/admin/operator/orders.ts';
+import { openReceipt, RECEIPTS, WITH_RECEIPT } from '../../../protocol/admin/operator/receipts.ts';
 import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import type { MemberList } from '../../../protocol/cluster/membership/members.ts';
-import type { RevocationList } from '../../../protocol/cluster/membership/revocation.ts';
-import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import type { RevocationSet } from '../../../protocol/cluster/membership/revocation-set.ts';
+import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
-import { membersOf, type OperatorFiles, revocationsOf } from '../../cluster/issue.ts';
-import { createCallingNode } from '../joining/relays.ts';
-import { OPERATOR_CALL_MS } from '../network/operator-calls.ts';
-import { callOnce } from '../network/single-calls.ts';
-import { guessedAddresses, knownAddresses, saveAddresses } from './addresses.ts';
-import { type Findings, type FoundPop, type OwnLists, Search } from './survey.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { OPERATOR_CALL_MS } from '../network/order-server.ts';
+import { type Findings, type FoundPop, Search } from './survey.ts';
 
 /** Timeout of the first call to an address, ms. */
 const SURVEY_MS = 10_000;
@@ -25,59 +28,65 @@ export interface Credentials {
   readonly delegation?: Uint8Array | undefined;
 }
 
-export interface LinkOptions {
-  /** Multiaddrs of PoPs, instead of the known ones. */
-  readonly via?: readonly string[] | undefined;
-  /** Whether to try the addresses in the certificates too. Default: true. */
-  readonly guess?: boolean;
+/** What carries the orders: libp2p, or a simulated network. */
+export interface OperatorTransport {
+  readonly clock: Clock;
+  /** Returns an `OUTCOME`, and the authenticated peer. Throws `CLUSTER_UNREACHABLE` or `PEER_INCOMPATIBLE`. */
+  send(
+    address: string,
+    frames: [credential: Uint8Array, order: Uint8Array],
+    timeoutMs: number,
+  ): Promise<{ reply: Uint8Array; from: PopId }>;
+  close(): Promise<void>;
 }
+
+export type Replied<Reply> = { readonly pop: FoundPop; readonly reply: Reply };
 
 export type Answer<Reply> =
   | { readonly pop: FoundPop; readonly reply: Reply; readonly error?: undefined }
   | { readonly pop: FoundPop; readonly error: PresageError };
 
-/** What commands need of a connection to the PoPs, whatever carries its calls. */
-export type OperatorLink = Pick<
-  ClusterLink,
-  'pops' | 'revocations' | 'members' | 'call' | 'callAll' | 'close'
->;
+export const replied = <Reply>(answers: readonly Answer<Reply>[]): Replied<Reply>[] =>
+  answers.flatMap((answer) => (answer.error ? [] : [answer]));
 
-/** The operator's connection to the PoPs of a running cluster. It needs no quorum, and opens no port. */
+/** Codes with which a route fails. The PoP may or may not have got the order. */
+export const NO_REPLY: readonly string[] = ['CLUSTER_UNREACHABLE', 'PEER_TIMEOUT', 'PEER_UNKNOWN'];
+
+/**
+ * The operator's connection to the PoPs of a running cluster. It needs no quorum. A reply is known to be that of its
+ * PoP (`receipts.ts`), unless the PoP is among `unverified`.
+ */
 export class ClusterLink {
-  readonly #node: Libp2p;
+  readonly clock: Clock;
+  readonly #transport: OperatorTransport;
   readonly #credentials: Credentials;
-  readonly #closed = new AbortController();
-  /** The last dial of each peer or address. */
-  readonly #dials = new Map<string, Promise<unknown>>();
-  #findings: Findings = { pops: [], revocations: undefined, members: undefined };
+  readonly #search: Search;
+  readonly #unverified = new Set<PopId>();
+  #findings: Findings = { pops: [], members: undefined };
 
-  private constructor(node: Libp2p, credentials: Credentials) {
-    this.#node = node;
+  private constructor(transport: OperatorTransport, credentials: Credentials) {
+    this.clock = transport.clock;
+    this.#transport = transport;
     this.#credentials = credentials;
+    this.#search = new Search(credentials, this.clock, (address, target) =>
+      surveyWith((call) => this.#send(address, target, call, undefined, SURVEY_MS)),
+    );
   }
 
-  /** Connects with the operator's directory, and saves the addresses in it. Throws like `connect`. */
-  static async open(operator: OperatorFiles, { via, guess = true }: LinkOptions = {}): Promise<ClusterLink> {
-    const known = await knownAddresses(operator);
-    const addresses = via ?? [...known, ...(guess ? await guessedAddresses(operator) : [])];
-    const lists = { revocations: await revocationsOf(operator), members: await membersOf(operator) };
-    const link = await ClusterLink.connect(operator, addresses, lists);
-    await saveAddresses(operator, link.addresses);
-    return link;
-  }
-
-  /** Finds the PoPs, starting at these multiaddrs. Throws `CLUSTER_UNREACHABLE` or `OPERATOR_REFUSED`. */
+  /**
+   * Finds the PoPs, starting at these multiaddrs. `known` is from an earlier connection. Throws `CLUSTER_UNREACHABLE` or
+   * `OPERATOR_REFUSED`.
+   */
   static async connect(
+    transport: OperatorTransport,
     credentials: Credentials,
     addresses: readonly string[],
-    lists: OwnLists = {},
+    known?: Survey,
   ): Promise<ClusterLink> {
-    const link = new ClusterLink(await createCallingNode(credentials.key), credentials);
-    const search = new Search({ ...credentials, ...lists }, (address, target) =>
-      link.#send(address, target, SURVEY_CALL, undefined, SURVEY_MS),
-    );
+    const link = new ClusterLink(transport, credentials);
     try {
-      link.#findings = await search.run(addresses);
+      link.#findings = await link.#search.run(addresses, known);
+      link.#unverified.clear();
       return link;
     } catch (error) {
       await link.close();
@@ -87,12 +96,33 @@ export class ClusterLink {
 
   /** All PoPs that may be serving, by name, including those that have not replied. */
   get pops(): readonly FoundPop[] {
-    return this.#findings.pops;
+    return this.#findings.pops.filter(({ pop }) => !this.revocations.has(pop));
   }
 
-  /** The newest list that the operator or a PoP has. */
-  get revocations(): RevocationList | undefined {
-    return this.#findings.revocations;
+  /** The lists of the operator and of all PoPs. */
+  get revocations(): RevocationSet {
+    return this.#search.revocations;
+  }
+
+  /** Names of the PoPs of earlier releases that have replied through another PoP, which could have made that up. */
+  get unverified(): string[] {
+    return this.pops.filter(({ pop }) => this.#unverified.has(pop)).map(({ name }) => name);
+  }
+
+  get warnings(): string[] {
+    return this.unverified.map(
+      (name) =>
+        `the reply of ${name} is unverified: another PoP has passed it on, and its release cannot sign it`,
+    );
+  }
+
+  /** What a later connection should know. */
+  get survey(): Survey {
+    const pops = this.pops.map((one) => ({
+      ...one,
+      features: this.#search.signers.has(one.pop) ? [RECEIPTS] : undefined,
+    }));
+    return { pops, members: this.members?.signed, ...withRevocations(this.revocations.lists) };
   }
 
   /** The newest list that the operator or a PoP has. */
@@ -116,13 +146,15 @@ export class ClusterLink {
     const found = this.pops.find((one) => one.pop === pop);
     let failure = found?.failure ?? new PresageError('PEER_UNKNOWN');
     for (const { address, entry } of found?.routes ?? []) {
+      // A receipt makes any route safe, even one through the PoP that is being revoked.
+      if (this.revocations.has(entry) && !this.#search.signers.has(pop)) continue;
       try {
         // With the peer id, the dial fails if another machine has taken the address.
         return (await this.#send(`${withoutPeer(address)}/p2p/${entry}`, pop, call, request, timeoutMs))
           .reply;
       } catch (error) {
         failure = coded(error);
-        if (failure.code !== 'CLUSTER_UNREACHABLE') break;
+        if (!NO_REPLY.includes(failure.code)) break;
       }
     }
     throw failure;
@@ -134,29 +166,25 @@ export class ClusterLink {
     request: Request,
     pops = this.pops,
   ): Promise<Answer<Reply>[]> {
-    return Promise.all(
-      pops.map((pop) =>
-        this.call(pop, call, request).then(
-          (reply) => ({ pop, reply }),
-          (error: unknown) => ({ pop, error: coded(error) }),
-        ),
-      ),
-    );
+    return askEach(pops, (pop) => this.call(pop, call, request));
   }
 
-  async close(): Promise<void> {
-    this.#closed.abort();
-    await this.#node.stop();
+  /** Sends a list to all PoPs. A PoP may ignore a list, so it must then show it in a survey. Never throws. */
+  deliver<Reply>(
+    call: OperatorCall<Uint8Array, Reply>,
+    signed: Uint8Array,
+    isShownIn: (survey: Survey) => boolean,
+  ): Promise<Answer<Reply>[]> {
+    return askEach(this.pops, async (pop) => {
+      const reply = await this.call(pop, call, signed);
+      if (isShownIn(await surveyWith((survey) => this.call(pop, survey, undefined)))) return reply;
+      throw new PresageError('CHANGE_BUSY', 'it has taken another list meanwhile; repeat the command');
+    });
   }
 
-  /** Dials a peer only after its previous dial. libp2p would give both the same connection, which takes only one call. */
-  readonly #dial: Libp2p['dial'] = (address, options) => {
-    const key = String(address).replace(/.*\/p2p\//, '');
-    const dial = () => this.#node.dial(address, options);
-    const dialed = (this.#dials.get(key) ?? Promise.resolve()).then(dial, dial);
-    this.#dials.set(key, dialed);
-    return dialed;
-  };
+  close(): Promise<void> {
+    return this.#transport.close();
+  }
 
   async #send<Request, Reply>(
     address: string,
@@ -166,22 +194,55 @@ export class ClusterLink {
     timeoutMs: number,
   ): Promise<{ reply: Reply; from: PopId }> {
     const { key, genesis, delegation = new Uint8Array() } = this.#credentials;
-    const order = { target, name: call.name, request: call.request.encode(request) };
-    const timeout = AbortSignal.timeout(timeoutMs);
-    const { reply, from } = await callOnce({ dial: this.#dial }, address, {
-      protocol: OPERATOR_PROTOCOL,
-      frames: [delegation, signOrder({ ...order, at: Date.now(), nonce: randomBytes(8) }, genesis, key)],
-      replyBytes: OUTCOME.maxBytes,
-      signal: AbortSignal.any([timeout, this.#closed.signal]),
-    }).catch((error: unknown) => {
-      if (error instanceof Error && error.name === 'UnsupportedProtocolError')
-        throw new PresageError('PEER_INCOMPATIBLE', 'its release takes no calls of the operator');
-      throw new PresageError('CLUSTER_UNREACHABLE', timeout.aborted ? 'no reply' : coded(error).message);
-    });
-    const outcome = OUTCOME.decode(reply);
+    const isDetour = target !== undefined && !address.endsWith(`/p2p/${target}`);
+    const needsReceipt = isDetour && this.#search.signers.has(target);
+    const name = needsReceipt ? WITH_RECEIPT + call.name : call.name;
+    const fields = { target, name, request: call.request.encode(request) };
+    const order = signOrder(
+      { ...fields, at: Math.floor(this.clock.now()), nonce: randomBytes(8) },
+      genesis,
+      key,
+    );
+    const { reply, from } = await this.#transport.send(address, [delegation, order], timeoutMs);
+    const outcome = OUTCOME.decode(needsReceipt ? provenOutcome(reply, order, target) : reply);
     if (outcome instanceof PresageError) throw outcome;
+    if (isDetour && !needsReceipt) this.#unverified.add(target);
     return { reply: call.reply.decode(outcome), from };
   }
 }
+
+/** Without a receipt, not even an error is known to be that of the target. */
+function provenOutcome(reply: Uint8Array, order: Uint8Array, target: PopId): Uint8Array {
+  try {
+    const receipt = OUTCOME.decode(reply);
+    if (receipt instanceof PresageError) throw receipt;
+    return openReceipt(receipt, order, target);
+  } catch (error) {
+    const { code, message } = coded(error);
+    throw new PresageError(
+      'CLUSTER_UNREACHABLE',
+      code === 'ADMIT_IDENTITY' ? 'another PoP has forged its reply' : message,
+    );
+  }
+}
+
+const surveyWith = <T>(send: (call: typeof SURVEY_CALL) => Promise<T>): Promise<T> =>
+  send(FULL_SURVEY_CALL).catch((error: unknown) => {
+    if (codeOf(error) === 'PEER_INCOMPATIBLE') return send(SURVEY_CALL);
+    throw error;
+  });
+
+const askEach = <Reply>(
+  pops: readonly FoundPop[],
+  ask: (pop: FoundPop) => Promise<Reply>,
+): Promise<Answer<Reply>[]> =>
+  Promise.all(
+    pops.map((pop) =>
+      ask(pop).then(
+        (reply) => ({ pop, reply }),
+        (error: unknown) => ({ pop, error: coded(error) }),
+      ),
+    ),
+  );
 
 const withoutPeer = (address: string): string => address.replace(/\/p2p\/[^/]+$/, '');

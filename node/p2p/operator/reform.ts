@@ -1,7 +1,8 @@
 import { mkdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { MEMBERS_CALL, type MembersReport } from '../../../protocol/admin/operator/calls.ts';
+import { witnessesAmong } from '../../../protocol/admin/operator/authority.ts';
+import { MEMBERS_CALL } from '../../../protocol/admin/operator/calls.ts';
 import {
   issueMembers,
   type MemberList,
@@ -10,12 +11,12 @@ import {
   verifyMembers,
 } from '../../../protocol/cluster/membership/members.ts';
 import { type KnownPop, newlyRetired, nextMembers } from '../../../protocol/cluster/membership/succession.ts';
-import { coded, type PresageError } from '../../../protocol/core/errors.ts';
+import type { PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
 import { exists, MEMBERS_FILE, toPem, writePrivate } from '../../cluster/files.ts';
 import { issuedPops, membersOf, type OperatorFiles, revocationsOf } from '../../cluster/issue.ts';
-import { knownAddresses } from './addresses.ts';
-import type { Answer, ClusterLink, LinkOptions } from './link.ts';
+import { type LinkOptions, tryLink } from './connect.ts';
+import { type ClusterLink, replied } from './link.ts';
 
 /** Folder in the operator's directory for the files of retired PoPs. */
 const ARCHIVE = 'retired';
@@ -55,15 +56,12 @@ export class Reform {
 
   /** Connects if possible, because signing must also work without a network. */
   static async open(operator: OperatorFiles, options: LinkOptions): Promise<Reform> {
-    if (!options.via && options.guess === false && (await knownAddresses(operator)).length === 0)
-      return new Reform(operator, undefined);
-    // Imported on demand, because libp2p loads slowly.
-    const { ClusterLink } = await import('./link.ts');
-    try {
-      return new Reform(operator, await ClusterLink.open(operator, options));
-    } catch (error) {
-      return new Reform(operator, undefined, coded(error));
-    }
+    const { link, failure } = await tryLink(operator, { guess: true, ...options });
+    return new Reform(operator, link, failure);
+  }
+
+  get warnings(): readonly string[] {
+    return this.failure ? [this.failure.message] : (this.#link?.warnings ?? []);
   }
 
   /** Returns the newest list that the operator or a PoP has. */
@@ -102,21 +100,27 @@ export class Reform {
   async deliver(list: MemberList): Promise<Reception> {
     const link = this.#link;
     if (!link) return { delivered: [], decided: false, lacking: [], failures: [] };
-    const first = await link.callAll(MEMBERS_CALL, list.signed);
+    const first = await link.deliver(
+      MEMBERS_CALL,
+      list.signed,
+      ({ members }) => members !== undefined && Buffer.compare(members, list.signed) === 0,
+    );
     const staying = first.filter(({ pop }) => !retires(list, pop.pop));
     const holders = staying.flatMap(({ pop, error }) => (error ? [] : [pop]));
-    let reports = repliesOf(staying);
-    const isSettled = ({ decided, lacking }: MembersReport) =>
-      decided === list.generation.id || lacking.length > 0;
+    let reports = replied(staying).map(({ reply }) => reply);
+    const witnesses = Math.min(list.members.length, witnessesAmong(holders.length));
+    const isDecided = () =>
+      reports.filter(({ decided }) => decided === list.generation.id).length >= witnesses;
+    const isSettled = () => isDecided() || reports.some(({ lacking }) => lacking.length > 0);
     const deadline = performance.now() + DECISION_MS;
-    while (holders.length > 0 && !reports.some(isSettled) && performance.now() < deadline) {
+    while (holders.length > 0 && !isSettled() && performance.now() < deadline) {
       await sleep(POLL_MS);
       const asked = await Promise.allSettled(holders.map((pop) => link.call(pop, MEMBERS_CALL, list.signed)));
       reports = asked.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
     }
     return {
       delivered: holders.map(({ name }) => name),
-      decided: reports.some(({ decided }) => decided === list.generation.id),
+      decided: isDecided(),
       lacking: [...new Set(reports.flatMap(({ lacking }) => lacking))],
       failures: staying.flatMap(({ pop, error }) => (error ? [`${pop.name}: ${error.message}`] : [])),
     };
@@ -139,6 +143,3 @@ export class Reform {
     }
   }
 }
-
-const repliesOf = (answers: readonly Answer<MembersReport>[]): MembersReport[] =>
-  answers.flatMap((answer) => (answer.error ? [] : [answer.reply]));

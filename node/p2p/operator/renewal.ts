@@ -16,7 +16,7 @@ import {
   revocationsOf,
   saveCertificate,
 } from '../../cluster/issue.ts';
-import type { OperatorLink } from './link.ts';
+import type { ClusterLink } from './link.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -37,7 +37,7 @@ export interface Renewal {
 /** Renews the certificates of all PoPs that are not excluded. Without a `link`, only writes the files. */
 export async function renewAll(
   operator: OperatorFiles,
-  link: OperatorLink | undefined,
+  link: ClusterLink | undefined,
   options: { readonly now: number; readonly days: number; readonly out?: string | undefined },
 ): Promise<Renewal[]> {
   const { now, days, out } = options;
@@ -50,7 +50,7 @@ export async function renewAll(
 }
 
 /** Renews the certificates that are due at the PoPs of a `link`, each for as long as before. */
-export async function renewDue(operator: OperatorFiles, link: OperatorLink, now: number): Promise<Renewal[]> {
+export async function renewDue(operator: OperatorFiles, link: ClusterLink, now: number): Promise<Renewal[]> {
   const due = link.pops.filter(({ certificate }) => certificate.expiry - now < renewalLeadMs(certificate));
   const newest = await newestCertificates(operator, link);
   return Promise.all(
@@ -63,7 +63,7 @@ export async function renewDue(operator: OperatorFiles, link: OperatorLink, now:
 /** Saves a certificate, and hands it to its PoP. Throws only if the file cannot be written. */
 export async function install(
   operator: OperatorFiles,
-  link: OperatorLink | undefined,
+  link: ClusterLink | undefined,
   draft: CertificateDraft,
   out?: string,
 ): Promise<Renewal> {
@@ -84,7 +84,7 @@ export async function install(
  */
 async function newestCertificates(
   operator: OperatorFiles,
-  link: OperatorLink | undefined,
+  link: ClusterLink | undefined,
 ): Promise<Certificate[]> {
   const { revoked } = link?.revocations ?? (await revocationsOf(operator));
   const members = link?.members ?? (await membersOf(operator));

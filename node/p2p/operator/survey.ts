@@ -1,4 +1,5 @@
-import type { Survey, SurveyedPop } from '../../../protocol/admin/operator/calls.ts';
+import { revocationsIn, type Survey, type SurveyedPop } from '../../../protocol/admin/operator/calls.ts';
+import { RECEIPTS } from '../../../protocol/admin/operator/receipts.ts';
 import { type Certificate, inspectCertificate } from '../../../protocol/cluster/membership/certificate.ts';
 import type { Genesis } from '../../../protocol/cluster/membership/genesis.ts';
 import {
@@ -8,14 +9,17 @@ import {
   verifyMembers,
 } from '../../../protocol/cluster/membership/members.ts';
 import { isPeerAddress } from '../../../protocol/cluster/membership/peer-record.ts';
-import { type RevocationList, verifyRevocations } from '../../../protocol/cluster/membership/revocation.ts';
+import { RevocationSet } from '../../../protocol/cluster/membership/revocation-set.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
 
 /** Time for which a PoP is dialed before another one is asked to pass calls on, ms. */
 const DETOUR_MS = 500;
 /** Time without news after which the PoPs that have not replied count as unreachable, ms. */
 const MAX_WAIT_MS = 4_000;
+/** The same, if several PoPs and all that they know have replied, but a given address has not. */
+const COMPLETE_WAIT_MS = 1_000;
 /** Number of PoPs that are asked to pass calls on to each other one. */
 const DETOURS = 3;
 
@@ -39,15 +43,11 @@ export interface FoundPop extends SurveyedPop {
 export interface Findings {
   /** By name, without revoked and retired ones. */
   readonly pops: readonly FoundPop[];
-  /** The newest lists. */
-  readonly revocations: RevocationList | undefined;
+  /** The newest list. */
   readonly members: MemberList | undefined;
 }
 
-/** The lists that the operator has. */
-export type OwnLists = Partial<Omit<Findings, 'pops'>>;
-
-/** Calls `SURVEY_CALL` of the PoP at `address`, or of `target` through it. `from` is the peer at that address. */
+/** Surveys the PoP at `address`, or of `target` through it. `from` is the peer at that address. */
 export type Surveyor = (address: string, target?: PopId) => Promise<{ reply: Survey; from: PopId }>;
 
 interface Trust {
@@ -55,8 +55,18 @@ interface Trust {
   readonly genesis: Genesis;
 }
 
-/** Finds all PoPs of a cluster and a route to each, starting from some addresses. */
+/**
+ * Finds all PoPs of a cluster and a route to each, starting from some addresses. The first PoP to reply may be revoked,
+ * or know nobody else. So every address is heard, and a PoP that anybody names counts until a signed list removes it.
+ */
 export class Search {
+  /** The lists of the operator and of all PoPs. */
+  readonly revocations: RevocationSet;
+  /** The PoPs of which anybody has said that they sign receipts. A PoP that passes calls on cannot deny it then. */
+  readonly signers = new Set<PopId>();
+  readonly #clock: Clock;
+  /** The given addresses that have neither replied nor failed. */
+  readonly #silent = new Set<string>();
   readonly #trust: Trust;
   readonly #survey: Surveyor;
   readonly #listed = new Map<PopId, SurveyedPop & { readonly certificate: Certificate }>();
@@ -65,30 +75,33 @@ export class Search {
   readonly #errors = new Map<string, PresageError>();
   readonly #tried = new Set<string>();
   readonly #done = Promise.withResolvers<void>();
-  #revocations: RevocationList | undefined;
   #list: MemberList | undefined;
   #pending = 0;
-  #timeout: NodeJS.Timeout | undefined;
+  #cancelTimeout = (): void => undefined;
+  readonly #cancelDetours: (() => void)[] = [];
   #isOver = false;
 
-  constructor(trust: Trust & OwnLists, survey: Surveyor) {
+  constructor(trust: Trust, clock: Clock, survey: Surveyor) {
     this.#trust = trust;
-    this.#revocations = trust.revocations;
-    this.#list = trust.members;
+    this.#clock = clock;
+    this.revocations = new RevocationSet(trust);
     this.#survey = survey;
   }
 
   /** Throws `CLUSTER_UNREACHABLE`, or `OPERATOR_REFUSED` if a PoP refuses the key. */
-  async run(addresses: readonly string[]): Promise<Findings> {
-    for (const address of addresses) this.#ask(address);
+  async run(addresses: readonly string[], known?: Survey): Promise<Findings> {
+    if (known) this.#learn(undefined, known);
+    for (const address of addresses) {
+      this.#silent.add(address);
+      this.#ask(address);
+    }
     if (this.#pending > 0) await this.#done.promise;
     this.#isOver = true;
-    clearTimeout(this.#timeout);
+    for (const cancel of [this.#cancelTimeout, ...this.#cancelDetours]) cancel();
     const pops = this.#members().map((pop) => this.#found(pop));
     if (pops.some(({ failure }) => !failure))
       return {
         pops: pops.sort((a, b) => a.name.localeCompare(b.name)),
-        revocations: this.#revocations,
         members: this.#list,
       };
     const reasons = [...this.#errors].map(([address, { message }]) => `${address}: ${message}`);
@@ -104,12 +117,21 @@ export class Search {
   }
 
   #isExcluded(pop: PopId): boolean {
-    return this.#revocations?.revoked.some((one) => one.pop === pop) === true || retires(this.#list, pop);
+    return this.revocations.has(pop) || retires(this.#list, pop);
+  }
+
+  #routesTo(pop: PopId): OperatorRoute[] {
+    return (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
+  }
+
+  #isComplete(): boolean {
+    const pops = this.#members();
+    return pops.length > 0 && pops.every(({ certificate }) => this.#routesTo(certificate.pop).length > 0);
   }
 
   #found(listed: SurveyedPop & { readonly certificate: Certificate }): FoundPop {
     const { pop, name } = listed.certificate;
-    const routes = (this.#routes.get(pop) ?? []).filter(({ entry }) => !this.#isExcluded(entry));
+    const routes = this.#routesTo(pop).sort((a, b) => Number(b.entry === pop) - Number(a.entry === pop));
     const errors = [...listed.addresses, pop].flatMap((key) => this.#errors.get(key) ?? []);
     // An error from the PoP itself says more than one from the way to it.
     const error =
@@ -127,51 +149,54 @@ export class Search {
       .catch((error: unknown) => this.#errors.set(target ?? address, coded(error)))
       .finally(() => {
         this.#pending -= 1;
-        const pops = this.#members().map(({ certificate }) => certificate.pop);
-        const isComplete = pops.length > 0 && pops.every((pop) => this.#routes.has(pop));
-        if (this.#pending === 0 || isComplete) this.#done.resolve();
+        if (!target) this.#silent.delete(address);
+        if (this.#pending === 0 || (this.#silent.size === 0 && this.#isComplete())) this.#done.resolve();
       });
   }
 
   async #attempt(address: string, target: PopId | undefined): Promise<void> {
-    if (target) await new Promise((resolve) => setTimeout(resolve, DETOUR_MS).unref());
-    if (this.#isOver || (target && this.#routes.has(target))) return;
+    if (target)
+      await new Promise<void>((resolve) => this.#cancelDetours.push(this.#clock.after(DETOUR_MS, resolve)));
+    if (this.#isOver || (target && this.#routesTo(target).length > 0)) return;
     const { reply, from } = await this.#survey(address, target);
     if (this.#isOver) return;
     const pop = target ?? from;
     this.#learn(pop, reply);
     this.#routes.set(pop, [...(this.#routes.get(pop) ?? []), { address, entry: from }]);
-    clearTimeout(this.#timeout);
-    this.#timeout = setTimeout(() => this.#done.resolve(), MAX_WAIT_MS);
-    const entries = [...this.#routes].flatMap(
-      ([one, routes]) => routes.find(({ entry }) => entry === one) ?? [],
+    if (!target && !reply.pops[0]?.features?.includes(RECEIPTS)) this.signers.delete(pop);
+    const entries = [...this.#routes.keys()].flatMap(
+      (one) => this.#routesTo(one).find(({ entry }) => entry === one) ?? [],
     );
+    const waitMs = entries.length > 1 && this.#isComplete() ? COMPLETE_WAIT_MS : MAX_WAIT_MS;
+    this.#cancelTimeout();
+    this.#cancelTimeout = this.#clock.after(waitMs, () => this.#done.resolve());
     for (const { certificate, addresses } of this.#members()) {
-      if (this.#routes.has(certificate.pop)) continue;
+      if (this.#routesTo(certificate.pop).length > 0) continue;
       for (const direct of addresses.filter(isPeerAddress)) this.#ask(direct);
       for (const detour of entries.slice(0, DETOURS)) this.#ask(detour.address, certificate.pop);
     }
   }
 
-  /** Takes the reply of `pop`. Throws `ADMIT_*` unless the operator has certified that PoP. */
-  #learn(pop: PopId, { pops, revocations, members }: Survey): void {
+  /** Takes the reply of `pop`, or what the operator knows. Throws `ADMIT_*` unless the operator has certified that PoP. */
+  #learn(pop: PopId | undefined, survey: Survey): void {
+    const { pops, members } = survey;
     const { operatorKey, genesis } = this.#trust;
     const listed = pops.map((one) => ({
       ...one,
       certificate: inspectCertificate(one.signed, operatorKey, genesis),
     }));
-    if (listed[0]?.certificate.pop !== pop) throw new PresageError('ADMIT_IDENTITY');
-    const list = revocations && verifyRevocations(revocations, operatorKey, genesis);
-    if (list && list.version > (this.#revocations?.version ?? 0)) this.#revocations = list;
+    if (pop && listed[0]?.certificate.pop !== pop) throw new PresageError('ADMIT_IDENTITY');
+    for (const list of revocationsIn(survey)) this.revocations.add(list);
     const newest = members && verifyMembers(members, operatorKey, genesis);
     if (newest && (!this.#list || isLater(newest.generation, this.#list.generation))) this.#list = newest;
-    if (retires(this.#list, pop)) throw new PresageError('ADMIT_RETIRED');
-    if (this.#isExcluded(pop)) throw new PresageError('ADMIT_REVOKED');
+    if (pop && retires(this.#list, pop)) throw new PresageError('ADMIT_RETIRED');
+    if (pop && this.#isExcluded(pop)) throw new PresageError('ADMIT_REVOKED');
     for (const one of listed) {
       const other = one.certificate.pop;
+      if (one.features?.includes(RECEIPTS)) this.signers.add(other);
       // What a PoP says about itself counts most.
       if (other === pop || (!this.#routes.has(other) && !this.#listed.get(other)?.features))
-        this.#listed.set(other, one);
+        this.#listed.set(other, pop ? one : { ...one, features: undefined });
     }
   }
 }

@@ -43,7 +43,9 @@ export interface SurveyedPop {
 export interface Survey {
   /** The PoP that replies comes first. */
   readonly pops: readonly SurveyedPop[];
+  /** The list with the highest version, and those that it does not cover. */
   readonly revocations: Uint8Array | undefined;
+  readonly forks?: readonly Uint8Array[];
   /** The newest list of members. */
   readonly members?: Uint8Array | undefined;
 }
@@ -58,7 +60,26 @@ const surveyed = v.strictTuple([
   v.nullable(rows(text(FEATURE_NAME_MAX), FEATURES_MAX)),
 ]);
 
-/** Lists the PoPs of the cluster. Every connection of the operator starts with it. */
+const FORKS_MAX = 64;
+const surveyFields = [
+  rows(surveyed, SURVEYED_POPS),
+  v.nullable(bytes(REVOCATION_BYTES)),
+  v.nullable(bytes(MEMBERS_BYTES)),
+] as const;
+
+export const revocationsIn = ({ revocations, forks = [] }: Survey): Uint8Array[] =>
+  revocations ? [revocations, ...forks] : [];
+
+/** The inverse of `revocationsIn`. */
+export const withRevocations = ([revocations, ...forks]: readonly Uint8Array[]): Pick<
+  Survey,
+  'revocations' | 'forks'
+> => ({
+  revocations,
+  forks: forks.slice(0, FORKS_MAX),
+});
+
+/** Like `FULL_SURVEY_CALL`, for earlier releases. They cannot read `forks`. */
 export const SURVEY_CALL = operatorCall({
   name: 'survey',
   role: 'charter',
@@ -67,18 +88,18 @@ export const SURVEY_CALL = operatorCall({
     'survey',
     within(
       PAYLOAD_BYTES,
-      v.strictTuple([
-        rows(surveyed, SURVEYED_POPS),
-        v.nullable(bytes(REVOCATION_BYTES)),
-        v.nullable(bytes(MEMBERS_BYTES)),
+      v.union([
+        v.strictTuple(surveyFields),
+        v.strictTuple([...surveyFields, rows(bytes(REVOCATION_BYTES), FORKS_MAX)]),
       ]),
     ),
-    ({ pops, revocations, members }: Survey) => [
+    ({ pops, revocations, members, forks = [] }: Survey) => [
       pops.map(({ signed, addresses, release, features }) => [signed, addresses, release, features ?? null]),
       revocations ?? null,
       members ?? null,
+      ...(forks.length > 0 ? [forks] : []),
     ],
-    ([pops, revocations, members]): Survey => ({
+    ([pops, revocations, members, forks]): Survey => ({
       pops: pops.map(([signed, addresses, release, features]) => ({
         signed,
         addresses,
@@ -87,9 +108,13 @@ export const SURVEY_CALL = operatorCall({
       })),
       revocations: revocations ?? undefined,
       members: members ?? undefined,
+      ...(forks && { forks }),
     }),
   ),
 });
+
+/** Lists the PoPs of the cluster. Every connection of the operator starts with it. */
+export const FULL_SURVEY_CALL = operatorCall({ ...SURVEY_CALL, name: 'survey/2' });
 
 /** Delivers a signed revocation list. */
 export const REVOKE_CALL = operatorCall({

@@ -4,6 +4,7 @@ import { type Codec, decode, encode, opaque } from '../../core/wire/codec.ts';
 import { bytes, popId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { CANARY_MAX_MS, CANARY_REPORT, PREVIEW } from '../canary/reports.ts';
 import { NOTHING, operatorCall, PAYLOAD_BYTES, SURVEYED_POPS } from './calls.ts';
+import { historyReport } from './history.ts';
 
 /** The calls of `presage apply`. A draft is a charter without a signature, which no PoP can pass on. */
 
@@ -79,10 +80,39 @@ export const TRY_CALL = operatorCall({
   reply: NOTHING,
 });
 
-/** Delivers a signed charter. The reply acknowledges it if it has its hash. With `run`, the PoP must be held by it. */
+/** Why a canary has failed after `INTERRUPT_CALL`. */
+export const INTERRUPTED = 'an urgent change (`--now`) has ended the canary';
+
+/** Ends a running canary, whose command then releases its holds. */
+export const INTERRUPT_CALL = operatorCall({
+  name: 'interrupt',
+  role: 'charter',
+  request: NOTHING,
+  reply: NOTHING,
+});
+
+export const HISTORY_CALL = operatorCall({
+  name: 'history',
+  role: 'charter',
+  request: NOTHING,
+  reply: named('history', historyReport),
+});
+
+/** Returns the signed charter of the history that has this hash, or no bytes. */
+export const RECALL_CALL = operatorCall({
+  name: 'recall',
+  role: 'charter',
+  request: named('hash', text(64)),
+  reply: opaque(CHARTER_BYTES),
+});
+
+/**
+ * Delivers a signed charter. The reply acknowledges it if it has its hash. With `run`, the PoP must be held by it. With
+ * `base`, the PoP must still obey the charter with that hash.
+ */
 export const COMMIT_CALL = operatorCall({
   name: 'commit',
   role: 'charter',
-  request: named('charter', v.object({ run: v.nullable(RUN_ID), charter })),
+  request: named('charter', v.object({ run: v.nullable(RUN_ID), charter, base: v.exactOptional(text(64)) })),
   reply: STANDING,
 });

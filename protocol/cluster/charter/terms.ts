@@ -90,8 +90,8 @@ function unwrap(signed: Uint8Array, operatorKey: Uint8Array, genesis: Genesis): 
 }
 
 /**
- * Returns the charter key that terms name, if any. It may have expired: that stops it at the operator's connection, but
- * what it has signed stays valid. Throws `CHARTER_INVALID`.
+ * Returns the charter key that terms name, if any. It may have expired; `admin/operator/authority.ts` says
+ * what follows from that. Throws `CHARTER_INVALID`.
  */
 export const signerOf = (
   signed: Uint8Array,

@@ -7,7 +7,7 @@ import { popId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { openDocument, openEnvelope, readBody, signDocument } from './envelope.ts';
 import { type Genesis, genesisBytes, genesisSchema } from './genesis.ts';
 
-/** PoPs that the operator has revoked permanently. Only the list with the highest version is valid. */
+/** PoPs that the operator has revoked permanently. Lists add up; see `RevocationSet`. */
 export interface RevocationList {
   readonly genesis: Genesis;
   readonly version: number;

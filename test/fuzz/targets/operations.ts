@@ -8,6 +8,7 @@ import { MEMBERS_CALL, SURVEY_CALL } from '../../../protocol/admin/operator/call
 import {
   CHARTERS_CALL,
   COMMIT_CALL,
+  HISTORY_CALL,
   HOLD_CALL,
   PREVIEW_CALL,
   TRY_CALL,
@@ -89,6 +90,23 @@ export const operationTargets: readonly Target[] = [
   codecTarget('change-charters', CHARTERS_CALL.reply, [[document, document]]),
   codecTarget('change-hold', HOLD_CALL.request, [run]),
   codecTarget('change-try', TRY_CALL.request, [{ run, base: hash, draft: document, durationMs: 1000 }]),
+  codecTarget('change-history', HISTORY_CALL.reply, [
+    {
+      applied: 1,
+      revisions: [
+        {
+          version: 2,
+          hash,
+          previous: 1,
+          at: START,
+          signer: 'ci',
+          key: pop,
+          differences: [{ where: '', key: 'epoch', from: null, to: '"2s"' }],
+          omitted: 0,
+        },
+      ],
+    },
+  ]),
   codecTarget('change-commit', COMMIT_CALL.request, [{ run, charter: document }]),
   codecTarget('change-standing', COMMIT_CALL.reply, [
     { version: 2, hash, seen: 3, needsRestart: false, drained: [pop] },

@@ -117,7 +117,12 @@ export class DocumentCluster {
     const errors: string[] = [];
     const log: Log = { ...silentLog, error: (message) => void errors.push(message), child: () => log };
     const database: Database = await openLevel(join(directory, name, 'db'), { log, metrics });
-    const documents = await ClusterDocuments.open(config, identity, { database, log, metrics });
+    const documents = await ClusterDocuments.open(config, identity, {
+      clock: this.clock,
+      database,
+      log,
+      metrics,
+    });
     const peers = {
       self: identity.self,
       connected: () => [...this.#handlers.keys()].filter((pop) => pop !== identity.self),

@@ -52,13 +52,21 @@ export class MachineNetwork implements SimulatedNetwork {
     this.#tick();
   }
 
-  join(index: number, { pop }: Certificate, life: ProcessLife, { known, membership }: Joining): Network {
+  join(
+    index: number,
+    { pop }: Certificate,
+    life: ProcessLife,
+    { known, membership, onRevocations }: Joining,
+  ): Network {
     const directory = new Directory(
       { ...membership, self: pop },
       {
         now: () => EPOCH_MS + this.#clock.now,
         learned: ({ certificate }, bytes) => known.put(certificate.pop, bytes),
-        revoked: () => undefined,
+        revoked: (_, list) => {
+          onRevocations(list);
+          this.#exchange(node);
+        },
       },
     );
     directory.setOwn(FIELDS);
@@ -118,6 +126,7 @@ export class MachineNetwork implements SimulatedNetwork {
     const isHopeless = ({ directory, pop }: Node) =>
       directory.own.certificate.expiry <= now || directory.isRetired(pop);
     if (a.pop === b.pop || !this.#works(a, b) || isHopeless(a) || isHopeless(b)) return;
+    if (a.directory.isRevoked(b.pop) || b.directory.isRevoked(a.pop)) return;
     a.directory.check(b.directory.own.signed, b.pop);
     b.directory.check(a.directory.own.signed, a.pop);
     if (!this.#admit(a, b)) {
@@ -161,9 +170,9 @@ export class MachineNetwork implements SimulatedNetwork {
   }
 
   #exchange(from: Node): void {
-    const message = from.directory.exchange(true);
-    for (const to of from.links)
-      this.links.stream(from.index, to.index, () => to.life.alive && to.directory.receive(message));
+    for (const message of [from.directory.exchange(true), ...from.directory.forks()])
+      for (const to of from.links)
+        this.links.stream(from.index, to.index, () => to.life.alive && to.directory.receive(message));
   }
 
   /** A twin counts until its port refuses connections. */
@@ -230,14 +239,14 @@ export class MachineNetwork implements SimulatedNetwork {
         pop === self ? directory.own.certificate : directory.lastCertificateOf(pop),
       known: () => directory.known(),
       everKnown: () => directory.everKnown(),
-      isExcluded: (pop) => directory.isRetired(pop),
+      isExcluded: (pop) => directory.isRevoked(pop) || directory.isRetired(pop),
       clones: () => this.#clonesAt(node),
       versionOf: () => undefined,
       profileOf: (pop) => (isLinked(pop) ? OWN_PROFILE : undefined),
       isLinked,
       reach: async () => undefined,
       addresses: () => [],
-      revoke: () => undefined,
+      revoke: (list) => directory.revoke(list),
       renew: (signed) => {
         directory.renew(signed);
         this.#exchange(node);

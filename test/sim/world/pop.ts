@@ -231,12 +231,9 @@ export class SimulatedPop {
             known,
             membership: this.identity.membership!,
             tampering: lies?.network,
-            onRevocations: (list) => {
-              known.putRevocations(list);
-              operator.revocations.learned(list);
-            },
+            onRevocations: (list) => operator.revocations.learned(list),
           });
-          for (const list of [this.revocations, known.revocations]) if (list) made.revoke(list);
+          for (const list of [this.revocations, ...operator.revocations.lists]) if (list) made.revoke(list);
           if (operator.members.list) made.retire(operator.members.list);
           return { ...made, transfers: virtualTransfers(made.streams, blobs!, { clock, random }) };
         },

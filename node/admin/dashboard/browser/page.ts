@@ -1,4 +1,5 @@
 import type { Overview } from '../api.ts';
+import { changesView } from './changes-view.ts';
 import { clusterView } from './cluster-view.ts';
 import { display } from './display.ts';
 import { byId, render } from './dom.ts';
@@ -17,6 +18,7 @@ const VIEWS = new Map<string, (overview: Overview, subject: string) => MarkupCon
   ['pop', popView],
   ['resource', resourceView],
   ['purges', purgesView],
+  ['changes', changesView],
 ]);
 
 export const main = byId('main', HTMLElement);

@@ -10,6 +10,7 @@ import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Canary } from '../../canary/canary.ts';
 import type { SiteFile } from '../../canary/site-file.ts';
 import { boolean, count, integer, list, nullable, text } from '../results/fields.ts';
+import { differences } from './changes.ts';
 import { method } from './method.ts';
 
 /** The steps of `presage apply` on a standalone PoP. A cluster takes them over the operator's connection. */
@@ -22,7 +23,7 @@ interface Needs {
 
 function fileOf({ siteFile }: Needs): SiteFile {
   if (siteFile) return siteFile;
-  const remedy = "Run `presage apply` with the cluster's charter in TOML.";
+  const remedy = "Use the cluster's charter in TOML, with --dir or --key.";
   throw new PresageError('RPC_PARAMS', 'the PoP takes its sites from a charter', { remedy });
 }
 
@@ -50,15 +51,7 @@ export const applyPlan = method({
   }),
   result: v.object({
     file: text("The daemon's configuration file"),
-    differences: list(
-      v.object({
-        where: text('Site and rule; empty for other keys'),
-        key: text('Key; empty if the whole site or rule is new or removed'),
-        from: nullable(text('Value in effect')),
-        to: nullable(text('New value')),
-      }),
-      'What differs',
-    ),
+    differences,
     effect: v.pipe(PREVIEW.entries.effect, v.description('What would change for the requests')),
     risks: list(text('Reason'), 'Why `presage apply` needs --force'),
     warnings: list(text('Warning'), 'What may be a mistake'),
@@ -110,4 +103,22 @@ export const applyRelease = method({
     canary.release(params.run);
     return { run: params.run };
   },
+});
+
+export const applyInterrupt = method({
+  summary: 'End the canary of another change',
+  params: v.strictObject({ run }),
+  result: done,
+  run(params, daemon: Needs) {
+    fileOf(daemon);
+    daemon.canary.interrupt();
+    return { run: params.run };
+  },
+});
+
+export const applyRecall = method({
+  summary: 'Save an earlier version of the configuration file',
+  params: v.strictObject({ hash: text('Its hash, from `changes`') }),
+  result: v.object({ path: text('File in the data directory') }),
+  run: async (params, daemon: Needs) => ({ path: await fileOf(daemon).recall(params.hash) }),
 });

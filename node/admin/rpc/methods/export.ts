@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import * as v from 'valibot';
-import { SURVEY_CALL } from '../../../../protocol/admin/operator/calls.ts';
+import { FULL_SURVEY_CALL } from '../../../../protocol/admin/operator/calls.ts';
 import type { OperatorHandler } from '../../../../protocol/admin/operator/handler.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { ClusterDocuments } from '../../../cluster/documents.ts';
@@ -32,7 +32,7 @@ export const exportDocuments = method({
     const charter = operator.charters.signed();
     if (!membership || !charter)
       throw new PresageError('RPC_PARAMS', 'a standalone PoP has no signed documents');
-    const survey = await operatorHandler.answer(SURVEY_CALL.name, new Uint8Array(), {
+    const survey = await operatorHandler.answer(FULL_SURVEY_CALL.name, new Uint8Array(), {
       delegation: undefined,
     });
     const path = join(config.dataDir, 'export.pem');

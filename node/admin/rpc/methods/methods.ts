@@ -2,8 +2,17 @@ import type * as v from 'valibot';
 import { accuracy } from './accuracy.ts';
 import { advise } from './advise.ts';
 import { announce } from './announce.ts';
-import { applyConfirm, applyHold, applyPlan, applyRelease, applyTry } from './apply.ts';
+import {
+  applyConfirm,
+  applyHold,
+  applyInterrupt,
+  applyPlan,
+  applyRecall,
+  applyRelease,
+  applyTry,
+} from './apply.ts';
 import { certificateList, certificateRenew } from './certificate.ts';
+import { changes } from './changes.ts';
 import { checks } from './checks.ts';
 import { config } from './config.ts';
 import { dnsDelegation } from './dns-delegation.ts';
@@ -95,6 +104,9 @@ export const METHODS = {
   'apply.try': applyTry,
   'apply.confirm': applyConfirm,
   'apply.release': applyRelease,
+  'apply.interrupt': applyInterrupt,
+  'apply.recall': applyRecall,
+  changes,
   config,
 };
 

@@ -648,6 +648,22 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   'apply.try': { run: KEY16 },
   'apply.confirm': { run: KEY16 },
   'apply.release': { run: KEY16 },
+  'apply.interrupt': { run: KEY16 },
+  'apply.recall': { path: '/var/lib/presage/recalled.toml' },
+  changes: {
+    changes: [
+      {
+        version: 2,
+        hash: KEY16,
+        previous: 1,
+        at: 1,
+        signer: 'operator.key',
+        key: null,
+        differences: [],
+        omitted: 0,
+      },
+    ],
+  },
   ingest: { accepted: 1, outdated: 0, missedBy: [], refused: 0, reasons: [] },
   watched: {
     indexes: [

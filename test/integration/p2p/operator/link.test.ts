@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { ClusterLink, type Credentials } from '../../../../node/p2p/operator/link.ts';
+import { dialCluster } from '../../../../node/p2p/operator/connect.ts';
+import type { Credentials } from '../../../../node/p2p/operator/link.ts';
 import {
   NOTHING,
   operatorCall,
@@ -30,7 +31,7 @@ describe("The operator's connection", () => {
   const pops = new Map<string, { network: TestPop; signed: Uint8Array }>();
   const addressesOf = (name: string) =>
     (pops.get(name)?.network.addresses() ?? []).map((address) => address.replace(/\/p2p\/.*/, ''));
-  const connect = (credentials: Credentials) => ClusterLink.connect(credentials, addressesOf('entry'));
+  const connect = (credentials: Credentials) => dialCluster(credentials, addressesOf('entry'));
 
   async function start(name: string, expiry = Date.now() + 3_600_000) {
     const privateKey = newKey();
@@ -78,6 +79,8 @@ describe("The operator's connection", () => {
       hidden: 0,
       old: 'PEER_INCOMPATIBLE',
     });
+    // These PoPs do not say that they sign receipts.
+    expect(link.unverified).toEqual(['hidden']);
   });
 
   it('lets a charter key make only the calls that are meant for it', async () => {
