@@ -53,7 +53,9 @@ describe('Replicas from a compromised PoP', () => {
     ['is no member', STRANGER],
     ['is not allowed by the site', THIRD],
   ])('are rejected if the signer %s', async (_what, signer) => {
-    const cluster = await lying(stampedBy(signer), { site: { allow: ['pop-0', 'pop-1'] } }, signer);
+    // The true body would otherwise come through a parent, and count as pulled.
+    const site = { allow: ['pop-0', 'pop-1'], shield: 'off' as const };
+    const cluster = await lying(stampedBy(signer), { site }, signer);
     expect((await cluster.get(VICTIM)).body).toBe('v1');
     expect(cluster.pops[VICTIM]!.metrics.sum('pulled_bytes_total')).toBe(0);
   });
