@@ -282,9 +282,10 @@ With an Ed25519 key, sign the same five lines with the private key, and tokens w
 function dashboardCommand(program: Command, io: CommandIo): void {
   withDaemon(program.command('dashboard').summary('Print the dashboard URL with its access token'))
     .description('Print the dashboard URL with its access token. The daemon needs `rpc.listen` (--rpc).')
-    .action(async (options: DaemonOptions) => {
+    .option('--read-only', 'With a token that cannot purge, drain or change anything')
+    .action(async (options: DaemonOptions & { readOnly?: boolean }) => {
       const { dashboardLink } = await import('../admin/rpc/dashboard-link.ts');
-      const link = await dashboardLink(dataDirOf(options, io));
+      const link = await dashboardLink(dataDirOf(options, io), options.readOnly);
       io.stdout.write(`${options.json ? jsonText({ link }) : link}\n`);
     });
 }

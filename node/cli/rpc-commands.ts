@@ -12,6 +12,7 @@ import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
 import { ask, duration, durationIn, integer, number, repeated, time, withDaemon } from './daemon-options.ts';
+import { follow } from './follow.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
 
@@ -67,9 +68,11 @@ function addCommand<M extends MethodName>(
     command.addOption(option.makeOptionMandatory(required.includes(parameter)));
   }
   if (spec.verbose) command.option('--verbose', spec.verbose);
+  if (spec.follow) command.option('--count <N>', 'Stop after this many lines', integer(1));
   withDaemon(command).action(async (...given) => {
-    const { config, dataDir, json, verbose, ...options } = given.at(-2);
+    const { config, dataDir, json, verbose, count, ...options } = given.at(-2);
     const call = { ...options, ...Object.fromEntries(parameters.map((key, at) => [key, given[at]])) };
+    if (spec.follow) return follow(io, { config, dataDir, json, count }, method, call, spec.follow);
     const progress = json ? undefined : spec.progress?.(call);
     if (progress) io.stderr.write(`${progress}\n`);
     const result = await ask(

@@ -35,6 +35,7 @@ import { Authorizer } from './proxy/authorizer.ts';
 import { OriginProxy } from './proxy/proxy.ts';
 import { Reports, type RequestObservers } from './reports.ts';
 import { handle, type OnAdmitted, type Parts, receive, replaced, replyToChild } from './request-path.ts';
+import type { SeenRequests } from './tap/sinks.ts';
 import type { EdgeTls } from './tls/certificates.ts';
 import type { SiteObserver } from './witness.ts';
 
@@ -51,6 +52,7 @@ export interface EdgeCore {
   readonly encoded: FindEncoded;
   readonly handle: Edge['handle'];
   readonly observe: OnServed;
+  readonly seen: SeenRequests;
 }
 
 /**
@@ -153,6 +155,7 @@ export class Edge {
       encoded,
       handle: this.handle,
       observe: reports.served,
+      seen: reports.seen,
     };
     this.listeners = new Listeners(options, {
       clock,

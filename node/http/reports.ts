@@ -18,6 +18,8 @@ import type { Refresher } from './prefetch/refresher.ts';
 import type { UsualScheme } from './prefetch/usual-scheme.ts';
 import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
+import { SeenRequests } from './tap/sinks.ts';
+import { RequestTap } from './tap/tap.ts';
 import { withWaitRecorded } from './waits.ts';
 import { SiteObserver } from './witness.ts';
 
@@ -35,6 +37,8 @@ export class Reports {
   readonly responses = new ResponseCounts();
   readonly sample = new RequestSample();
   readonly witness: SiteObserver;
+  readonly seen = new SeenRequests();
+  readonly #tap: RequestTap;
   readonly #context: EdgeContext;
   readonly #ahead: RequestObservers;
   readonly #checks: Checks;
@@ -44,6 +48,7 @@ export class Reports {
     this.#checks = checks;
     this.#context = context;
     this.#ahead = ahead;
+    this.#tap = new RequestTap(this.seen, context.deps.clock);
     this.witness = new SiteObserver(context.deps.clock);
   }
 
@@ -85,6 +90,9 @@ export class Reports {
     const durationMs = now - startedAt;
     const waitMs = served.waitMs ?? durationMs;
     this.responses.add(resolved.site.id, status, isFromStore(kind), bytes, waitMs, count);
+    if (kind === 'revalidated') this.responses.countRevalidation(resolved.site.id);
+    // A request with a weight has passed the tap of its thread.
+    if (weight === undefined) this.#tap.served(client, requested, served, waitMs, now);
     if (kind === 'hit') this.#checks.spots.countHits(resolved.site.id, count ?? 1);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
@@ -168,6 +176,19 @@ export class Reports {
       const status = sent.status === 421 || sent.status < 400 ? 0 : sent.status;
       this.sample.keep({ ...request, address: client.address, status, isCacheable: false, weight });
     }
+    // The path of an unknown host may belong to a site that has just left the charter.
+    const path = site === undefined ? '' : (head.url ?? '').replace(/^\w+:\/\/[^/?]*/, '');
+    this.#tap.add(
+      {
+        site: site ?? NO_SITE,
+        address: client.address,
+        method: head.method ?? '',
+        url: host.slice(host.lastIndexOf('@') + 1) + path,
+        served: { ...sent, source: { kind: 'none', error: error.code } },
+        waitMs: durationMs,
+      },
+      deps.clock.monotonic(),
+    );
     if (site === undefined) this.witness.misdirected(host);
     else this.witness.refused(client, site, head, { status: sent.status, code: error.code });
     this.recorder.finished({

@@ -72,3 +72,10 @@ export function isLocalhost(bytes: Uint8Array): boolean {
   for (let i = 1; i < last; i += 1) if (bytes[i] !== 0) return false;
   return true;
 }
+
+/** Returns the first address of the /24 or /48 network. */
+export function networkOf(address: string): string {
+  if (!ipaddr.isValid(address)) return '';
+  const bytes = ipaddr.process(address).toByteArray();
+  return ipaddr.fromByteArray(bytes.fill(0, bytes.length === 4 ? 3 : 6)).toString();
+}

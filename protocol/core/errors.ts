@@ -315,6 +315,7 @@ export const ERRORS = {
     'The bearer token is missing or wrong.',
     'Send the content of `rpc.token` in the data directory as a bearer token.',
   ],
+  RPC_READ_ONLY: ['The token only reads.', 'Use the token in `rpc.token`, or run the command on the PoP.'],
   RPC_HOST: [
     'The `Host` or `Origin` header does not name this machine.',
     'Use `localhost`, `127.0.0.1` or `[::1]` as the host name, with the port of `rpc.listen`.',

@@ -13,6 +13,8 @@ export interface TestOrigin {
   sizeOf: (path: string) => number;
   /** Surrogate-Key by path, in place of the default. */
   readonly tags: Map<string, string>;
+  /** Paths, without a query, that get a 500. */
+  readonly failing: Set<string>;
   down: boolean;
   close(): Promise<void>;
 }
@@ -32,6 +34,7 @@ export async function startOrigin(): Promise<TestOrigin> {
     maxAge: 3_600,
     sizeOf: () => 4_000,
     tags: new Map(),
+    failing: new Set(),
     down: false,
     close: async () => {
       server.closeAllConnections();
@@ -43,6 +46,10 @@ export async function startOrigin(): Promise<TestOrigin> {
     asked.set(path, (asked.get(path) ?? 0) + 1);
     if (origin.down) {
       request.socket.destroy();
+      return;
+    }
+    if (origin.failing.has(path.replace(/\?.*/, ''))) {
+      response.writeHead(500).end('failed');
       return;
     }
     const version = origin.versions.get(path) ?? 1;

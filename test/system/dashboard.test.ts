@@ -172,10 +172,36 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await page.getByRole('slider').first().press('End');
     await press('ArrowLeft');
     const moments = await page.locator('h3 .soft').allTextContents();
-    expect(moments).toEqual(Array(3).fill(expect.stringMatching(/^at .*\d\d:\d\d/)));
+    expect(moments).toEqual(Array(4).fill(expect.stringMatching(/^at .*\d\d:\d\d/)));
     await page.waitForResponse((response) => response.request().postData()?.includes('history') ?? false);
     await press('ArrowLeft');
     expect(await page.locator('h3 .soft').allTextContents()).not.toEqual(moments);
+  });
+
+  it('shows the saving first, and leads from errors to their URL, its cause and its live requests', async () => {
+    origin.failing.add('/cart&lt;b');
+    const fail = () => get(1, '/cart&lt;b?token=secret');
+    await fail();
+    await page.reload();
+    await shows('h2 >> nth=0', /^Saved.*Clients got/s);
+    await shows('.urls tr', /cart&lt;b\?token=….*pop1.*500 from the origin/s);
+    await page.getByRole('link', { name: 'All errors' }).click();
+    await shows('h1', 'the most errors');
+    await page.locator('.urls a').first().click();
+    await shows('p', 'Waiting for a request');
+    await Promise.all([fail(), get(1, '/other')]);
+    await shows('.urls tr', /GET files\.example\/cart&lt;b.*pop1.*500/s);
+    expect(await page.locator('main').textContent()).not.toMatch(/secret|other/);
+    await expectAccessible(page);
+  });
+
+  it('offers no action to the token that only reads, and refuses one', async () => {
+    await page.goto(await dashboardLink(cluster.pops[0]!.dataDir, true));
+    await button('Purge…').waitFor({ state: 'hidden' });
+    const purge = `import('/dashboard/rpc.ts').then(({ call }) => call('purge', { tag: 'a' })).catch(({ code }) => code)`;
+    expect(await page.evaluate(purge)).toBe('RPC_READ_ONLY');
+    expect(await page.locator('main').textContent()).not.toContain('not available');
+    await page.goto(link.href);
   });
 
   it.each(['never', 'malformed%'])('gives advice for the unknown resource /%s', async (path) => {
@@ -198,7 +224,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
       await openView(page, address);
       await expectAccessible(page);
     }
-    for (const name of ['overview', 'history', 'spread'] as const)
+    for (const name of ['overview', 'history', 'spread', 'top', 'tail'] as const)
       expect(v.safeParse(METHODS[name].result, await rpc().call(name, {})).issues).toBeUndefined();
   });
 
@@ -214,10 +240,12 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await cluster.restart(0);
     await page.locator('.banner').waitFor({ state: 'detached' });
     expect(await recorded()).toEqual(before);
+    const { steps } = (await rpc().call('sites', { site: 'main' })).history;
+    expect(steps.some((rates) => rates && rates.requests > 0)).toBe(true);
     await page.reload();
     await openView(page, '#/pop/pop1');
     await shows('dl', 'Version');
-    expect(await page.getByRole('slider').count()).toBe(3);
+    expect(await page.getByRole('slider').count()).toBe(4);
   });
 
   it('lists only PoPs with problems and the busiest ones in a large cluster', async () => {

@@ -3,10 +3,12 @@ import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesResult as Sites } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import type { TailResult as Tail, TailQuery } from '../rpc/methods/tail.ts';
+import type { TopResult as Top } from '../rpc/methods/top.ts';
 import type { CheckResults as Checks } from '../rpc/results/checks.ts';
 
 export type { OverviewProblem, PopRow } from '../rpc/methods/overview.ts';
-export type { Changes, Checks, HistoryResult, Overview, Sites, Spread };
+export type { Changes, Checks, HistoryResult, Overview, Sites, Spread, Tail, Top };
 
 interface Named {
   readonly name: string;
@@ -30,6 +32,8 @@ export interface Api {
   overview: { params: Record<string, never>; result: Overview };
   history: { params: { pop?: string; spanMs: number }; result: HistoryResult };
   sites: { params: { site?: string; match?: string; limit?: number; spanMs: number }; result: Sites };
+  top: { params: { by: Top['by']; site?: string; limit: number; spanMs?: number }; result: Top };
+  tail: { params: TailQuery; result: Tail };
   checks: { params: { site?: string }; result: Checks };
   spread: { params: { resource?: string }; result: { resources: Spread[] } };
   purges: { params: { limit: number }; result: { purges: PurgeRow[]; unreachable: string[] } };

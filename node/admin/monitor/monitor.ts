@@ -10,17 +10,20 @@ import type { HistoryResult } from '../rpc/methods/history.ts';
 import type { Overview } from '../rpc/methods/overview.ts';
 import type { SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
 import type { Spread } from '../rpc/methods/spread.ts';
+import type { TailQuery, TailResult } from '../rpc/methods/tail.ts';
+import type { TopQuery, TopResult } from '../rpc/methods/top.ts';
 import type { CheckResults } from '../rpc/results/checks.ts';
 import type { Reported } from '../rpc/results/clients.ts';
 import { clusterChecks, ownChecks } from './checks.ts';
 import type { MonitorParts } from './parts.ts';
 import { type MonitorSurvey, Recorder, type RecorderInput, type RecorderMessage } from './recorder.ts';
 import { ReplicationLog } from './replication-log.ts';
+import { RequestViews } from './requests.ts';
 import { SiteReporter } from './site-reporter.ts';
 
 // Monitoring without a central server. An operator needs to see the whole cluster from any PoP, most of all when
 // another one is down. Each PoP therefore gossips a short report, every five seconds in a small cluster, and records
-// those of all others (recorder.ts). Details of sites, checks and single resources are queried from peers on demand.
+// those of all others (recorder.ts). Details of sites, URLs, checks and single resources are queried from peers on demand.
 //
 // nyc1 loses power. `presage overview` and the dashboard on fra1 show it as lost, with its last report and the PoP that
 // takes over its clients. Its traffic history is still available, because fra1 has recorded it.
@@ -38,6 +41,7 @@ export class Monitor {
   readonly #parts: MonitorParts;
   readonly #replications: ReplicationLog;
   readonly #sites: SiteReporter;
+  readonly #requests: RequestViews;
   readonly #actor: ActorRef<RecorderMessage>;
   readonly #supervisor: Supervisor;
   readonly #started: Promise<void>;
@@ -55,6 +59,7 @@ export class Monitor {
     this.#sites = new SiteReporter(parts);
     streams.handle(SITES_PROTOCOL, async (_from, request) => this.#sites.report(request));
     streams.handle(CHECKS_PROTOCOL, async (from, request) => ownChecks(parts, from, request));
+    this.#requests = new RequestViews(parts);
     this.#actor = system.reference('monitor', { capacity: 4_096, overflow: 'refuse' });
     system.run<RecorderMessage, RecorderInput>(this.#actor, (context) => {
       const recorder = new Recorder(parts, this.#replications, this.#sites, context);
@@ -83,6 +88,14 @@ export class Monitor {
     return sitesOf(this.#parts, (await this.#survey()).pops, own, query);
   }
 
+  async top(query: TopQuery): Promise<TopResult> {
+    return this.#requests.top((await this.#survey()).pops, query);
+  }
+
+  async tail(query: TailQuery): Promise<TailResult> {
+    return this.#requests.tail((await this.#survey()).pops, query);
+  }
+
   checks(site?: string): Promise<CheckResults> {
     return clusterChecks(this.#parts, site);
   }
@@ -93,8 +106,7 @@ export class Monitor {
 
   async overview(): Promise<Overview> {
     const { overviewOf } = await import('./overview.ts');
-    const { pops, requests } = await this.#survey();
-    return overviewOf(this.#parts, pops, requests);
+    return overviewOf(this.#parts, await this.#survey());
   }
 
   async spread(resource: string | undefined): Promise<Spread[]> {

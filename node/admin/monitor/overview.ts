@@ -9,15 +9,14 @@ import type { Overview, PopRow } from '../rpc/methods/overview.ts';
 import { keysOf, popName } from '../rpc/results/names.ts';
 import { forecastErrors, scoredTotals } from './forecast-errors.ts';
 import type { MonitorParts } from './parts.ts';
-import type { MonitoredPopState } from './pops.ts';
 import { clusterProblems, headlineOf } from './problems.ts';
+import type { MonitorSurvey } from './recorder.ts';
 import { announcements, keyOf } from './resources.ts';
 
-/** Builds the result of the RPC method `overview`. `recentOf` returns the recent request rates of a PoP. */
+/** Builds the result of the RPC method `overview`. */
 export async function overviewOf(
   parts: MonitorParts,
-  pops: readonly MonitoredPopState[],
-  recentOf: (name: string) => PopRow['recent'],
+  { pops, requests: recentOf, lastHour }: MonitorSurvey,
 ): Promise<Overview> {
   const { actors, clock, demand, identity, operator } = parts;
   const [{ forecastAccuracy, totals }, announced] = await Promise.all([
@@ -38,6 +37,7 @@ export async function overviewOf(
     demandNow: Math.floor(demand.at(now)),
     demandSpeed: demand.speed,
     headline: headlineOf(pops, problems, now),
+    lastHour,
     problems,
     pops: pops.map(({ name, region, state, since, certificateExpires, fallback, report }) => ({
       name,
@@ -78,6 +78,7 @@ function reportRow(parts: MonitorParts, report: PopReport): PopRow['report'] {
     dnsPerSecond: rates.dnsQueries,
     waitMs: perRequest(rates.waitMs),
     hitRatio: perRequest(rates.hits),
+    revalidatedRatio: perRequest(rates.revalidated),
     transfers: report.transfers.map((transfer) => ({
       ...transfer,
       ...keysOf(parts, transfer.key16),

@@ -3,7 +3,7 @@ import type { ActorContext, ActorReply, Behavior } from '../../../actors/kernel/
 import { subscribe } from '../../../actors/kernel/gossip.ts';
 import { begin, type Steps, wait } from '../../../actors/kernel/steps.ts';
 import { popReport, REPORT_TOPIC } from '../../../protocol/admin/monitoring/messages.ts';
-import { TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
+import { type ByteTotals, TrafficHistory } from '../../../protocol/admin/monitoring/traffic-history.ts';
 import { FULL_MESH } from '../../../protocol/cluster/membership/topology.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import type { PopId } from '../../../protocol/core/ids.ts';
@@ -25,11 +25,13 @@ const FIRST_REPORT_MS = 2_000;
 /** Number of intervals for which a report is current. */
 const CURRENT_INTERVALS = 3;
 const RECENT_MS = 15 * 60_000;
+const HOUR_MS = 60 * 60_000;
 
 export interface MonitorSurvey {
   readonly pops: MonitoredPopState[];
   /** The requests of the last `RECENT_MS`. */
   readonly requests: ReturnType<TrafficHistory['requests']>;
+  readonly lastHour: ByteTotals;
 }
 
 export type RecorderMessage =
@@ -163,6 +165,7 @@ export class Recorder implements Behavior<RecorderInput> {
       this.#members.add(...next.value, upUntil);
     this.#updateMembers();
     this.#history = yield* wait(this.#archive.loadHistory());
+    yield* wait(this.#sites.restore(this.#archive.loadSites()));
   }
 
   #survey(): MonitorSurvey {
@@ -170,6 +173,7 @@ export class Recorder implements Behavior<RecorderInput> {
     return {
       pops: popStates(this.#parts, this.#members.all),
       requests: this.#history.requests(RECENT_MS, this.#recordedAt),
+      lastHour: this.#history.totals(undefined, HOUR_MS, this.#recordedAt),
     };
   }
 
@@ -197,14 +201,18 @@ export class Recorder implements Behavior<RecorderInput> {
 
   /** Adds the current rates to the history, and saves it. */
   *#record(): Steps {
-    this.#sites.record();
     const now = this.#parts.clock.now();
     const taken = [...this.#members.takeRates(now)];
     const rates = new Map(taken.map(([pop, figures]) => [popName(this.#parts, pop), figures]));
     // The clock may have jumped.
     const buckets = this.#history.add(Math.max(this.#recordedAt, now - this.#maxWaitMs), now, rates);
     this.#recordedAt = now;
-    this.#saving = this.#archive.save(buckets, this.#members.all, this.#removed.splice(0));
+    this.#saving = this.#archive.save(
+      buckets,
+      this.#sites.takeChanged(),
+      this.#members.all,
+      this.#removed.splice(0),
+    );
     yield* wait(this.#saving);
   }
 }

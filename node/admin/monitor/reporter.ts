@@ -94,11 +94,13 @@ export class Reporter {
 
   async #rates(): Promise<Figures> {
     const { clock, edge, metrics, traffic } = this.#parts;
-    const { requests, hits, waitMs } = edge.responses.total();
+    const { requests, hits, revalidated, bytes: sentBytes, waitMs } = edge.responses.total();
     const { mirroredHits: savedHits, savedMs, plainOriginBytes } = traffic;
     const totals = {
       requests,
       hits,
+      revalidated,
+      sentBytes,
       savedHits,
       waitMs,
       savedMs,

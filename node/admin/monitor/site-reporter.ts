@@ -5,7 +5,7 @@ import {
   TALLIED,
   talliesBetween,
 } from '../../../protocol/admin/monitoring/response-counts.ts';
-import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
+import { SiteHistory, type SiteStep } from '../../../protocol/admin/monitoring/site-history.ts';
 import {
   SITE_ROWS_MAX,
   type SitesReport,
@@ -26,14 +26,28 @@ export class SiteReporter {
   #totals: ReadonlyMap<string, ResponseTally> = new Map();
   /** Monotonic ms. */
   #recordedAt: number;
+  #isRestored = false;
 
   constructor(parts: Needs) {
     this.#parts = parts;
     this.#recordedAt = parts.clock.monotonic();
   }
 
+  /** Adds the history of earlier runs, unless that was done before. */
+  async restore(saved: AsyncIterable<[string, SiteStep]>): Promise<void> {
+    if (this.#isRestored) return;
+    this.#isRestored = true;
+    for await (const [, step] of saved) this.#history.restore(step);
+  }
+
+  /** Returns the steps to save. */
+  takeChanged(): [string, SiteStep][] {
+    this.#record();
+    return this.#history.takeChanged();
+  }
+
   /** Adds the responses since the last call to the history. */
-  record(): void {
+  #record(): void {
     const { clock, edge } = this.#parts;
     const elapsedMs = Math.floor(clock.monotonic() - this.#recordedAt);
     if (elapsedMs === 0) return;
@@ -45,7 +59,7 @@ export class SiteReporter {
 
   report({ site: wanted, spanMs }: SitesRequest): SitesReport {
     const { clock, edge, failures, operator } = this.#parts;
-    this.record();
+    this.#record();
     const now = clock.now();
     const { origin } = edge.core.context.deps;
     const failing = new Map(failures.list().map((failure) => [failure.site, failure]));

@@ -12,10 +12,9 @@ import {
 } from '../../../protocol/admin/monitoring/site-messages.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { SiteRow, SitesQuery, SitesResult } from '../rpc/methods/sites.ts';
+import { askPops, type NamedPop } from './ask.ts';
 import type { MonitorParts } from './parts.ts';
-import type { MonitoredPopState } from './pops.ts';
 
-const DEADLINE_MS = 3_000;
 /** Fewest steps in a history, so that the chart of a new PoP has an axis. */
 const STEPS_MIN = 6;
 
@@ -27,21 +26,16 @@ const asTally = (values: readonly number[]): ResponseTally => tallyOf((_, index)
 /** Builds the result of the RPC method `sites`. `own` returns the report of this PoP. */
 export async function sitesOf(
   parts: Needs,
-  pops: readonly Pick<MonitoredPopState, 'id' | 'name'>[],
+  pops: readonly NamedPop[],
   own: (request: SitesRequest) => SitesReport,
   { site: wanted, match = '', limit, spanMs }: SitesQuery,
 ): Promise<SitesResult> {
-  const { clock, failures, operator, peers, streams } = parts;
-  const connected = new Set(peers.connected());
-  const ask = (id: MonitoredPopState['id'], request: SitesRequest) => {
-    if (id === peers.self) return own(request);
-    if (!connected.has(id) || !streams.speaks(id, SITES_PROTOCOL)) return undefined;
-    return streams.call(id, SITES_PROTOCOL, request, { deadlineMs: DEADLINE_MS }).catch(() => undefined);
-  };
-  const reports = await Promise.all(pops.map(({ id }) => ask(id, { site: wanted ?? null, spanMs })));
+  const { clock, failures, operator } = parts;
+  const request = { site: wanted ?? null, spanMs };
+  const { replies, unreachable } = await askPops(parts, pops, SITES_PROTOCOL, request, own);
   const now = Math.floor(clock.now());
   const bySite = Map.groupBy(
-    pops.flatMap(({ name }, index) => reports[index]?.rows.map((row) => ({ ...row, pop: name })) ?? []),
+    replies.flatMap(({ pop, reply }) => reply.rows.map((row) => ({ ...row, pop }))),
     ({ site }) => site,
   );
   const hosts = new Map<string, readonly string[]>(
@@ -62,13 +56,17 @@ export async function sitesOf(
       change: change ? { name: change.name, at: failures.unixTime(change.at) } : null,
     };
   });
-  const history = historyOf(reports, spanMs, now);
+  const history = historyOf(
+    replies.map(({ reply }) => reply),
+    spanMs,
+    now,
+  );
   return {
     sites: rows.sort(byUrgency).slice(0, limit),
     total: rows.length,
     failing: rows.filter(({ failure }) => failure).length,
     unknownHosts: merged(bySite.get(NO_SITE) ?? [], now).totals.requests,
-    unreachable: pops.filter((_, index) => !reports[index]).map(({ name }) => name),
+    unreachable,
     history,
     changes: failures.changes.all
       .filter(({ sites }) => wanted === undefined || sites.has(wanted))
@@ -97,14 +95,10 @@ const byUrgency = (a: SiteRow, b: SiteRow): number =>
   (a.site < b.site ? -1 : 1);
 
 /** Sums the steps of all PoPs, and omits the time before the first record. */
-function historyOf(
-  reports: readonly (SitesReport | undefined)[],
-  spanMs: number,
-  now: number,
-): SitesResult['history'] {
+function historyOf(reports: readonly SitesReport[], spanMs: number, now: number): SitesResult['history'] {
   const { stepMs, length } = stepsFor(spanMs);
   const all = Array.from({ length }, (_, index) => {
-    const known = reports.map((report) => report?.steps[index]).filter((step) => step != null);
+    const known = reports.map((report) => report.steps[index]).filter((step) => step != null);
     return known.length > 0 ? sumOf(known.map(asTally)) : null;
   });
   const steps = all.slice(Math.max(0, Math.min(length - STEPS_MIN, all.findIndex(Boolean))));

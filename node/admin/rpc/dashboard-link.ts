@@ -1,12 +1,12 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
-import { openToken } from './auth.ts';
+import { openToken, READ_TOKEN_FILE, TOKEN_FILE } from './auth.ts';
 import { rpcClient } from './client.ts';
 
 /**
  * Returns the URL of the dashboard. The token is in the fragment, because browsers do not send it to any server.
  * Throws `RPC_UNREACHABLE` if no daemon runs, or `CONFIG_INVALID` if it has no loopback port.
  */
-export async function dashboardLink(dataDir: string): Promise<string> {
+export async function dashboardLink(dataDir: string, isReadOnly = false): Promise<string> {
   const { addresses } = await rpcClient(dataDir).call('status', {});
   const url = addresses.rpc.find((address) => address.startsWith('http://'));
   if (url === undefined) {
@@ -16,5 +16,5 @@ export async function dashboardLink(dataDir: string): Promise<string> {
       { key: 'rpc.listen' },
     );
   }
-  return `${url}/#token=${await openToken(dataDir)}`;
+  return `${url}/#token=${await openToken(dataDir, isReadOnly ? READ_TOKEN_FILE : TOKEN_FILE)}`;
 }

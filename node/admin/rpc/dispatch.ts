@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { coded, ERRORS, type ErrorCode, PresageError } from '../../../protocol/core/errors.ts';
 import { nearest } from '../../config/spelling.ts';
+import { READ_METHODS } from './auth.ts';
 import type { CallContext, RpcMethod } from './methods/method.ts';
 import { jsonSchema } from './openrpc.ts';
 
@@ -57,6 +58,8 @@ export function createDispatcher(
         `unknown method ${name}${guess === undefined ? '' : `; did you mean ${guess}?`}`,
       );
     }
+    if (context.isReadOnly && !READ_METHODS.has(name))
+      throw new PresageError('RPC_READ_ONLY', `this token only reads, and may not call ${name}`);
     return (await method.call(byName(method, params ?? {}), context)) ?? null;
   };
 

@@ -9,7 +9,7 @@ import { answerProbe } from '../../http/admission/probes.ts';
 import type { MetricsRegistry } from '../../platform/metrics.ts';
 import { clearSocket } from '../../platform/unix-socket.ts';
 import { ASSET_HEADERS, findAsset } from '../dashboard/assets.ts';
-import { authorised, openToken, refuseForeign } from './auth.ts';
+import { authorised, openToken, READ_TOKEN_FILE, refuseForeign } from './auth.ts';
 import { readBody } from './body.ts';
 import { createDispatcher, type Dispatcher } from './dispatch.ts';
 import { type EventHub, STREAMS_MAX, streamEvents } from './events.ts';
@@ -104,15 +104,20 @@ export async function createRpc(parts: RpcParts, options: RpcOptions): Promise<R
   if (listen) {
     try {
       const token = await openToken(options.dataDir);
+      // An upgraded PoP must also start on a full disk.
+      const readToken = await openToken(options.dataDir, READ_TOKEN_FILE).catch((error) =>
+        log.warn('the token that only reads is not available', { error }),
+      );
       const server = serve(async (request, response) => {
-        const hasToken = authorised(request, token);
+        const mayWrite = authorised(request, token);
+        const hasToken = mayWrite || (readToken !== undefined && authorised(request, readToken));
         const probe = !hasToken && answerProbe(request, () => parts.health().reason);
         if (probe) return reply(response, probe.status, probe.text ?? '', 'application/json');
         refuseForeign(request, portOf(server));
         const asset = request.method === 'GET' && (await findAsset(pathOf(request)));
         if (asset) return reply(response, 200, asset.text, asset.type, ASSET_HEADERS);
         if (!hasToken) throw new PresageError('RPC_UNAUTHORISED');
-        return routes.handle(request, response);
+        return routes.handle(request, response, !mayWrite);
       }, routes);
       await listenOn(server, listen);
       url = `http://${printEndpoint({ host: listen.host, port: portOf(server) })}`;
@@ -171,12 +176,12 @@ class Routes {
     );
   }
 
-  async handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async handle(request: IncomingMessage, response: ServerResponse, isReadOnly = false): Promise<void> {
     const { events, metrics } = this.#parts;
     const path = pathOf(request);
     switch (`${request.method} ${path}`) {
       case 'POST /rpc':
-        return this.#call(request, response);
+        return this.#call(request, response, isReadOnly);
       case 'GET /events': {
         if (events.listeners >= STREAMS_MAX)
           throw new PresageError('PEER_BUSY', `${STREAMS_MAX} event streams are already open`);
@@ -200,13 +205,13 @@ class Routes {
     }
   }
 
-  async #call(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #call(request: IncomingMessage, response: ServerResponse, isReadOnly: boolean): Promise<void> {
     const gone = new AbortController();
     response.once('close', () => gone.abort());
     const signal = AbortSignal.any([gone.signal, this.#closing.signal]);
     const body = await readBody(request, BODY_BYTES_MAX);
     const started = performance.now();
-    const answer = await this.#dispatcher.answer(body, { signal });
+    const answer = await this.#dispatcher.answer(body, { signal, ...(isReadOnly && { isReadOnly }) });
     this.#parts.metrics.observe('rpc_seconds', (performance.now() - started) / 1000);
     if (response.destroyed) return;
     if (answer === undefined) response.writeHead(204).end();

@@ -1,8 +1,8 @@
-import ipaddr from 'ipaddr.js';
 import { isCredential } from '../../../protocol/sites/key.ts';
 import type { Config } from '../../config/config.ts';
 import type { FinishedRequest } from '../../http/cache/observation.ts';
 import { headerOf, hostOf } from '../../http/messages/messages.ts';
+import { networkOf } from '../../platform/address.ts';
 import { jsonText } from '../../platform/terminal.ts';
 
 /** Formats a request that ended at `now`, Unix ms, as one line of the access log. */
@@ -50,10 +50,3 @@ const redact = (url: string | undefined): string | undefined =>
 /** Escapes as nginx does, so that a client cannot forge fields or control a terminal. */
 const quote = (text = '-'): string =>
   `"${text.replace(/[^ -~]|["\\]/g, (char) => `\\x${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`)}"`;
-
-/** Returns the first address of the /24 or /48 network. */
-function networkOf(address: string): string {
-  if (!ipaddr.isValid(address)) return '';
-  const bytes = ipaddr.process(address).toByteArray();
-  return ipaddr.fromByteArray(bytes.fill(0, bytes.length === 4 ? 3 : 6)).toString();
-}

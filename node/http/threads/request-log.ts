@@ -11,6 +11,7 @@ import type { Demand, FinishedRequest, Served } from '../cache/observation.ts';
 import type { CacheResult } from '../cache/source.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { Fields } from '../semantics/fields.ts';
+import type { RequestTap } from '../tap/tap.ts';
 import { openWait, type PlainWait } from '../waits.ts';
 
 /** Maximum number of rows that wait for the main thread, and the maximum length of their texts. */
@@ -67,6 +68,7 @@ export class RequestLog {
   readonly #keepsHeads: boolean;
   readonly #clock: Clock;
   readonly #sampler: Sampler;
+  readonly #tap: RequestTap;
   readonly #headSampler = new Sampler(SAMPLED_PER_SECOND, Math.random);
   /** The rows with sums, by the names of their rules and by the rest of their labels. */
   readonly #sums = new Map<readonly string[], Map<string, RequestLogRow>>();
@@ -74,7 +76,8 @@ export class RequestLog {
   #length = 0;
 
   /** @param keepsHeads whether each request needs its own row with its head, for the access log or traces */
-  constructor(keepsHeads: boolean, clock: Clock, sampler: Sampler) {
+  constructor(keepsHeads: boolean, clock: Clock, sampler: Sampler, tap: RequestTap) {
+    this.#tap = tap;
     this.#keepsHeads = keepsHeads;
     this.#clock = clock;
     this.#sampler = sampler;
@@ -86,16 +89,19 @@ export class RequestLog {
 
   /** See `OnServed`. `waitOf` describes a request that has waited for the origin. */
   readonly add = (
-    { address }: Client,
-    { request, resolved }: CountedRequest,
+    client: Client,
+    requested: CountedRequest,
     at: number,
     startedAt: number,
-    { status, bytes, size, source, waitMs }: Served,
+    served: Served,
     waitOf?: () => PlainWait,
   ): void => {
+    const { request, resolved } = requested;
+    const { status, bytes, size, source, waitMs } = served;
     const { kind, stored, action, isReusable = false } = source;
     const now = this.#clock.monotonic();
     const durationMs = now - startedAt;
+    this.#tap.served(client, requested, served, waitMs ?? durationMs, now);
     const weight = this.#sampler.weigh(now);
     const sampled = weight > 0 ? weight * this.#headSampler.weigh(now) : 0;
     const rule = action?.rule.name;
@@ -122,7 +128,7 @@ export class RequestLog {
       kind,
       rule,
       variant: stored?.replica.variant,
-      address,
+      address: client.address,
       status,
       size,
       isReusable,

@@ -69,8 +69,11 @@ export class ThreadSupervisor {
 
   /** Counts the activity of the thread up to now. */
   async collect(): Promise<void> {
-    const { memory } = this.#deps.edge.context.deps;
-    const report = await this.call((worker) => worker.report(memory?.spareBytes ?? Number.POSITIVE_INFINITY));
+    const { clock, memory } = this.#deps.edge.context.deps;
+    const tails = this.#deps.edge.seen.orders(clock.monotonic());
+    const report = await this.call((worker) =>
+      worker.report(memory?.spareBytes ?? Number.POSITIVE_INFINITY, tails),
+    );
     this.#missedReports = 0;
     if (report) this.#count(report);
   }
@@ -157,6 +160,7 @@ export class ThreadSupervisor {
       totals.hits += row.count;
       this.#replay.count(row);
     }
+    edge.seen.addBatch(report.tapped, edge.context.deps.clock.monotonic());
     for (const row of report.slices) this.#replay.countSlice(row);
     for (const key16 of report.returned) this.#deps.publisher.takeBack(key16);
   }

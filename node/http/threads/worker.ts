@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { parentPort, workerData } from 'node:worker_threads';
 import * as Comlink from 'comlink';
 import nodeEndpoint from 'comlink/dist/esm/node-adapter.mjs';
+import type { TailOrder } from '../../../protocol/admin/monitoring/tails.ts';
 import type { Key16, PopId, RegionId } from '../../../protocol/core/ids.ts';
 import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
@@ -27,6 +28,8 @@ import { type FindEncoded, MemoryHits } from '../memory-hits.ts';
 import { HEADER_BYTES_MAX } from '../messages/messages.ts';
 import type { OriginOptions } from '../origins/options.ts';
 import { receive } from '../request-path.ts';
+import { BatchingSink, type TapBatch } from '../tap/sinks.ts';
+import { RequestTap } from '../tap/tap.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { type ConnectionTable, countsOf } from './connection-counts.ts';
 import type { LinkEnd } from './link.ts';
@@ -77,6 +80,7 @@ export interface WorkerData extends WorkerSettings {
 export interface WorkerReport extends ThreadReport {
   readonly served: readonly RequestLogRow[];
   readonly slices: readonly SliceLogRow[];
+  readonly tapped: TapBatch;
   /** See `Passes.returned`. */
   readonly returned: readonly Key16[];
   readonly relayed: number;
@@ -96,6 +100,7 @@ export class HttpWorker {
     onExhausted: () => undefined,
     limit: declareLimit(this.#records.metrics, 'memory.total', { max: 0 }),
   };
+  readonly #tapped = new BatchingSink();
   readonly #parts: ThreadParts;
   readonly #listeners: Listeners;
   #loop = performance.eventLoopUtilization();
@@ -111,7 +116,8 @@ export class HttpWorker {
     const context = hitContext(data, copies, view);
     const clients = new Clients(() => NO_REGION, options.trusted, data.clientKey);
     const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
-    const requests = new RequestLog(data.keepsHeads, clock, sampler);
+    const tap = new RequestTap(this.#tapped, clock, 1 / data.connections.rows.length);
+    const requests = new RequestLog(data.keepsHeads, clock, sampler, tap);
     const resolver = new Resolver(context.deps);
     // The main thread measures the use of the limits that all threads share.
     const counts = { ...metrics, track: () => undefined };
@@ -191,7 +197,7 @@ export class HttpWorker {
   }
 
   /** @param spareBytes see `Memory` */
-  report(spareBytes: number): WorkerReport {
+  report(spareBytes: number, tails: readonly TailOrder[]): WorkerReport {
     this.#memory.spareBytes = spareBytes;
     const { exchanges, relay, log, passes } = this.#parts;
     if (spareBytes <= 0) {
@@ -208,6 +214,7 @@ export class HttpWorker {
       ...this.#records.take(),
       served: log.take(),
       slices: log.slices.splice(0),
+      tapped: this.#tapped.exchange(tails),
       returned,
       relayed,
       busyMs: active,

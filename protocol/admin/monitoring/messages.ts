@@ -32,6 +32,8 @@ export const FIGURES = [
   'savedMs',
   'plainOriginBytes',
   'dnsQueries',
+  'sentBytes',
+  'revalidated',
 ] as const;
 export type Figures = Record<(typeof FIGURES)[number], number>;
 
@@ -78,9 +80,18 @@ export const popReport = v.object({
 });
 export type PopReport = v.InferOutput<typeof popReport>;
 
+/** Version 2 lacks two rates, which count as 0. */
+const popReport2 = v.object({
+  ...v.omit(popReport, ['forecastHits']).entries,
+  rates: v.pipe(
+    v.omit(popReport.entries.rates, ['sentBytes', 'revalidated']),
+    v.transform((rates): Figures => ({ ...rates, sentBytes: 0, revalidated: 0 })),
+  ),
+});
+
 /** Reads a report of version 1, whose problems have no codes. */
 export const popReport1 = v.pipe(
-  v.object({ ...v.omit(popReport, ['at', 'forecastHits']).entries, problems: rows(problem1, ROWS_MAX) }),
+  v.object({ ...v.omit(popReport2, ['at']).entries, problems: rows(problem1, ROWS_MAX) }),
   v.transform(
     (report): PopReport => ({
       ...report,
@@ -153,7 +164,7 @@ const REPORT_TOPIC_1 = gossipTopic<PopReport>({
 const REPORT_TOPIC_2 = gossipTopic<PopReport>({
   ...REPORT_TOPIC_1,
   id: 'report/2',
-  message: mapCodec('report', v.omit(popReport, ['forecastHits']), 72 * 1024),
+  message: mapCodec('report', popReport2, 72 * 1024),
 });
 
 export const REPORT_TOPIC = gossipTopic({

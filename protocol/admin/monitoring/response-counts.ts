@@ -9,7 +9,7 @@ export const CLIENT_LEFT = 499;
 /**
  * Sums over responses. `redirects`, `clientErrors` and `serverErrors` are the classes 3xx without 304, 4xx without
  * `CLIENT_LEFT`, and 5xx. `hits` came from the store, `bytes` are those of bodies, and `waitMs` is the time to the first
- * byte, real ms.
+ * byte, real ms. `revalidated` are the hits that first waited for the origin.
  */
 export const TALLIED = [
   'requests',
@@ -19,6 +19,7 @@ export const TALLIED = [
   'serverErrors',
   'bytes',
   'waitMs',
+  'revalidated',
 ] as const;
 export type ResponseTally = Record<(typeof TALLIED)[number], number>;
 
@@ -31,6 +32,7 @@ export const tallyOf = (value: (name: keyof ResponseTally, index: number) => num
   serverErrors: value('serverErrors', 4),
   bytes: value('bytes', 5),
   waitMs: value('waitMs', 6),
+  revalidated: value('revalidated', 7),
 });
 
 export const emptyTally = (): ResponseTally => tallyOf(() => 0);
@@ -70,6 +72,10 @@ export class ResponseCounts {
     if (status < 400) tally.redirects += times;
     else if (status < 500) tally.clientErrors += times;
     else tally.serverErrors += times;
+  }
+
+  countRevalidation(site: string): void {
+    (this.#sites.get(site) ?? this.#begin(site)).revalidated += 1;
   }
 
   /** Returns a copy of the counts of all sites that had a request, and of `NO_SITE`. */

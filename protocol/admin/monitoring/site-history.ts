@@ -27,12 +27,23 @@ const ringFor = (spanMs: number): Ring =>
   RINGS.find(({ stepMs, length }) => stepMs * length >= spanMs) ?? DAY;
 const slotOf = ({ offset, length }: Ring, step: number): number => offset + (step % length);
 
-/** The responses of each site at this PoP in the last 24 hours, in 10 KB per site. Times are Unix ms. */
+/** One step of one resolution, as it is saved. */
+export interface SiteStep {
+  readonly stepMs: number;
+  readonly step: number;
+  readonly recordedMs: number;
+  /** The sums of the sites that had a request, in the order of `TALLIED`. */
+  readonly sites: [site: string, sums: number[]][];
+}
+
+/** The responses of each site at this PoP in the last 24 hours, in 11 KB per site. Times are Unix ms. */
 export class SiteHistory {
   readonly #sites = new BoundedMap<string, Float32Array>(2 * SITES_MAX);
   /** For each slot: the number of the step that it holds, and the recorded part of that step, ms. */
   readonly #steps = new Float64Array(SLOTS);
   readonly #recordedMs = new Float64Array(SLOTS);
+  /** The slots that `takeChanged` has not returned yet. */
+  readonly #changed = new Map<number, Ring>();
 
   /** Records what the sites have gained in a period. */
   add(from: number, to: number, gained: ReadonlyMap<string, ResponseTally>): void {
@@ -45,12 +56,40 @@ export class SiteHistory {
         const end = Math.min(to, (step + 1) * ring.stepMs);
         const slot = this.#open(ring, step);
         this.#recordedMs[slot] = (this.#recordedMs[slot] ?? 0) + end - at;
+        this.#changed.set(slot, ring);
         const share = (end - at) / (to - from);
         for (const [record, values] of rows)
           for (const [index, value] of values.entries())
             record[slot * WIDTH + index] = (record[slot * WIDTH + index] ?? 0) + share * value;
         at = end;
       }
+    }
+  }
+
+  /** Returns the steps to save, whose keys repeat over time. */
+  takeChanged(): [string, SiteStep][] {
+    const changed = [...this.#changed];
+    this.#changed.clear();
+    return changed.map(([slot, { stepMs }]) => {
+      const sites: SiteStep['sites'] = [...this.#sites]
+        .filter(([, record]) => record[slot * WIDTH])
+        .map(([site, record]) => [site, [...record.subarray(slot * WIDTH, (slot + 1) * WIDTH)]]);
+      return [
+        String(slot),
+        { stepMs, step: this.#steps[slot] ?? 0, recordedMs: this.#recordedMs[slot] ?? 0, sites },
+      ];
+    });
+  }
+
+  /** Adds a step of an earlier run to what this one has recorded. */
+  restore({ stepMs, step, recordedMs, sites }: SiteStep): void {
+    const ring = RINGS.find((one) => one.stepMs === stepMs);
+    if (!ring || (this.#steps[slotOf(ring, step)] ?? 0) > step) return;
+    const slot = this.#open(ring, step);
+    this.#recordedMs[slot] = (this.#recordedMs[slot] ?? 0) + recordedMs;
+    for (const [site, sums] of sites) {
+      const values = this.#recordOf(site).subarray(slot * WIDTH, (slot + 1) * WIDTH);
+      values.set(values.map((value, index) => value + (sums[index] ?? 0)));
     }
   }
 

@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { SITES_MAX } from '../../cluster/charter/features.ts';
 import { streamProtocol } from '../../core/ports/streams.ts';
+import { type Codec, encode } from '../../core/wire/codec.ts';
 import { rows, text, uint } from '../../core/wire/schemas.ts';
 import { AMOUNT_MAX, amount, mapCodec, SENTENCE_MAX } from './messages.ts';
 import { TALLIED } from './response-counts.ts';
@@ -10,8 +11,8 @@ import { SPAN_MAX_MS, STEPS_MAX } from './site-history.ts';
 export const SITE_ROWS_MAX = 2 * SITES_MAX;
 const SITE_LENGTH_MAX = 64;
 
-/** The values of a tally, in the order of `TALLIED`. */
-const tally = rows(amount, TALLIED.length);
+/** Number of values in a tally of version 1, which lacks `revalidated`. */
+const TALLIED_1 = 7;
 
 const sitesRequest = v.object({
   /** Null for all sites. */
@@ -20,28 +21,51 @@ const sitesRequest = v.object({
 });
 export type SitesRequest = v.InferOutput<typeof sitesRequest>;
 
-/** What the clients of one PoP get. It has ages instead of times, because the clock of a PoP may be wrong. */
-const sitesReport = v.object({
-  /** Omits the sites that had no request and do not fail. */
-  rows: rows(
-    v.object({
-      site: text(SITE_LENGTH_MAX),
-      totals: tally,
-      rates: tally,
-      isOriginFailing: v.boolean(),
-      failure: v.nullable(v.object({ what: text(SENTENCE_MAX), ageMs: uint(AMOUNT_MAX) })),
-    }),
-    SITE_ROWS_MAX,
-  ),
-  /** Rates of the requested site or of all, up to now. */
-  steps: rows(v.nullable(tally), STEPS_MAX),
-});
-export type SitesReport = v.InferOutput<typeof sitesReport>;
+/**
+ * What the clients of one PoP get. It has ages instead of times, because the clock of a PoP may be wrong. A tally is the
+ * first `width` values of `TALLIED`.
+ */
+const sitesReport = (width: number) =>
+  v.object({
+    /** Omits the sites that had no request and do not fail. */
+    rows: rows(
+      v.object({
+        site: text(SITE_LENGTH_MAX),
+        totals: rows(amount, width),
+        rates: rows(amount, width),
+        isOriginFailing: v.boolean(),
+        failure: v.nullable(v.object({ what: text(SENTENCE_MAX), ageMs: uint(AMOUNT_MAX) })),
+      }),
+      SITE_ROWS_MAX,
+    ),
+    /** Rates of the requested site or of all, up to now. */
+    steps: rows(v.nullable(rows(amount, width)), STEPS_MAX),
+  });
+export type SitesReport = v.InferOutput<ReturnType<typeof sitesReport>>;
 
-export const SITES_PROTOCOL = streamProtocol<SitesRequest, SitesReport>({
+const replyCodec = (width: number): Codec<SitesReport> =>
+  mapCodec('sites reply', sitesReport(width), 1024 * SITE_ROWS_MAX, 64 * SITE_ROWS_MAX);
+
+const asReport1 = (report: SitesReport): SitesReport => ({
+  rows: report.rows.map((row) => ({
+    ...row,
+    totals: row.totals.slice(0, TALLIED_1),
+    rates: row.rates.slice(0, TALLIED_1),
+  })),
+  steps: report.steps.map((step) => step?.slice(0, TALLIED_1) ?? null),
+});
+
+const SITES_PROTOCOL_1 = streamProtocol<SitesRequest, SitesReport>({
   name: 'sites',
   id: '/presage/sites/1',
   concurrency: 4,
   request: mapCodec('sites request', sitesRequest, 512),
-  reply: mapCodec('sites reply', sitesReport, 1024 * SITE_ROWS_MAX, 64 * SITE_ROWS_MAX),
+  reply: { ...replyCodec(TALLIED_1), encode: (report) => encode(asReport1(report)) },
+});
+
+export const SITES_PROTOCOL = streamProtocol({
+  ...SITES_PROTOCOL_1,
+  id: '/presage/sites/2',
+  reply: replyCodec(TALLIED.length),
+  older: [SITES_PROTOCOL_1],
 });

@@ -1,3 +1,4 @@
+import { widenSums } from '../../core/legacy/traffic-row.ts';
 import { FIGURES, type Figures, figuresOf } from './messages.ts';
 
 /** Resolutions, finest first: 15 minutes, 6 hours, 24 hours and 7 days. */
@@ -27,12 +28,19 @@ export interface TrafficBucket {
   readonly sums: number[];
 }
 
+export type ByteTotals = Pick<Figures, 'sentBytes' | 'originBytes'>;
+
 /** The rates of each PoP and of the cluster, in a fixed number of buckets. Older times have longer steps. */
 export class TrafficHistory {
   readonly #buckets: Map<string, TrafficBucket>;
 
   constructor(saved: Iterable<readonly [string, TrafficBucket]> = []) {
-    this.#buckets = new Map(saved);
+    this.#buckets = new Map(
+      Array.from(saved, ([key, one]) => [
+        key,
+        { ...one, sums: widenSums(one.sums, one.names.length, WIDTH) },
+      ]),
+    );
   }
 
   /** Records rates, by name of the PoP, for a period. Returns the buckets to save, whose keys repeat over time. */
@@ -61,7 +69,20 @@ export class TrafficHistory {
       const mean = meansOf(bucket, pop ?? CLUSTER);
       return mean ? figuresOf((_, index) => mean(index)) : null;
     });
-    return { start, stepMs, steps };
+    return { start, stepMs, steps, totals: this.totals(pop, spanMs, now) };
+  }
+
+  /** Returns the bytes to clients and from origins. It omits the steps of a release that did not count the former. */
+  totals(pop: string | undefined, spanMs: number, now: number): ByteTotals {
+    const totals = { sentBytes: 0, originBytes: 0 };
+    for (const bucket of this.#select(spanMs, now).buckets) {
+      const offset = WIDTH * (bucket?.names.indexOf(pop ?? CLUSTER) ?? -1);
+      const sums = figuresOf((_, index) => (bucket?.sums[offset + 1 + index] ?? 0) / 1000);
+      if (sums.sentBytes === 0 && sums.plainOriginBytes > 0) continue;
+      totals.sentBytes += Math.round(sums.sentBytes);
+      totals.originBytes += Math.round(sums.originBytes);
+    }
+    return totals;
   }
 
   /** Returns a function that reads only the request rates of a PoP. It is fast enough to call for all PoPs. */

@@ -18,6 +18,7 @@ export const TABLES = {
   neuralNetwork: 26,
   popStates: 30,
   traffic: 31,
+  siteHistory: 32,
   certificates: 40,
   watches: 45,
   indexVersions: 46,

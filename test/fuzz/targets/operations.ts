@@ -1,9 +1,11 @@
 import { canaryLines, planLines } from '../../../node/cli/apply/text.ts';
 import { sumOfEffects } from '../../../protocol/admin/canary/effect.ts';
 import { figuresOf } from '../../../protocol/admin/canary/verdict.ts';
+import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
 import { TALLIED } from '../../../protocol/admin/monitoring/response-counts.ts';
 import { SiteHistory } from '../../../protocol/admin/monitoring/site-history.ts';
 import { SITES_PROTOCOL } from '../../../protocol/admin/monitoring/site-messages.ts';
+import { emptySums } from '../../../protocol/admin/monitoring/top-urls.ts';
 import { MEMBERS_CALL, SURVEY_CALL } from '../../../protocol/admin/operator/calls.ts';
 import {
   CHARTERS_CALL,
@@ -163,6 +165,36 @@ export const operationTargets: readonly Target[] = [
         { site, totals: tally, rates: tally, isOriginFailing: true, failure: { what: '503', ageMs: 9 } },
       ],
       steps: [null, tally],
+    },
+  ]),
+  codecTarget('top-request', TOP_PROTOCOL.request, [{ by: 'errors', site, match: '/a', spanMs: 60_000 }]),
+  codecTarget('top-report', TOP_PROTOCOL.reply, [
+    { rows: [{ site, url: 'h/a', ...emptySums(), errorCause: '500', missCause: null }], totals: emptySums() },
+  ]),
+  codecTarget('tail-request', TAIL_PROTOCOL.request, [
+    {
+      id: 'a',
+      filter: { site, match: '/a', method: 'GET', cache: null, statuses: [500, 599], minWaitMs: 0 },
+    },
+  ]),
+  codecTarget('tail-report', TAIL_PROTOCOL.reply, [
+    {
+      requests: [
+        {
+          at: START,
+          site,
+          network: '::',
+          method: 'GET',
+          url: 'h/a',
+          status: 200,
+          cache: 'hit',
+          cause: null,
+          bytes: 1,
+          waitMs: 0.5,
+        },
+      ],
+      skipped: 0,
+      isNew: false,
     },
   ]),
   codecTarget('location-call', LOCATION_PROTOCOL.request, [

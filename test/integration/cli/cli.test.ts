@@ -83,6 +83,7 @@ const COMMANDS: readonly (readonly [
 ])[] = [
   ['status', ['status'], {}],
   ['sites', ['sites', '--site', 'www', '--limit', '3'], { site: 'www', limit: 3, spanMs: 900_000 }],
+  ['top', ['top', '--by', 'errors', '--last', '1h'], { by: 'errors', spanMs: 3_600_000, limit: 20 }],
   ['peers', ['peers'], {}],
   ['epochs', ['epochs', '--limit', '3'], { limit: 3 }],
   ['trending', ['trending', '--region', 'eu'], { limit: 20, region: 'eu' }],
@@ -137,6 +138,14 @@ describe('RPC command', () => {
     expect(human.out).not.toMatch(/undefined|NaN|\[object/);
     const machine = await run([...args, '--json']);
     expect(JSON.parse(machine.out)).toEqual(SAMPLES[method]);
+  });
+
+  it('continues a tail with its id, and keeps remarks and control characters out of its lines', async () => {
+    const { code, out, err } = await run(['tail', '--status', '5xx', '--slower', '1s', '--count', '2']);
+    expect(calls.at(-1)?.params).toMatchObject({ id: 'a', status: '5xx', minWaitMs: 1_000 });
+    expect([code, out]).toEqual([0, expect.stringMatching(/^(\S+ fra1 500 pass .*evil.*\n){2}$/)]);
+    expect(err).toContain('Skipped 2 requests');
+    expect(out + err).not.toContain('\u001b');
   });
 
   it('uses sample results that match their schemas', () => {

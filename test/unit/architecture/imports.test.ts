@@ -83,6 +83,7 @@ const FOLDERS = [
   'node/http/cluster',
   'node/http/prefetch',
   'node/http/watching',
+  'node/http/tap',
   'node/http',
   'node/http/threads',
   'node/http/transfer',

@@ -1,6 +1,6 @@
 import type { HistoryResult, Overview } from '../api.ts';
 import { display } from './display.ts';
-import { bitRate, DAY, HOUR, MINUTE, number, percent, withUnit } from './format.ts';
+import { bitRate, DAY, HOUR, MINUTE, number, percent, size, withUnit } from './format.ts';
 import { html, type Markup } from './markup.ts';
 import { note, section } from './parts.ts';
 import { type PlotMarker, plot, selectedIndex, selectedTime, type TimeAxis } from './plot.ts';
@@ -10,11 +10,13 @@ import { topOf, type Values } from './shapes.ts';
 type Rates = NonNullable<HistoryResult['steps'][number]>;
 type Measure = (rates: Rates) => number;
 
-/** A figure with and without replication. */
+/** A figure with and without the cache, or replication. */
 interface Comparison {
   readonly title: string;
   readonly actual: Measure;
   readonly without: Measure;
+  /** Names of both; "with" and "without" by default. */
+  readonly labels?: readonly [actual: string, without: string];
   /** The whole of which both are a part, per second. */
   readonly total?: Measure;
   /** Whether to cut rare peaks, such as a few slow requests after a start, which would flatten the chart. */
@@ -23,6 +25,15 @@ interface Comparison {
   better(a: number, b: number): number;
   format(value: number, rates: Rates): string;
 }
+
+const SAVING: Comparison = {
+  title: 'Traffic',
+  actual: ({ originBytes }) => 8 * originBytes,
+  without: ({ sentBytes }) => 8 * sentBytes,
+  labels: ['from origins', 'to clients'],
+  better: Math.min,
+  format: bitRate,
+};
 
 const COMPARISONS: readonly Comparison[] = [
   {
@@ -35,8 +46,8 @@ const COMPARISONS: readonly Comparison[] = [
   },
   {
     title: 'Request rate and hit ratio',
-    actual: ({ hits }) => hits,
-    without: ({ hits, savedHits }) => hits - savedHits,
+    actual: ({ hits, revalidated }) => hits - revalidated,
+    without: ({ hits, revalidated, savedHits }) => hits - revalidated - savedHits,
     total: ({ requests }) => requests,
     better: Math.max,
     format: (hits, { requests }) => (requests > 0 ? percent(hits / requests) : '–'),
@@ -45,6 +56,7 @@ const COMPARISONS: readonly Comparison[] = [
     title: 'Origin egress',
     actual: ({ originBytes }) => 8 * originBytes,
     without: ({ plainOriginBytes }) => 8 * plainOriginBytes,
+    labels: ['with', 'with separate caches'],
     better: Math.min,
     format: bitRate,
   },
@@ -59,17 +71,33 @@ const SPANS = {
 };
 const MARKERS_MAX = 3;
 
-/** Three charts that compare the traffic of the cluster, or of one PoP, with an estimate of it without replication. */
-export function benefitSection(overview: Overview, pop?: string): Markup {
+/** Compares the bytes that the clients of the cluster, or of one PoP, got with those that origins sent. */
+export function savingSection(overview: Overview, pop?: string): Markup {
   const traffic = query('history', { spanMs: display.spanMs, ...(pop && { pop }) });
   const options = Object.entries(SPANS).map(
     ([name, ms]) => html`<option value="${ms}" ${ms === display.spanMs && 'selected'}>${name}</option>`,
   );
+  const { sentBytes = 0, originBytes = 0 } = traffic.result?.totals ?? {};
   return section(
-    'Benefit of proactive replication',
-    pop ? `to the clients of ${pop}` : traffic.result && priceOf(traffic.result, overview),
-    whenLoaded(traffic, (history) => charts(history, markersOf(overview))),
+    sentBytes > originBytes ? `Saved ${percent(1 - originBytes / sentBytes, 1)} of the bytes` : 'Saved',
+    traffic.result && `Clients got ${size(sentBytes)}, and origins sent ${size(originBytes)}.`,
+    whenLoaded(traffic, (history) => charts([SAVING], history, markersOf(overview))),
     html`<select id="range" aria-label="Time shown">${options}</select>`,
+  );
+}
+
+/** Three charts that compare the same traffic with an estimate of it without replication. */
+export function benefitSection(overview: Overview, pop?: string): Markup {
+  const traffic = query('history', { spanMs: display.spanMs, ...(pop && { pop }) });
+  return section(
+    'What replication added',
+    pop ? `for the clients of ${pop}` : traffic.result && priceOf(traffic.result, overview),
+    whenLoaded(traffic, (history) => [
+      charts(COMPARISONS, history, markersOf(overview)),
+      note(
+        '“Without” is an estimate: it sends the first request for each replica to the next best source, another PoP or the origin.',
+      ),
+    ]),
   );
 }
 
@@ -79,7 +107,11 @@ function priceOf({ steps }: HistoryResult, { unusedShare }: Overview): string {
   return `Cost: PoPs send each other ${rate}, and ${percent(unusedShare)} of the replicated bytes are unused so far.`;
 }
 
-function charts({ start, stepMs, steps }: HistoryResult, markers: readonly PlotMarker[]): Markup {
+function charts(
+  comparisons: readonly Comparison[],
+  { start, stepMs, steps }: HistoryResult,
+  markers: readonly PlotMarker[],
+): Markup {
   const axis = {
     start,
     stepMs,
@@ -88,9 +120,7 @@ function charts({ start, stepMs, steps }: HistoryResult, markers: readonly PlotM
   };
   if (axis.current < 0)
     return note('No figures for this time. They appear a few seconds after a PoP has started.');
-  return html`<div class="columns" data-group>${COMPARISONS.map((one) => chart(one, steps, axis, markers))}</div>
-    <p class="soft">“Without” is an estimate: it sends the first request for each replica to the next best source, another
-      PoP or the origin. The third chart compares with caches that share nothing.</p>`;
+  return html`<div class="columns" data-group>${comparisons.map((one) => chart(one, steps, axis, markers))}</div>`;
 }
 
 const markersOf = ({ pops, begun }: Overview): PlotMarker[] =>
@@ -109,7 +139,7 @@ function chart(
   axis: TimeAxis,
   markers: readonly PlotMarker[],
 ) {
-  const { title, total, format } = comparison;
+  const { title, total, format, labels = ['with', 'without'] } = comparison;
   const valuesOf = (measure: Measure) =>
     steps.map((rates) => (rates && Number.isFinite(measure(rates)) ? Math.max(0, measure(rates)) : null));
   const actual = valuesOf(comparison.actual);
@@ -129,8 +159,8 @@ function chart(
   const shown = (value: number | null = null) => (rates && value !== null ? format(value, rates) : '–');
   const compared = [
     ...(total ? [{ kind: 'all', value: `${rates ? number(total(rates)) : '–'}/s`, text: '' }] : []),
-    { kind: 'ahead', value: shown(actual[index]), text: 'with' },
-    { kind: 'past', value: shown(without[index]), text: 'without' },
+    { kind: 'ahead', value: shown(actual[index]), text: labels[0] },
+    { kind: 'past', value: shown(without[index]), text: labels[1] },
   ];
   const isIdle = rates?.requests === 0 && shown(actual[index]) === '–';
   const keys = isIdle ? [{ kind: 'all', value: 'no requests', text: '' }] : compared;

@@ -1,5 +1,5 @@
 import type { Overview } from '../api.ts';
-import { benefitSection } from './benefit.ts';
+import { benefitSection, savingSection } from './benefit.ts';
 import { checkSections } from './checks.ts';
 import { forecastSection } from './forecasts.ts';
 import { html, type Markup } from './markup.ts';
@@ -10,6 +10,7 @@ import { purgeTable } from './purges.ts';
 import { query, whenLoaded } from './query.ts';
 import { risingSection } from './rising.ts';
 import { siteSection } from './sites-view.ts';
+import { failingSection } from './top.ts';
 
 export function clusterView(overview: Overview): Markup {
   const { problems } = overview;
@@ -19,6 +20,8 @@ export function clusterView(overview: Overview): Markup {
       ${headline(overview)}
       ${problems.length > 0 ? problemTable(problems) : note(overview.headline.before)}
     </section>
+    ${savingSection(overview)}
+    ${failingSection()}
     ${siteSection()}
     ${checkSections()}
     <div class="columns wide">${popSection(overview)}${section('Coming up', '', upcomingList(overview))}</div>

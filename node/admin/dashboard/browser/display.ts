@@ -8,6 +8,8 @@ interface Display {
   spanMs: number;
   /** The same for the charts of sites. */
   siteSpanMs: number;
+  /** The same for the rankings of URLs. */
+  topSpanMs: number;
   siteFilter: string;
   /** The moment that the reader has selected in the charts, Unix ms. It stays the same when new data arrive. */
   cursor: number | undefined;
@@ -19,6 +21,7 @@ export const display: Display = {
   exactTimes: false,
   spanMs: 6 * HOUR,
   siteSpanMs: 15 * MINUTE,
+  topSpanMs: 5 * MINUTE,
   siteFilter: '',
   cursor: undefined,
 };

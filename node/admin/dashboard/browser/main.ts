@@ -7,6 +7,7 @@ import { SECOND } from './format.ts';
 import { drawPage, main } from './page.ts';
 import { invalidate, query, updates } from './query.ts';
 import { setToken } from './rpc.ts';
+import { followRequests, togglePause } from './tail.ts';
 
 const exactButton = byId('exact', HTMLButtonElement);
 
@@ -52,19 +53,27 @@ addEventListener('hashchange', () => {
 });
 addEventListener('click', ({ target }) => {
   if (target instanceof HTMLElement && target.dataset.action) void act(target.dataset);
+  if (!(target instanceof HTMLElement) || target.id !== 'pause') return;
+  togglePause();
+  drawPage();
 });
 addEventListener('submit', (event) => {
   event.preventDefault();
   if (!(event.target instanceof HTMLFormElement)) return;
   const { text = '' } = valuesOf(event.target);
   if (event.target.id === 'find') search(text);
-  if (event.target.id !== 'unlock') return;
-  setToken(text);
-  refresh();
+  else if (event.target.id === 'tail') {
+    followRequests(valuesOf(event.target));
+    drawPage();
+  } else if (event.target.id === 'unlock') {
+    setToken(text);
+    refresh();
+  }
 });
 addEventListener('change', ({ target }) => {
   if (!(target instanceof HTMLSelectElement)) return;
   if (target.id === 'site-range') display.siteSpanMs = Number(target.value);
+  else if (target.id === 'top-range') display.topSpanMs = Number(target.value);
   else if (target.id === 'range') {
     display.spanMs = Number(target.value);
     sessionStorage.setItem('span', target.value);

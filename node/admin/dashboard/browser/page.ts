@@ -11,10 +11,14 @@ import { query } from './query.ts';
 import { resourceView } from './resource-view.ts';
 import { hasToken, RpcError } from './rpc.ts';
 import { sitesView, siteView } from './sites-view.ts';
+import { tailView } from './tail.ts';
+import { topView } from './top.ts';
 
 const VIEWS = new Map<string, (overview: Overview, subject: string) => MarkupContent>([
   ['sites', sitesView],
   ['site', siteView],
+  ['urls', topView],
+  ['live', tailView],
   ['pop', popView],
   ['resource', resourceView],
   ['purges', purgesView],
@@ -33,6 +37,7 @@ export function drawPage(): void {
   else if (!overview) render(main, html`<section aria-busy="true"><h1>Loading…</h1></section>`);
   else {
     const { name, now, version } = overview;
+    document.body.classList.toggle('read-only', overview.readOnly === true);
     display.clockOffsetMs = now - receivedAt;
     render(main, html`${(VIEWS.get(view) ?? clusterView)(overview, decode(subject.join('/')))}`);
     render(byId('source', HTMLElement), html`As ${name} sees it, ${time(now)}. Presage ${version}`);

@@ -40,13 +40,13 @@ function popRow({ name, region, state, since, recent, report }: PopRow, hasProbl
   ];
   if (isLost) return { isLost, cells: [...start, html`<b>lost ${time(since)}</b>`] };
   if (!report) return { cells: [...start, 'no report'] };
-  const { requestsPerSecond, waitMs, hitRatio, load, diskBytes, diskBudget } = report;
+  const { requestsPerSecond, waitMs, hitRatio, revalidatedRatio, load, diskBytes, diskBudget } = report;
   return {
     cells: [
       ...start,
       `${number(requestsPerSecond)}/s`,
       waitMs === null ? '–' : duration(waitMs),
-      hitRatio === null ? '–' : percent(hitRatio, 1),
+      hitRatio === null ? '–' : percent(hitRatio - (revalidatedRatio ?? 0), 1),
       ...[load, diskBytes / Math.max(1, diskBudget)].map((share) => [percent(share), bar(share)]),
     ],
   };

@@ -3,11 +3,13 @@ import { html, type MarkupContent } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
-/** Interval between two calls of each method, ms. `sites`, `checks`, `spread` and `purges` query all PoPs. */
+/** Interval between two calls of each method, ms. All but the first two query all PoPs. */
 const INTERVALS_MS = {
   overview: 2_000,
   history: 5_000,
   sites: 5_000,
+  top: 5_000,
+  tail: 500,
   checks: 10_000,
   spread: 5_000,
   purges: 10_000,
@@ -29,6 +31,8 @@ const queries: { [M in Readable]: Map<string, RpcQuery<Api[M]['result']>> } = {
   overview: new Map(),
   history: new Map(),
   sites: new Map(),
+  top: new Map(),
+  tail: new Map(),
   checks: new Map(),
   spread: new Map(),
   purges: new Map(),

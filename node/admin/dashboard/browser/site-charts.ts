@@ -21,7 +21,12 @@ export const shareOf = (part: number, { requests }: Rates): string =>
 const CHARTS: Readonly<Record<string, readonly Curve[]>> = {
   'Requests and hits per second': [
     { kind: 'all', name: '', value: ({ requests }) => requests, format: (rate) => `${number(rate)}/s` },
-    { kind: 'ahead', name: 'hits', value: ({ hits }) => hits, format: shareOf },
+    {
+      kind: 'ahead',
+      name: 'hits',
+      value: ({ hits, revalidated }) => Math.max(0, hits - revalidated),
+      format: shareOf,
+    },
   ],
   'Errors per second': [
     { kind: 'refused', name: '4xx', value: ({ clientErrors }) => clientErrors, format: shareOf },

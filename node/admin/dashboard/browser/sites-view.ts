@@ -7,6 +7,7 @@ import { type Column, marked, note, properties, type Row, section, siteLink, tab
 import { headline, problemTable } from './problems.ts';
 import { query, whenLoaded } from './query.ts';
 import { shareOf, siteCharts } from './site-charts.ts';
+import { failingSection, topLink } from './top.ts';
 
 type Site = Sites['sites'][number];
 
@@ -16,7 +17,9 @@ const BUSIEST = 5;
 
 const COLUMNS: readonly Column[] = [
   ['Site'],
-  ...['Requests', 'Hits', '4xx', '5xx', 'Wait', 'Sent'].map((name): Column => [name, 'number named']),
+  ...['Requests', 'Hits', 'Revalidated', '4xx', '5xx', 'Wait', 'Sent'].map(
+    (name): Column => [name, 'number named'],
+  ),
   ['Origin', 'named'],
   ['Changed', 'soft named'],
 ];
@@ -60,14 +63,18 @@ const missing = (pops: readonly string[]): MarkupContent =>
 
 function siteRow(row: Site): Row {
   const { site, hosts, rates, failure, change } = row;
-  const { requests, hits, clientErrors, serverErrors, waitMs, bytes } = rates;
+  const { requests, hits, revalidated, clientErrors, serverErrors, waitMs, bytes } = rates;
   const name = [siteLink(site), hosts.length === 0 && ' (removed)'];
   return {
     isLost: failure !== null,
     cells: [
       failure ? marked('failing', [name, ' fails']) : name,
       `${number(requests)}/s`,
-      ...[hits, clientErrors, serverErrors].map((part) => shareOf(part, rates)),
+      topLink('misses', site, shareOf(Math.max(0, hits - revalidated), rates)),
+      shareOf(revalidated, rates),
+      ...[clientErrors, serverErrors].map((part) =>
+        part > 0 ? topLink('errors', site, shareOf(part, rates)) : shareOf(part, rates),
+      ),
       requests > 0 ? duration(waitMs / requests) : '–',
       bitRate(8 * bytes),
       originOf(row),
@@ -89,6 +96,7 @@ export function siteView({ problems }: Overview, id: string): MarkupContent {
       .map(({ at, name }) => html`<li>${time(at)}<div>${name}</div></li>`);
     return [
       html`<section>${answerOf(row)}${own.length > 0 && problemTable(own)}</section>`,
+      failingSection(id),
       siteCharts('At all PoPs', result),
       checkSections(id),
       html`<div class="columns">
@@ -110,5 +118,6 @@ const stateList = (row: Site): Markup =>
   properties({
     Hosts: row.hosts.join(', ') || 'none; it has left the charter',
     Origin: originOf(row),
+    URLs: topLink('requests', row.site, 'The most requested'),
     'Since the PoPs started': `${counted(row.totals.requests, 'request')}, ${size(row.totals.bytes)}`,
   });

@@ -3,9 +3,10 @@ import type { ForecastExplanation, PlanState } from '../../../../actors/demand/f
 import type { ReplicatorStatus } from '../../../../actors/placement/replicator.ts';
 import type { Routing } from '../../../../actors/routing/router.ts';
 import type { Actors } from '../../../../actors/supervision/actors.ts';
+import { shownUrl } from '../../../../protocol/admin/monitoring/shown-url.ts';
 import type { DecidedResource } from '../../../../protocol/consensus/decision/participant.ts';
 import { isKey16, type PopId } from '../../../../protocol/core/ids.ts';
-import type { DemandClock } from '../../../../protocol/core/ports/clock.ts';
+import type { Clock, DemandClock } from '../../../../protocol/core/ports/clock.ts';
 import type { NewFileExplanation } from '../../../../protocol/placement/families.ts';
 import type { UtilityExplanation } from '../../../../protocol/placement/replica-utility.ts';
 import type { ReplicationKind } from '../../../../protocol/placement/replication-accounts.ts';
@@ -13,6 +14,7 @@ import type { ReplicationRefusal } from '../../../../protocol/placement/utility.
 import type { HeldReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
 import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
 import type { Identity } from '../../../cluster/identity.ts';
+import type { EdgeCore } from '../../../http/edge.ts';
 import type { Cacheability } from '../../../http/fills/cacheability.ts';
 import type { PreloadCommands } from '../../../http/preload/commands.ts';
 import { unkeyedIn } from '../../../http/semantics/unkeyed.ts';
@@ -67,10 +69,14 @@ interface Needs extends Naming {
   readonly routing: { readonly current: Routing };
   readonly store: Pick<Store, 'replicas' | 'utility'>;
   readonly actors: Pick<Actors, 'forecaster' | 'replicator'>;
-  readonly edge: { readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> } };
+  readonly edge: {
+    readonly core: Pick<EdgeCore, 'seen'>;
+    readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> };
+  };
   readonly releases: Pick<PreloadCommands, 'keeping'>;
   readonly identity: Identity;
   readonly demand: DemandClock;
+  readonly clock: Clock;
 }
 
 export const explain = method({
@@ -85,7 +91,7 @@ export const explain = method({
   command: {
     usage: '<RESOURCE>',
     options: REQUEST_OPTIONS,
-    verbose: 'Also show the figures of each step, and what each PoP expects',
+    verbose: 'Also show the figures of each step, the utility, and what each PoP expects',
   },
 
   async run({ resource: wanted, ...request }, daemon: Needs) {
@@ -126,6 +132,10 @@ export const explain = method({
               index: newFile?.rates && newFile.index,
               action: rules?.action,
               uncacheable,
+              failure:
+                key &&
+                site &&
+                daemon.edge.core.seen.top.failureOf(site, shownUrl(key), daemon.clock.monotonic()),
               isAlone: state.isAlone,
               unkeyed: [...new Set(replicas.flatMap(({ headers }) => unkeyedIn(headers)))],
               hasQuery: keysOf(daemon, key16).key.includes('?'),
@@ -151,8 +161,10 @@ export const explain = method({
       ['here', here],
       ...(isVerbose ? [['key16', key16] as const] : []),
     ]);
-    // The decision sums up what each PoP expects.
-    const shown = steps.filter(({ facts }) => isVerbose || !('weight' in facts));
+    // The decision sums up what each PoP expects, and a utility means something only beside others.
+    const shown = steps.filter(
+      ({ facts }) => isVerbose || !('weight' in facts || 'requestsPerHour' in facts),
+    );
     return `${head}\n\n${shown.map((one) => formatStep(one, isVerbose)).join('\n')}`;
   },
 });

@@ -1,5 +1,6 @@
 import * as v from 'valibot';
 import { count, instant, integer, list, nullable, number, text } from '../results/fields.ts';
+import { byteTotals } from '../results/savings.ts';
 import { method } from './method.ts';
 
 const HOUR_MS = 3_600_000;
@@ -7,6 +8,8 @@ const HOUR_MS = 3_600_000;
 const rates = v.object({
   requests: number('Client requests'),
   hits: number('Requests served from storage'),
+  revalidated: number('The part of `hits` that first waited for the origin to confirm them'),
+  sentBytes: number('Bodies sent to clients, bytes; 0 from a release that did not report them'),
   waitMs: number('Sum of the times to the first byte, ms'),
   originBytes: number('Data received from origins, bytes'),
   peerBytes: number('Content received from other PoPs, bytes'),
@@ -22,6 +25,7 @@ const result = v.object({
   start: instant('Start of the first step'),
   stepMs: count('Length of a step, ms'),
   steps: list(nullable(rates), 'Mean rates per second in each step; null if unknown'),
+  totals: byteTotals('Sums over all steps'),
 });
 export type HistoryResult = v.InferOutput<typeof result>;
 

@@ -9,6 +9,17 @@ export interface CallContext {
   readonly signal: AbortSignal;
   /** The caller, for the list of purges. Default: `operator`. */
   readonly caller?: string;
+  /** Set if the caller has the token that only reads. */
+  readonly isReadOnly?: true;
+}
+
+/** How a command repeats its call until it is interrupted. */
+export interface Following<Call, Result> {
+  /** Returns the parameters that continue after a result. */
+  readonly next: (result: Result) => Partial<Call>;
+  readonly lines: (result: Result, isJson: boolean) => string[];
+  /** Returns lines for standard error. */
+  readonly remarks: (result: Result, before: Result | undefined) => string[];
 }
 
 /** The command line of a method. Help texts, ranges and defaults come from the schema of its parameters. */
@@ -23,6 +34,7 @@ export interface MethodCommand<Call, Result> {
   readonly progress?: (params: Call) => string | undefined;
   /** Text for standard error after the call, if standard output must have only the result. May be empty. */
   readonly remark?: (result: Result) => string;
+  readonly follow?: Following<Call, Result>;
   /** Exit code; 0 by default. */
   readonly exit?: (result: Result, params: Call) => number;
 }

@@ -47,7 +47,9 @@ import { spread } from './spread.ts';
 import { status } from './status.ts';
 import { storeCheck } from './store-check.ts';
 import { tag } from './tag.ts';
+import { tail } from './tail.ts';
 import { tokenCreate, tokenList, tokenRevoke } from './token.ts';
+import { top } from './top.ts';
 import { trending } from './trending.ts';
 import { watched } from './watched.ts';
 
@@ -59,6 +61,8 @@ export const METHODS = {
   status,
   overview,
   sites,
+  top,
+  tail,
   peers,
   epochs,
   trending,

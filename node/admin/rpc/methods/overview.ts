@@ -1,6 +1,7 @@
 import * as v from 'valibot';
 import { decimal, instant as formatInstant, percent, printable, table } from '../../../platform/terminal.ts';
-import { choice, count, instant, list, named, nullable, number, text } from '../results/fields.ts';
+import { boolean, choice, count, instant, list, named, nullable, number, text } from '../results/fields.ts';
+import { byteTotals, savingText } from '../results/savings.ts';
 import { method } from './method.ts';
 
 const severity = choice(
@@ -32,6 +33,7 @@ const report = v.object({
   requestsPerSecond: number('Client requests per second'),
   waitMs: nullable(number('Mean time to the first byte, ms; null without requests')),
   hitRatio: nullable(number('Share of requests served from storage; null without requests')),
+  revalidatedRatio: nullable(number('The part of that share that first waited for the origin')),
   dnsPerSecond: number('DNS queries per second'),
   load: number('Share of its capacity in use, 0 … 1'),
   diskBytes: count('Used storage, bytes'),
@@ -92,6 +94,8 @@ const result = v.object({
     before: text('The last outage or the start, in a sentence'),
   }),
   problems: list(problem, 'One row per cause, the most serious first'),
+  lastHour: byteTotals('Sums over all PoPs in the last hour'),
+  readOnly: v.optional(boolean('Set if the token of the caller only reads')),
   pops: list(pop, 'All PoPs, by name'),
   upcoming: list(dated, 'Announced demand, disks that fill up and certificates that expire, earliest first'),
   begun: list(dated, 'Announced demand that has just begun'),
@@ -124,15 +128,23 @@ export const overview = method({
   result,
   command: {},
 
-  run: (_params, { monitor }: { readonly monitor: { overview(): Promise<Overview> } }) => monitor.overview(),
+  run: async (
+    _params,
+    { monitor }: { readonly monitor: { overview(): Promise<Overview> } },
+    { isReadOnly },
+  ) => ({ ...(await monitor.overview()), readOnly: isReadOnly }),
 
-  print: ({ headline, problems, pops, upcoming }) =>
+  print: ({ headline, lastHour, problems, pops, upcoming }) =>
     [
       printable(`${headline.problem} ${headline.effect}`.trim()),
+      // Until its restart, the daemon may run an earlier release.
+      ...(lastHour
+        ? [`In the last hour, the cache saved ${savingText(lastHour.sentBytes, lastHour.originBytes)}.`]
+        : []),
       ...problems.map(({ what, since, effect, remedy }) =>
         paragraph(`${what}, since ${formatInstant(since)}`, effect, remedy),
       ),
-      table(['PoP', 'region', 'state', '>requests/s', '>hits', '>load'], pops.map(popCells)),
+      table(['PoP', 'region', 'state', '>requests/s', '>hits', '>revalidated', '>load'], pops.map(popCells)),
       ...upcoming.map(({ at, what, detail }) => paragraph(`${formatInstant(at)}: ${what}`, detail)),
     ].join('\n\n'),
 });
@@ -140,8 +152,8 @@ export const overview = method({
 const paragraph = (...lines: string[]): string => lines.map(printable).join('\n  ');
 
 function popCells({ name, region, state, report: latest }: PopRow) {
-  if (!latest || state === 'lost') return [name, region, state, null, null, null];
-  const { requestsPerSecond, hitRatio, load } = latest;
-  const hits = hitRatio === null ? null : percent(hitRatio);
-  return [name, region, state, decimal(requestsPerSecond), hits, percent(load)];
+  if (!latest || state === 'lost') return [name, region, state, null, null, null, null];
+  const { requestsPerSecond, hitRatio, revalidatedRatio, load } = latest;
+  const hits = hitRatio === null ? null : percent(hitRatio - (revalidatedRatio ?? 0));
+  return [name, region, state, decimal(requestsPerSecond), hits, percent(revalidatedRatio), percent(load)];
 }

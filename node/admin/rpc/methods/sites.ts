@@ -19,6 +19,7 @@ const tally = (description: string) =>
     v.object({
       requests: number('All requests, also those that a rule has answered or the PoP has refused'),
       hits: number('Requests served from storage'),
+      revalidated: number('The part of `hits` that first waited for the origin to confirm them'),
       redirects: number('Responses with 3xx, except 304'),
       clientErrors: number('Responses with 4xx'),
       serverErrors: number('Responses with 5xx'),
@@ -104,6 +105,7 @@ export const sites = method({
       '>sent',
       '>requests/s',
       '>hits',
+      '>revalidated',
       '>4xx',
       '>5xx',
       '>wait',
@@ -114,6 +116,9 @@ export const sites = method({
       ...(failures.length > 0 ? [...failures.map(printable), ''] : []),
       table(titles, rows.map(cellsOf)),
       `${rows.length} of ${counted(total, 'site')}. Sums begin at the start of each PoP; shares are of the last half minute.`,
+      ...(rows.some(({ rates }) => rates.serverErrors > 0)
+        ? ['`presage top --by errors` shows the URLs that fail.']
+        : []),
       ...(unknownHosts > 0 ? [`Hosts that are in no site got ${counted(unknownHosts, 'request')}.`] : []),
       ...(unreachable.length > 0 ? [printable(`Not included: ${unreachable.join(', ')}.`)] : []),
     ].join('\n');
@@ -121,8 +126,8 @@ export const sites = method({
 });
 
 function cellsOf({ site: id, totals, rates, originFailsAt, change: last }: SiteRow) {
-  const { requests, hits, clientErrors, serverErrors, waitMs } = rates;
-  const shares = [hits, clientErrors, serverErrors].map((part) =>
+  const { requests, hits, revalidated = 0, clientErrors, serverErrors, waitMs } = rates;
+  const shares = [Math.max(0, hits - revalidated), revalidated, clientErrors, serverErrors].map((part) =>
     requests > 0 ? percent(part / requests) : null,
   );
   return [

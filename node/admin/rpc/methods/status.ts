@@ -44,6 +44,7 @@ import { httpThreads, httpThreadsTable } from '../results/http-threads.ts';
 import { limitRow, limitsTable, needsAttention } from '../results/limits.ts';
 import { outageRows, outages } from '../results/outages.ts';
 import { prefetchRows, prefetchUnset, prefetchUnsetOf } from '../results/prefetch.ts';
+import { savingText } from '../results/savings.ts';
 import { type UnsharedNeeds, unshared, unsharedLines, unsharedOf } from '../results/unshared.ts';
 import { warming, warmingOf, warmingRows } from '../results/warming.ts';
 import { ASK_MS, method } from './method.ts';
@@ -85,11 +86,13 @@ const signalSource = v.object({
 const requests = v.object({
   total: count('Client requests since the start, also those that a rule has answered or the PoP has refused'),
   hits: count('Requests served from storage'),
+  revalidated: count('The part of `hits` that first waited for the origin to confirm them'),
   peerFills: count('Misses filled by a peer'),
   originFills: count('Misses filled by the origin'),
   mirroredHits: count('Hits on responses that were replicated before a client requested them here'),
   perSecond: number('Requests for resources per second, mean of the last minute'),
   bytes: count('Data sent to clients since the start, bytes'),
+  originBytes: count('Data received from origins since the start, bytes'),
 });
 
 const addresses = v.object({
@@ -226,7 +229,7 @@ interface Needs extends DrainNeeds, UnsharedNeeds {
   readonly demand: DemandClock;
   readonly edge: Pick<Edge, 'listeners' | 'responses' | 'core'>;
   readonly identity: Identity;
-  readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits'>;
+  readonly metrics: Pick<MetricsRegistry, 'errors' | 'limits' | 'value'>;
   /** Absent while the monitor itself asks. */
   readonly monitor?: CheckSource & { peerProblems(): Reported[] };
   readonly network: Network | undefined;
@@ -287,7 +290,7 @@ export const status = method({
       epoch: epochOf(daemon, forecaster),
       peers: { connected: network?.peers.connected().length ?? 0, known: network?.known().length ?? 0 },
       homeWaitMs: homeWaitOf(daemon),
-      requests: requestsOf(daemon),
+      requests: await requestsOf(daemon),
       unshared: unsharedOf(daemon, daemon.operator.charters.current().sites),
       outages: daemon.outages?.list() ?? [],
       httpThreads: threads,
@@ -321,7 +324,7 @@ export const status = method({
   print(found, isVerbose) {
     const problems = found.lacks.map((lack) => `problem: ${printable(lack)}`);
     const errors = found.errors.map(({ code, count: times }) => [code, times]);
-    const rows = [...identityRows(found), ...activityRows(found)];
+    const rows = [...servedRows(found), ...identityRows(found), ...activityRows(found)];
     const isDetail = (name: string) =>
       DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
     const limits = isVerbose ? found.limits : found.limits.filter(needsAttention);
@@ -385,11 +388,22 @@ function epochOf({ clock, operator }: Needs, { epochs }: ForecasterStatus): Stat
   return { number: last ? last.epoch + 1 : current, startedAt: current * epochMs, lengthMs: epochMs };
 }
 
-function requestsOf({ edge, traffic, clock }: Needs): Status['requests'] {
-  const { requests: total, hits, bytes: sent } = edge.responses.total();
+async function requestsOf({ edge, traffic, clock, metrics }: Needs): Promise<Status['requests']> {
+  const originBytes = await metrics.value('origin_bytes_total');
+  const { requests: total, hits, revalidated, bytes: sent } = edge.responses.total();
   const { peerFills, originFills, mirroredHits } = traffic;
   const perSecond = traffic.rate(clock.monotonic());
-  return { total, hits, peerFills, originFills, mirroredHits, perSecond, bytes: sent };
+  return {
+    total,
+    hits,
+    revalidated,
+    peerFills,
+    originFills,
+    mirroredHits,
+    perSecond,
+    bytes: sent,
+    originBytes,
+  };
 }
 
 function storageOf(
@@ -454,7 +468,16 @@ function consensusOf(
 }
 
 /** Rows that only `--verbose` shows. */
-const DETAILS = new Set(['p2p', 'rpc', 'epoch', 'state, plan', 'memory tier', 'history', 'forecasts']);
+const DETAILS = new Set([
+  'p2p',
+  'rpc',
+  'epoch',
+  'consensus',
+  'state, plan',
+  'memory tier',
+  'history',
+  'forecasts',
+]);
 /** Rows that do not apply to a standalone PoP. */
 const CLUSTER_ROWS = new Set(['mode', 'consensus', 'peers', 'prefetch']);
 
@@ -513,16 +536,25 @@ function consensusRows({ agreement: state }: Status): Row[] {
   ];
 }
 
-function activityRows(found: Status): Row[] {
-  const { requests: served, storage, mirror, demand, forecasting, purges } = found;
-  const hits = served.total === 0 ? '-' : percent(served.hits / served.total);
+function servedRows({ requests: served }: Status): Row[] {
+  // Until its restart, the daemon may run an earlier release, which lacks `revalidated` and `originBytes`.
+  const { total, hits, revalidated = 0, originBytes } = served;
+  const shares = `${percent((hits - revalidated) / total)} hits, ${percent(revalidated / total)} revalidated`;
   return [
+    originBytes === undefined
+      ? ['sent', bytes(served.bytes)]
+      : ['saved', savingText(served.bytes, originBytes)],
     [
       'requests',
-      `${served.total}, ${decimal(served.perSecond)}/s, ${hits} hits, ${served.mirroredHits} on replicated content`,
+      `${total}, ${decimal(served.perSecond)}/s, ${shares}, ${served.mirroredHits} on replicated content`,
     ],
     ['fills', `${served.peerFills} from peers, ${served.originFills} from the origin`],
-    ['sent', bytes(served.bytes)],
+  ];
+}
+
+function activityRows(found: Status): Row[] {
+  const { storage, mirror, demand, forecasting, purges } = found;
+  return [
     [
       'stored',
       `${counted(storage.replicas, 'response')}, ${counted(storage.contents, 'large body', 'large bodies')}`,

@@ -46,6 +46,8 @@ interface Findings extends Pick<ForecastExplanation, 'demand' | 'targets'> {
   /** Undefined if the resource is not stored. */
   readonly source: ReplicaSource | undefined;
   readonly uncacheable: Uncacheable | undefined;
+  /** How most of its recent requests have failed. */
+  readonly failure?: string | undefined;
   readonly result: ReplicationResult | undefined;
   readonly hasQuery: boolean;
   /** Whether this PoP is in no cluster, so that nothing is replicated. */
@@ -65,6 +67,9 @@ export function reasonOf(findings: Findings): string {
     const what = action.kind === 'bypass' ? 'passes it to the origin' : `answers it with ${action.status}`;
     return `This request does not use the cache: the rule ${action.rule.name} ${what}.`;
   }
+  // An error seldom has a lifetime, and giving it one would not help.
+  if (!source && findings.failure)
+    return `It is not here: its requests get ${findings.failure.replace(/\.$/, '')}.`;
   if (!source) return `It is not here: ${absenceOf(findings)}.`;
   if (index && source === 'plan')
     return `It is here because ${index} lists it as new, and a request here is likely.`;

@@ -30,12 +30,17 @@ const DRAIN = { since: T, until: T + 7_200_000, reason: HOSTILE, by: 'fra1' };
 const TALLY = {
   requests: 8,
   hits: 4,
+  revalidated: 1,
   redirects: 0,
   clientErrors: 2,
   serverErrors: 1,
   bytes: 9_000,
   waitMs: 40,
 };
+
+const BYTES = { sentBytes: 9_000, originBytes: 900 };
+const URL_SUMS = { requests: 8, bytes: 9_000, misses: 4, clientErrors: 2, serverErrors: 1, waitMs: 40 };
+const GAPS = { unreachable: [HOSTILE], withheld: ['shop'] };
 
 const status: Result<'status'> = {
   name: 'fra1',
@@ -64,6 +69,8 @@ const status: Result<'status'> = {
   requests: {
     total: 200,
     hits: 150,
+    revalidated: 1,
+    originBytes: 100,
     peerFills: 20,
     originFills: 30,
     mirroredHits: 40,
@@ -553,6 +560,34 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     history: { start: T, stepMs: 10_000, steps: [null, TALLY] },
     changes: [{ name: 'charter 5', at: T }],
   },
+  top: {
+    by: 'errors',
+    spanMs: 300_000,
+    urls: [{ site: 'www', url: HOSTILE, ...URL_SUMS, errorCause: HOSTILE, missCause: null, pops: ['fra1'] }],
+    totals: URL_SUMS,
+    ...GAPS,
+  },
+  tail: {
+    id: 'a',
+    requests: [
+      {
+        pop: 'fra1',
+        at: T,
+        site: 'www',
+        url: HOSTILE,
+        network: '192.0.2.0',
+        method: 'GET',
+        status: 500,
+        cache: 'pass',
+        cause: HOSTILE,
+        bytes: 5,
+        waitMs: 3,
+      },
+    ],
+    skipped: 2,
+    started: ['fra1'],
+    ...GAPS,
+  },
   overview: {
     name: 'fra1',
     version: '0.1.0',
@@ -560,6 +595,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     demandNow: T,
     demandSpeed: 1,
     regions: ['eu'],
+    lastHour: BYTES,
     headline: { problem: `${HOSTILE}.`, effect: '', before: '' },
     problems: [
       { severity: 'warning', pops: ['fra1'], what: HOSTILE, since: T, effect: HOSTILE, remedy: HOSTILE },
@@ -634,7 +670,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
       },
     ],
   },
-  history: { start: T, stepMs: 5_000, steps: [null] },
+  history: { start: T, stepMs: 5_000, steps: [null], totals: BYTES },
   spread: { resources: [] },
   'apply.plan': {
     file: '/p.toml',

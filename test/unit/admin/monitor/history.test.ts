@@ -15,6 +15,16 @@ const requests = ({ steps }: ReturnType<TrafficHistory['read']>) =>
   steps.map((step) => step?.requests ?? null);
 
 describe('TrafficHistory', () => {
+  it('reads the rows of earlier releases, and claims no saving for them', () => {
+    const sums = [1_000, ...Array(9).fill(7_000)];
+    const row = { first: T, names: ['', 'a'], sums: [...sums, ...sums] };
+    const history = new TrafficHistory([[`5000/${(T / 5_000) % 180}`, row]]);
+    history.add(T + 5_000, T + 7_000, rates({ a: 10 }));
+    const { steps, totals } = history.read('a', HOUR, T + 7_000);
+    expect(steps.at(-2)).toMatchObject({ requests: 7, dnsQueries: 7, sentBytes: 0 });
+    expect(totals).toEqual({ sentBytes: 20, originBytes: 20 });
+  });
+
   it('weights rates by time, sums the PoPs, and leaves gaps', () => {
     const history = new TrafficHistory();
     history.add(T, T + 6_000, rates({ a: 10, b: 5 }));

@@ -186,6 +186,17 @@ describe('Clocks', () => {
 });
 
 describe('SiteHistory', () => {
+  it('continues the saved steps of an earlier run, also if it has begun to record', () => {
+    const [before, after] = [new SiteHistory(), new SiteHistory()];
+    const gained = new Map([['www', { ...emptyTally(), requests: 60 }]]);
+    before.add(3_600_000, 3_615_000, gained);
+    const saved = before.takeChanged();
+    for (const history of [before, after]) history.add(3_617_000, 3_619_000, gained);
+    for (const [, step] of saved) after.restore(step);
+    for (const spanMs of [60_000, 3_000_000])
+      expect(after.read('www', spanMs, 3_619_000)).toEqual(before.read('www', spanMs, 3_619_000));
+  });
+
   it('returns rates by site, with gaps, and forgets what is older than its span', () => {
     const history = new SiteHistory();
     const gain = (requests: number) => new Map(['a', 'b'].map((id) => [id, { ...emptyTally(), requests }]));

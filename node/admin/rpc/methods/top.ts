@@ -1,0 +1,106 @@
+import * as v from 'valibot';
+import {
+  RANKINGS,
+  TOP_ROWS_MAX,
+  TOP_SPAN_MAX_MS,
+} from '../../../../protocol/admin/monitoring/request-messages.ts';
+import { bytes, counted, percent, span, type TableCell, table } from '../../../platform/terminal.ts';
+import { choice, count, integer, list, nullable, number, text } from '../results/fields.ts';
+import { gapLines, gaps, requestScope, SCOPE_OPTIONS, shownUrlFields } from '../results/requests.ts';
+import { method } from './method.ts';
+
+/** More PoPs than these are counted instead of named. */
+const NAMED_MAX = 3;
+
+const sums = {
+  requests: number('Requests'),
+  bytes: number('Bodies sent to clients, bytes'),
+  misses: number('Requests that waited for the origin or a peer, also for a revalidation'),
+  clientErrors: number('Responses with 4xx'),
+  serverErrors: number('Responses with 5xx'),
+  waitMs: number('Sum of the times to the first byte, ms'),
+};
+
+const params = v.strictObject({
+  by: v.optional(
+    choice(RANKINGS, 'Order; `errors` puts 5xx before 4xx, and `time` is the sum of all waits'),
+    'requests',
+  ),
+  ...requestScope,
+  spanMs: v.optional(
+    integer(60_000, TOP_SPAN_MAX_MS, 'Time to look back, from a minute to an hour, ms'),
+    300_000,
+  ),
+  limit: v.optional(integer(1, TOP_ROWS_MAX, 'Maximum number of rows'), 20),
+});
+
+const result = v.object({
+  by: choice(RANKINGS, 'Order of `urls`'),
+  spanMs: count('Time covered, ms; up to a minute more is included'),
+  urls: list(
+    v.object({
+      ...shownUrlFields,
+      ...sums,
+      errorCause: nullable(text('Status and source of a recent error; the wording may change')),
+      missCause: nullable(text('Why a recent request without an error was no hit; the wording may change')),
+      pops: list(v.string(), 'Names of the PoPs at which it ranks, and whose figures are summed'),
+    }),
+    'Highest first. Under load, the figures are estimates',
+  ),
+  totals: v.pipe(v.object(sums), v.description('Sums over all URLs of the selected sites and PoPs')),
+  ...gaps,
+});
+
+export type TopQuery = v.InferOutput<typeof params>;
+export type TopResult = v.InferOutput<typeof result>;
+
+interface Needs {
+  readonly monitor: { top(query: TopQuery): Promise<TopResult> };
+}
+
+export const top = method({
+  summary: 'Show the URLs that fail, miss or cost most, at all PoPs',
+  params,
+  result,
+  command: {
+    options: { by: '--by <ORDER>', ...SCOPE_OPTIONS, spanMs: '--last <DURATION>', limit: '--limit <N>' },
+  },
+
+  run: (query, { monitor }: Needs) => monitor.top(query),
+
+  print(found) {
+    const { by, urls, totals } = found;
+    const titles = ['>requests', '>sent', '>misses', '>4xx', '>5xx', '>wait', 'at', 'URL', 'cause'];
+    const rows = urls.map((row) => cellsOf(row, by));
+    return [
+      totalLine(found),
+      ...(rows.length > 0
+        ? ['', table(titles, rows)]
+        : totals.requests > 0
+          ? ['No URL is in this ranking.']
+          : []),
+      ...(by !== 'errors' && totals.serverErrors > 0 ? ['`--by errors` shows the URLs that fail.'] : []),
+      ...gapLines(found),
+    ].join('\n');
+  },
+});
+
+function totalLine({ spanMs, totals: { requests, misses, clientErrors, serverErrors } }: TopResult): string {
+  const start = `${counted(requests, 'request')} in the last ${span(spanMs)}`;
+  const [missed, refused, failed] = [misses, clientErrors, serverErrors].map((part) =>
+    percent(part / requests),
+  );
+  return requests > 0 ? `${start}: ${missed} misses, ${refused} 4xx, ${failed} 5xx.` : `${start}.`;
+}
+
+const cellsOf = (row: TopResult['urls'][number], by: TopResult['by']): TableCell[] => [
+  row.requests,
+  bytes(row.bytes),
+  row.misses,
+  row.clientErrors,
+  row.serverErrors,
+  span(row.waitMs / Math.max(1, row.requests)),
+  row.pops.length > NAMED_MAX ? counted(row.pops.length, 'PoP') : row.pops.join(','),
+  row.url,
+  by === 'misses' ? (row.missCause ?? row.errorCause) : (row.errorCause ?? row.missCause),
+];

@@ -1,0 +1,76 @@
+import type { SeenRequest } from '../../../protocol/admin/monitoring/request-messages.ts';
+import { type TailOrder, Tails } from '../../../protocol/admin/monitoring/tails.ts';
+import { TopUrls } from '../../../protocol/admin/monitoring/top-urls.ts';
+import type { TapSink } from './tap.ts';
+
+/** Maximum length of each list of a batch. Only a stalled main thread lets one grow so long. */
+const BATCH_MAX = 8_192;
+
+/** What the tap of an HTTP thread has chosen since its last report. */
+export interface TapBatch {
+  readonly counted: [request: SeenRequest, weight: number][];
+  readonly shown: [tail: string, request: SeenRequest][];
+  readonly skipped: Map<string, number>;
+}
+
+/** The sink in the main thread, from which operators read. */
+export class SeenRequests implements TapSink {
+  readonly top = new TopUrls();
+  readonly tails = new Tails();
+
+  orders(now: number): readonly TailOrder[] {
+    return this.tails.orders(now);
+  }
+
+  count(request: SeenRequest, weight: number, now: number): void {
+    this.top.add(request, weight, now);
+  }
+
+  show(tail: string, request: SeenRequest): void {
+    this.tails.add(tail, request);
+  }
+
+  skip(tail: string, count: number): void {
+    this.tails.skip(tail, count);
+  }
+
+  addBatch({ counted, shown, skipped }: TapBatch, now: number): void {
+    for (const [request, weight] of counted) this.count(request, weight, now);
+    for (const [tail, request] of shown) this.show(tail, request);
+    for (const [tail, count] of skipped) this.skip(tail, count);
+  }
+}
+
+const emptyBatch = (): TapBatch => ({ counted: [], shown: [], skipped: new Map() });
+
+/** The sink in an HTTP thread. */
+export class BatchingSink implements TapSink {
+  #orders: readonly TailOrder[] = [];
+  #batch = emptyBatch();
+
+  orders(): readonly TailOrder[] {
+    return this.#orders;
+  }
+
+  count(request: SeenRequest, weight: number): void {
+    if (this.#batch.counted.length < BATCH_MAX) this.#batch.counted.push([request, weight]);
+  }
+
+  show(tail: string, request: SeenRequest): void {
+    if (this.#batch.shown.length < BATCH_MAX) this.#batch.shown.push([tail, request]);
+    else this.skip(tail, 1);
+  }
+
+  skip(tail: string, count: number): void {
+    const { skipped } = this.#batch;
+    skipped.set(tail, (skipped.get(tail) ?? 0) + count);
+  }
+
+  /** Returns the batch, and follows `orders` from now on. */
+  exchange(orders: readonly TailOrder[]): TapBatch {
+    const batch = this.#batch;
+    this.#orders = orders;
+    this.#batch = emptyBatch();
+    return batch;
+  }
+}
