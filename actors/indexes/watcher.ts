@@ -43,6 +43,8 @@ const SETTLE_MS = 3_000;
 const SPACING_MS = 1_000;
 /** Intervals until the next check if the origin has no such index. */
 const MISSING_INTERVALS = 10;
+/** While the origin fails, the time between two checks doubles up to this, real ms. */
+const BACKOFF_MAX_MS = 15 * 60_000;
 const CHECK_MS = 600_000;
 const CALL_MS = 30_000;
 const RETRY_MS = 5_000;
@@ -76,7 +78,11 @@ export interface CheckOutcome {
   readonly published: number;
   /** Whether a new version was stored. */
   readonly isChanged: boolean;
-  /** `ORIGIN_*`, `INPUT_MALFORMED`, `CONTENT_*` or `STORE_*`. The next check then finds the same new files. */
+  /**
+   * `ORIGIN_*`, `INPUT_MALFORMED`, `CONTENT_*` or `STORE_*`. The next check then finds the same new files. Its data have
+   * `retryAfterMs` if the origin wants fewer requests (0 if it states no time), `isForeign` if the site has none of the
+   * files, and `isInner` if only one of the indexes that it names has failed.
+   */
   readonly failure: PresageError | undefined;
 }
 
@@ -84,8 +90,11 @@ export interface CheckOutcome {
 export interface WatcherPort {
   readonly table: Table<Watch>;
   readonly versions: IndexVersions;
-  /** Compares an index at the origin with its last version, and publishes its new files. Never rejects. */
-  check(site: Site, watch: Watch, signal: AbortSignal): Promise<CheckOutcome>;
+  /**
+   * Compares an index at the origin with its last version, and publishes its new files. An urgent check also reads
+   * what has failed before. Never rejects.
+   */
+  check(site: Site, watch: Watch, signal: AbortSignal, isUrgent: boolean): Promise<CheckOutcome>;
 }
 
 export interface WatcherDeps {
@@ -121,6 +130,10 @@ interface Entry {
   notBefore: number;
   /** Whether an upload or a purge has named this very index. */
   isUrgent: boolean;
+  /** Whether only an urgent check is made, because the index names no file of its site. */
+  isDropped: boolean;
+  /** Number of checks in a row that the origin has failed. */
+  outages: number;
 }
 
 type Checked = Pick<WatchState, 'checkedAt' | 'failure' | 'published'>;
@@ -164,6 +177,8 @@ class Watcher implements Behavior<Message> {
   readonly #entries = new Map<ResourceKey, Entry>();
   readonly #checked: Map<ResourceKey, Checked>;
   readonly #budgets = new Map<SiteId, TokenBucket>();
+  /** Until when the origin of a site wants no request, monotonic ms. */
+  readonly #pausedUntil = new Map<SiteId, number>();
   /** The work in progress: one check for each site, and one handover to each peer. */
   readonly #checks = new Map<SiteId, Promise<unknown>>();
   readonly #handovers = new Set<PopId>();
@@ -320,6 +335,7 @@ class Watcher implements Behavior<Message> {
 
   #assign(entry: Entry, site: Site): void {
     const wasHome = this.#isHome(entry);
+    entry.isDropped &&= isDeepStrictEqual([site.hosts, site.watch], [entry.site.hosts, entry.site.watch]);
     entry.site = site;
     entry.owners = this.#ownersOf(entry.watch.key, site);
     // A PoP that is no longer a owner deletes its versions.
@@ -340,6 +356,8 @@ class Watcher implements Behavior<Message> {
       dueAt: this.#context.clock.monotonic(),
       notBefore: this.#settledAt,
       isUrgent: false,
+isDropped: false,
+outages: 0,
     };
   }
 
@@ -414,10 +432,11 @@ class Watcher implements Behavior<Message> {
         if (pop === peers.self || entry.told.has(pop) || this.#handovers.has(pop)) continue;
         if (isDue(this.#retryAt.get(pop) ?? 0)) this.#startHandover(pop);
       }
-      if (!this.#isHome(entry) || this.#checks.has(id)) continue;
+      if (!this.#isHome(entry) || this.#checks.has(id) || (entry.isDropped && !entry.isUrgent)) continue;
       const budget = this.#budgets.get(id) ?? new TokenBucket(REQUESTS, now);
       this.#budgets.set(id, budget);
-      if (!isDue(Math.max(entry.dueAt, entry.notBefore, now + budget.delayMs(now, 1)))) continue;
+const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(id) ?? 0);
+      if (!isDue(Math.max(entry.dueAt, entry.notBefore, allowedAt))) continue;
       if (this.#siteOf(entry.watch)) this.#check(entry, budget);
       else this.#forget(entry.watch.key);
     }
@@ -426,7 +445,7 @@ class Watcher implements Behavior<Message> {
 
   #check(entry: Entry, budget: TokenBucket): void {
     const { clock, pipe, schedule } = this.#context;
-    const { watch, site } = entry;
+    const { watch, site, isUrgent } = entry;
     // A purge or an upload during the check makes the index due again.
     Object.assign(entry, {
       dueAt: Number.POSITIVE_INFINITY,
@@ -435,7 +454,7 @@ class Watcher implements Behavior<Message> {
     });
     const check = new AbortController();
     const cancel = schedule(CHECK_MS, { type: 'overdue', check });
-    const checking = this.#deps.check(site, watch, AbortSignal.any([this.#closing.signal, check.signal]));
+    const checking = this.#deps.check(site, watch, AbortSignal.any([this.#closing.signal, check.signal]), isUrgent);
     this.#checks.set(site.id, checking);
     pipe(checking, (outcome) => {
       cancel();
@@ -450,8 +469,6 @@ class Watcher implements Behavior<Message> {
     const { clock, log, metrics } = this.#context;
     const { site } = entry;
     const { key } = entry.watch;
-    const intervalMs = site.watchInterval ?? WATCH_INTERVAL_MS;
-    const isMissing = failure?.code === 'CONTENT_UNCACHEABLE' || failure?.code === 'INPUT_MALFORMED';
     const wasNeverRead = this.#versions.readAt(key) === 0;
     metrics.count('index_checks_total', {
       site: site.id,
@@ -470,12 +487,29 @@ class Watcher implements Behavior<Message> {
       return;
     }
     const last = this.#checked.get(key) ?? UNCHECKED;
-    if (failure && failure.code !== last.failure?.code)
-      log.warn('a watched index cannot be read', { index, code: failure.code, reason: failure.message });
+    entry.isDropped = failure?.data.isForeign === true && !isNamedInWatch(site, key);
+    const shown = failure && entry.isDropped ? new PresageError(failure.code, `no longer watched: ${failure.message}`) : failure;
+    // A mirror of PyPI has such an index for each project.
+    const isRepeated = entry.isDropped &&
+      [...this.#entries.values()].some((other) => other !== entry && other.isDropped && other.site.id === site.id);
+    if (shown && shown.code !== last.failure?.code && !isRepeated)
+      log.warn('a watched index cannot be read', { index, code: shown.code, reason: shown.message });
     if (isChanged) entry.told = new Set();
-    const pauseMs = isMissing && wasNeverRead ? MISSING_INTERVALS * intervalMs : intervalMs;
-    entry.dueAt = Math.min(entry.dueAt, clock.monotonic() + pauseMs);
-    this.#checked.set(key, { checkedAt: clock.now(), failure, published: last.published + published });
+    this.#schedule(entry, failure, wasNeverRead);
+    this.#checked.set(key, { checkedAt: clock.now(), failure: shown, published: last.published + published });
+  }
+
+  /** Sets the time of the next check, and pauses the whole site if its origin asks for that. */
+  #schedule(entry: Entry, failure: PresageError | undefined, wasNeverRead: boolean): void {
+    const now = this.#context.clock.monotonic();
+    const intervalMs = entry.site.watchInterval ?? WATCH_INTERVAL_MS;
+    const { retryAfterMs, isInner } = failure?.data ?? {};
+    const isMissing = failure?.code === 'CONTENT_UNCACHEABLE' || failure?.code === 'INPUT_MALFORMED';
+    entry.outages = failure?.code.startsWith('ORIGIN_') && !isInner ? entry.outages + 1 : 0;
+    const backoffMs = Math.max(intervalMs, Math.min(BACKOFF_MAX_MS, intervalMs * 2 ** (entry.outages - 1)));
+    const pauseMs = isMissing && wasNeverRead ? MISSING_INTERVALS * intervalMs : backoffMs;
+    entry.dueAt = Math.min(entry.dueAt, now + pauseMs);
+    if (typeof retryAfterMs === 'number') this.#pausedUntil.set(entry.site.id, now + (retryAfterMs || pauseMs));
   }
 
   #startHandover(pop: PopId): void {

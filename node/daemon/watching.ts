@@ -1,3 +1,4 @@
+import { UnreadableIndexes } from '../http/watching/unreadable.ts';
 import { hash } from 'node:crypto';
 import { IndexVersions } from '../../actors/indexes/versions.ts';
 import type { WatcherPort } from '../../actors/indexes/watcher.ts';
@@ -40,11 +41,11 @@ export async function openWatching(
   const publish: CheckDeps['publish'] = (publication) =>
     actors().newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS);
   const purge = replacedFilesPurger({ store, actors }, world);
+  const deps = { clock, origin, via, versions, publish, purge, manifests, unreadable: new UnreadableIndexes(clock) };
   return {
     table: database.table(WATCHES),
     versions,
-    check: (site, watch, signal) =>
-      new Check({ clock, origin, via, versions, publish, purge, manifests }, site, watch, signal).run(),
+    check: (site, watch, signal, isUrgent) => new Check(deps, site, watch, signal, isUrgent).run(),
   };
 }
 

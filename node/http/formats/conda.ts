@@ -9,10 +9,12 @@ const FILE = /^[\w.+!-]+\.(?:conda|tar\.bz2)$/;
 export function repodataParser(url: string): IndexParser {
   let base = url;
   // A path cannot spell the key `packages.conda`.
-  return jsonParser(['$.*.*'], (value, [section, file]) => {
-    if (section === 'info' && file === 'base_url' && typeof value === 'string')
+  return jsonParser(['$.*.*', '$.v3.*.*'], (value, [section, name, stem]) => {
+    if (section === 'info' && name === 'base_url' && typeof value === 'string')
       base = URL.parse(value.replace(/\/?$/, '/'), url)?.href ?? url;
-    const isPackage = section === 'packages' || section === 'packages.conda';
+    const isPackage = section === 'packages' || section === 'packages.conda' || stem !== undefined;
+// Below `v3`, packages are grouped by their extension, which their keys lack (CEP 48).
+const file = stem === undefined ? name : `${stem}.${name}`;
     if (!isPackage || !FILE.test(String(file)) || !v.is(PACKAGE, value)) return [];
     return listed(`./${file}`, base, {
       size: sizeOf(String(value.size)),

@@ -15,8 +15,10 @@ import {
 import { isProjectPage, repositoryParser } from './repositories.ts';
 import { type Body, decompressed } from './text.ts';
 
-/** Maximum size of an index, both before and after decompression, bytes. A sitemap may have 50 MiB. */
-export const INDEX_BYTES_MAX = 128 * 1024 * 1024;
+/** Maximum size of an index, both before and after decompression, bytes. Fedora's list of packages takes a third. */
+const INDEX_BYTES_MAX = 512 * 1024 * 1024;
+/** Maximum size of what a parser may keep in memory: the text between two files, or an npm document. */
+export const KEPT_BYTES_MAX = 128 * 1024 * 1024;
 /** Maximum number of files in an index. */
 export const LISTED_MAX = 150_000;
 /** Bytes at the start of a body that tell its compression and its format. */
@@ -49,6 +51,7 @@ export async function* readIndex(
     const { start, whole } = await startOf(bounded(await unpacked(bounded(decoded))));
     let parser = ownParser?.();
     let count = 0;
+    let keptBytes = 0;
     const encoding = encodingOf(start, headers);
     const decoder = new TextDecoder(encoding);
     for await (const bytes of whole) {
@@ -58,6 +61,8 @@ export async function* readIndex(
         const files = parser.write(decoder.decode(bytes.subarray(at, at + INDEX_STEP), { stream: true }));
         count += files.length;
         if (count > LISTED_MAX) throw malformed(`it names more than ${LISTED_MAX} files`);
+        keptBytes = files.length > 0 ? 0 : keptBytes + Math.min(INDEX_STEP, bytes.length - at);
+if (keptBytes > KEPT_BYTES_MAX) throw malformed(`it names no file in ${KEPT_BYTES_MAX} bytes`);
         yield files;
       }
     }
@@ -130,12 +135,12 @@ async function startOf(
   return { start: head.subarray(0, START_BYTES), whole };
 }
 
-/** Throws as soon as a body exceeds `INDEX_BYTES_MAX`. */
-export async function* bounded(body: Body): AsyncGenerator<Uint8Array> {
+/** Throws as soon as a body exceeds `maxBytes`. */
+export async function* bounded(body: Body, maxBytes = INDEX_BYTES_MAX): AsyncGenerator<Uint8Array> {
   let bytes = 0;
   for await (const piece of body) {
     bytes += piece.length;
-    if (bytes > INDEX_BYTES_MAX) throw malformed(`it is larger than ${INDEX_BYTES_MAX} bytes`);
+    if (bytes > maxBytes) throw malformed(`it is larger than ${maxBytes} bytes`);
     yield piece;
   }
 }

@@ -27,6 +27,8 @@ export interface Listed {
   readonly fallbacks?: readonly Listed[];
   /** Whether a mirror may leave this index out, like the packages of an architecture. */
   readonly isOptional?: boolean;
+  /** Set if the file is not wanted, and only shows at which host the index keeps its files. */
+  readonly isExample?: boolean;
 }
 
 /** Returns the status with which the origin of an index responds to HEAD for a URL. */

@@ -1,4 +1,4 @@
-import { bounded, LISTED_MAX } from './indexes.ts';
+import { bounded, KEPT_BYTES_MAX, LISTED_MAX } from './indexes.ts';
 import { type JsonMember, MemberFinder } from './json-members.ts';
 import { malformed } from './listing.ts';
 import { chosen, rangesOf } from './npm.ts';
@@ -30,7 +30,7 @@ export async function excerptOf(read: () => Body, wanted: readonly string[], run
       yield;
     }
   }
-  for await (const piece of bounded(read()))
+  for await (const piece of bounded(read(), KEPT_BYTES_MAX))
     await run(search(Buffer.from(piece.buffer, piece.byteOffset, piece.length)));
   finder.end();
   const tags = await objectOf([...tagged.values()], read());

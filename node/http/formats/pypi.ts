@@ -6,8 +6,10 @@ const hashIn = (text: string): Listed['hash'] => hashOf('sha256', /^sha256=(.*)/
 /** Finds the wheels for all platforms on the page of a project (PEP 503). Of the dozens of others, a client takes one. */
 export function projectParser(url: string): IndexParser {
   const markup = new MarkupParser({ xmlMode: false });
+  let lastFile: string | undefined;
   function filesOf(link: Attributes): Listed[] {
     const [wheel = '', fragment = ''] = (link.href ?? '').split('#');
+    if (/\.(?:whl|tar\.gz)$/.test(wheel)) lastFile = wheel;
     if (!wheel.endsWith('-none-any.whl') || link['data-yanked'] !== undefined) return [];
     const metadata = link['data-core-metadata'] ?? link['data-dist-info-metadata'] ?? 'false';
     return (metadata === 'false' ? [''] : ['', '.metadata']).flatMap((ending) =>
@@ -26,6 +28,6 @@ export function projectParser(url: string): IndexParser {
         event.type === 'open' && event.name === 'a' ? filesOf(event.attributes) : [],
       );
     },
-    end: () => [],
+    end: () => listed(lastFile, url, { isExample: true }),
   };
 }

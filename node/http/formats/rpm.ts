@@ -1,7 +1,7 @@
 import { hashOf, type IndexParser, listed, sizeOf, UNCODED } from './listing.ts';
 import { recordParser } from './records.ts';
 
-/** Finds the list of packages in `repomd.xml`, and the lists that dnf reads with it. */
+/** Finds the list of packages in `repomd.xml`, and the lists that dnf reads with it. It prefers their zchunk forms. */
 export function repomdParser(url: string): IndexParser {
   const root = new URL('..', url).href;
   const wanted = ['@type', 'location@href', 'checksum', 'checksum@type', 'size'];
@@ -10,7 +10,7 @@ export function repomdParser(url: string): IndexParser {
     const hash = hashOf(data['checksum@type'] ?? '', data.checksum);
     const facts = { hash, series: type, size: sizeOf(data.size), fields: UNCODED };
     // A list without its hash in its name is revalidated each time, so prefetching it would save nothing.
-    const isPrefetched = /^(?:primary|filelists|updateinfo)$/.test(type) && hash && href?.includes(hash.hex);
+    const isPrefetched = /^(?:primary|filelists|updateinfo)(?:_zck)?$/.test(type) && hash && href?.includes(hash.hex);
     const parser = (): IndexParser => primaryParser(root);
     return [
       ...(type === 'primary' ? listed(href, root, { ...facts, isIndex: true, parser }) : []),

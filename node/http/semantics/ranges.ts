@@ -1,7 +1,7 @@
 import { codingOf, type Fields, firstOf } from './fields.ts';
 
-/** Maximum number of ranges that the cache cuts for one request (RFC 9110 §17.15). zsync asks for 20. */
-export const RANGES_MAX = 64;
+/** Maximum number of ranges that the cache cuts for one request (RFC 9110 §17.15). dnf asks for as many of a zchunk file. */
+export const RANGES_MAX = 256;
 
 /** The bytes from `start` to `end` (exclusive). */
 export interface ByteRange {

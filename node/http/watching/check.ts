@@ -1,3 +1,4 @@
+import type { UnreadableIndexes, Validators } from './unreadable.ts';
 import { createHash, hash } from 'node:crypto';
 import { IndexNames, idOf, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import type { IndexVersions } from '../../../actors/indexes/versions.ts';
@@ -10,7 +11,7 @@ import { sleep } from '../../../protocol/core/ports/waiting.ts';
 import type { Publication, PublishedFile } from '../../../protocol/demand/publication.ts';
 import { type IndexVersion, VALIDATOR_MAX, type Watch } from '../../../protocol/demand/watch.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
-import { isNamedInWatch } from '../../../protocol/sites/watching.ts';
+import { isNamedInWatch, WATCH_INTERVAL_MS } from '../../../protocol/sites/watching.ts';
 import { readIndex } from '../formats/indexes.ts';
 import { isLacking, type Listed, type Probe } from '../formats/listing.ts';
 import type { OriginResponse } from '../origins/origin.ts';
@@ -19,6 +20,7 @@ import { type Fields, firstOf } from '../semantics/fields.ts';
 import { isRegistryManifest } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
 import {
+  ALL_FOREIGN,
   Comparison,
   type File,
   INNER_MAX,
@@ -46,6 +48,7 @@ const NESTED = 'nested';
 export interface CheckDeps extends RequestDeps, ImageDeps {
   readonly clock: Clock;
   readonly versions: IndexVersions;
+  readonly unreadable: UnreadableIndexes;
   /** Resolves when the names are on disk. */
   publish(publication: Publication): Promise<void>;
   /** Takes back files for which an index now states another hash. Resolves when that is on disk. */
@@ -76,6 +79,7 @@ export class Check {
   readonly #site: Site;
   readonly #watch: Watch;
   readonly #signal: AbortSignal;
+  readonly #isUrgent: boolean;
   readonly #scheme: string;
   readonly #host: string;
   readonly #readAt: number;
@@ -96,7 +100,8 @@ export class Check {
   /** The changed sitemaps, until it is known which of their pages have only moved. */
   readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
-  constructor(deps: CheckDeps, site: Site, watch: Watch, signal: AbortSignal) {
+  constructor(deps: CheckDeps, site: Site, watch: Watch, signal: AbortSignal, isUrgent: boolean) {
+this.#isUrgent = isUrgent;
     this.#deps = deps;
     this.#site = site;
     this.#watch = watch;
@@ -111,7 +116,7 @@ export class Check {
   async run(): Promise<CheckOutcome> {
     const failure = await this.#readWatched().then(
       () =>
-        this.#failure ?? (this.#remark ? new PresageError('CONTENT_UNCACHEABLE', this.#remark) : undefined),
+        this.#failure ?? (this.#remark ? failureOf(this.#remark) : undefined),
       coded,
     );
     return { requests: this.#requests.count, published: this.#newFiles, isChanged: this.#isChanged, failure };
@@ -172,13 +177,13 @@ export class Check {
       const failure = await this.#readInner(reading, last).then(() => undefined, coded);
       this.#signal.throwIfAborted();
       if (!failure) continue;
+      if (failure.data.retryAfterMs !== undefined) throw failure;
       if (isLacking(failure.data.status) && listed.isOptional && !wasRead(last) && !this.#isUsed(listed)) {
         unmirrored.push({ listed, failure });
         continue;
       }
-      this.#failure ??= failure.data.status
-        ? failure
-        : new PresageError(failure.code, about(listed.key, failure.message));
+const { code, message, data: { status } } = failure;
+this.#failure ??= new PresageError(code, status ? message : about(listed.key, message), { status, isInner: true });
       // Its files must not be new when it can be read.
       if (!last && !isNew) await this.#put(this.#versionOf(inner, '', UNREAD));
     }
@@ -230,15 +235,12 @@ export class Check {
 
   /** Returns undefined if the index has not changed. */
   async #read(reading: Reading, last: IndexVersion | undefined, revision: string) {
-    const fetched = await this.#fetch(reading, revision === last?.revision ? last : undefined);
-    if (!fetched) {
+    const downloaded = await this.#download(reading, last, revision);
+    if (!downloaded) {
       this.#remark ??= last && remarkOf(last.names);
       return undefined;
     }
-    const { body, headers } = fetched.response;
-    const { earlier, comparison } = await this.#compare(fetched, last, reading.isNew).finally(() =>
-      body.destroy(),
-    );
+    const { earlier, comparison, headers } = downloaded;
     const { names, added, replaced, indexes } = comparison;
     const remark =
       reading.listed && comparison.remark ? about(reading.key, comparison.remark) : comparison.remark;
@@ -252,8 +254,32 @@ export class Check {
     return { files, indexes, headers, remark, names: names.pack(), wasKnown: earlier !== undefined };
   }
 
+  /** Fetches and compares an index, unless it is unchanged or known to fail. */
+  async #download(reading: Reading, last: IndexVersion | undefined, revision: string) {
+    const { unreadable } = this.#deps;
+    const name = `${this.#watch.key} ${reading.inner}`;
+    const known = this.#isUrgent ? undefined : unreadable.get(name, this.#site.watchInterval ?? WATCH_INTERVAL_MS);
+    const failed = known?.version?.revision === revision ? known.version : undefined;
+    // The revision of an inner index tells without a request that it is the same.
+    if (known && (known.isResting || (failed && reading.listed && revision !== ''))) throw known.error;
+    const fetched = await this.#fetch(reading, failed ?? (revision === last?.revision ? last : undefined));
+    if (!fetched && known && failed) throw known.error;
+    const { body, headers = [] } = fetched?.response ?? {};
+    try {
+      const compared = fetched && (await this.#compare(fetched, last, reading.isNew));
+      unreadable.delete(name);
+      return compared && { ...compared, headers };
+    } catch (error) {
+      // The watcher waits for Retry-After, and must not get the same one twice.
+      if (coded(error).data.retryAfterMs === undefined) unreadable.add(name, coded(error), validatorsOf(revision, headers));
+      throw error;
+    } finally {
+      body?.destroy();
+    }
+  }
+
   /** Tries the forms of an index as its clients do. */
-  async #fetch(first: Reading, last: IndexVersion | undefined): Promise<Fetched | undefined> {
+  async #fetch(first: Reading, last: Validators | undefined): Promise<Fetched | undefined> {
     const fallbacks = (first.listed?.fallbacks ?? []).map((listed) => ({
       key: this.#keyOf(listed.url),
       listed,
@@ -349,8 +375,7 @@ export class Check {
   }
 
   #versionOf(inner: string, revision: string, names: Uint8Array, headers: Fields = []): IndexVersion {
-    const [etag, lastModified] = [validatorOf(headers, 'etag'), validatorOf(headers, 'last-modified')];
-    return { inner, readAt: this.#readAt, etag, lastModified, revision, names };
+    return { inner, readAt: this.#readAt, ...validatorsOf(revision, headers), names };
   }
 
   async #put(version: IndexVersion): Promise<void> {
@@ -384,6 +409,9 @@ export class Check {
   }
 }
 
+const failureOf = (remark: string): PresageError =>
+new PresageError('CONTENT_UNCACHEABLE', remark, { isForeign: remark.startsWith(ALL_FOREIGN) });
+
 /** Names that cannot be unpacked. */
 const UNREAD = Uint8Array.of(0, 0, 0, 0);
 
@@ -400,6 +428,9 @@ const innerOf = ({ series, key }: File): string => series ?? key;
 /** Queries may contain secrets. */
 const about = (index: ResourceKey, text: string): string =>
   `${index.replace(/\?.*/, '').slice(0, 150)}: ${text}`;
+
+const validatorsOf = (revision: string, headers: Fields): Validators => ({
+etag: validatorOf(headers, 'etag'), lastModified: validatorOf(headers, 'last-modified'), revision });
 
 function validatorOf(headers: Fields, name: string): string {
   const value = firstOf(headers, name) ?? '';

@@ -11,6 +11,7 @@ import { isManifest, namedHashOf } from '../semantics/named-content.ts';
 /** Maximum number of indexes that are read for a watched one. */
 export const INNER_MAX = 1_024;
 export const TOO_MANY_INDEXES = `it leads to more than ${INNER_MAX} indexes; name the others in \`watch\``;
+export const ALL_FOREIGN = 'all its URLs belong to other hosts or have a token';
 /** Maximum number of new files in one version of an index. The first ones count, because feeds begin with the newest. */
 export const NEW_MAX = 20_000;
 
@@ -49,12 +50,12 @@ export class Comparison {
   /** Why files that a client finds in the index are not prefetched. */
   get remark(): string | undefined {
     if (this.#hasOwn || this.#foreign === undefined) return this.#remark;
-    return `all its URLs belong to other hosts or have a token, such as ${this.#foreign}`;
+    return `${ALL_FOREIGN}, such as ${this.#foreign}`;
   }
 
   add(file: Listed): void {
     const key = this.#keyOf(file);
-    if (!key) return;
+    if (!key || file.isExample) return;
     const id = idOf(key);
     if (this.names.has(id) || (file.isIndex && !this.#addIndex({ ...file, key }))) return;
     const { names: earlier, isNew, moved } = this.#before;

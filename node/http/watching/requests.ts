@@ -1,7 +1,9 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
-import type { IndexVersion } from '../../../protocol/demand/watch.ts';
+import type { Validators } from './unreadable.ts';
+import { span } from '../../platform/terminal.ts';
+import { retryDelayMs } from '../semantics/date.ts';
 import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex } from '../formats/indexes.ts';
@@ -55,7 +57,7 @@ export class IndexRequests {
   /** Returns undefined if the index is still the `last` version. An error for a status has that in `data.status`. */
   async fetchIfChanged(
     key: ResourceKey,
-    last: IndexVersion | undefined,
+    last: Validators | undefined,
   ): Promise<OriginResponse | undefined> {
     const { etag = '', lastModified = '' } = last ?? {};
     const conditions = (
@@ -103,10 +105,18 @@ export class IndexRequests {
 
 const isFailing = (status: number): boolean => (status >= 500 && status !== 501) || status === 429;
 
-export function refusalOf(key: ResourceKey, { status, headers }: OriginResponse): PresageError {
+/** Longest time for which Retry-After is obeyed, real ms. */
+const RETRY_AFTER_MAX_MS = 86_400_000;
+
+/** See `CheckOutcome.failure`. */
+export function refusalOf(key: ResourceKey, { status, headers, receivedAt }: OriginResponse): PresageError {
   // Queries may contain secrets.
   const target = firstOf(headers, 'location')?.split('?', 1)[0]?.slice(0, 200);
   const hint = target ? `; name ${target} in \`watch\`, or its host in \`follow\`` : '';
   const code = isFailing(status) ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';
-  return new PresageError(code, `the origin responded to ${key} with status ${status}${hint}`, { status });
+  const message = `the origin responded to ${key} with status ${status}`;
+  const statedMs = status >= 400 ? retryDelayMs(firstOf(headers, 'retry-after'), receivedAt) : 0;
+  if (statedMs <= 0) return new PresageError(code, message + hint, { status, ...(status === 429 && { retryAfterMs: 0 }) });
+  const retryAfterMs = Math.min(statedMs, RETRY_AFTER_MAX_MS);
+  return new PresageError('ORIGIN_UNREACHABLE', `${message}, and asks to wait ${span(retryAfterMs)}`, { status, retryAfterMs });
 }

@@ -21,7 +21,7 @@ export const LIMITS = {
     '1 KiB',
     'Request headers that `Vary` names. Longer ones are not parsed, and the response is not stored.',
   ),
-  'request.ranges': limit('count', '64', 'Ranges in one request. With more, it is passed on to the origin.'),
+  'request.ranges': limit('count', '256', 'Ranges in one request. With more, it is passed on to the origin.'),
   'request.body': limit(
     'bytes',
     '`http.maxBody`',

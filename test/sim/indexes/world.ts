@@ -26,6 +26,7 @@ interface File {
   readonly type?: string;
   readonly cacheControl?: string;
   readonly status?: number;
+  readonly headers?: OriginResponse['headers'];
 }
 
 interface Seen {
@@ -193,6 +194,7 @@ export class Publisher {
           ['content-type', type],
           ['cache-control', cacheControl],
           ['vary', 'accept-encoding'],
+...(file?.headers ?? []),
         ],
         requestedAt,
         receivedAt: clock.now(),

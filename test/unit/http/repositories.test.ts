@@ -14,6 +14,21 @@ describe('The index of a repository', () => {
     expect((await readRepository(path, text)).join(' ')).toBe(expected);
   });
 
+  it('for conda has packages below `v3`, as in CEP 48', async () => {
+    const v3 = { 'tar.bz2': { 'a-1-0': { name: 'a' } }, conda: { 'b-3.0.0-0': { name: 'b' } } };
+    expect(await readRepository('/repodata.json', JSON.stringify({ v3 }))).toEqual(['/a-1-0.tar.bz2', '/b-3.0.0-0.conda']);
+  });
+
+  it('for Go ends with the highest version, which is the predecessor of the next', async () => {
+    expect((await readRepository('/@v/list', 'v1.9.0\nv1.10.0\nv1.2.11\n')).at(-1)).toBe('/@v/v1.10.0.zip');
+  });
+
+  it('for dnf names the zchunk form of a list', async () => {
+    const href = `repodata/${HEX}-primary.xml.zck`;
+    const data = `<data type="primary_zck"><checksum type="sha256">${HEX}</checksum><location href="${href}"/></data>`;
+    expect(await readRepository('/repodata/repomd.xml', `<repomd>${data}</repomd>`)).toEqual([`/${href}`]);
+  });
+
   it.each(['maven', 'rpm', 'conda', 'cargo'] as const)('for %s is refused if it is cut', async (name) => {
     const { path, text } = REPOSITORIES[name];
     for (const end of [50, -12])
