@@ -6,7 +6,7 @@ import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
 import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
 import { readToml, type TomlFile } from '../config/toml.ts';
-import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
+import { logFormat } from './log-options.ts';
 import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
@@ -138,7 +138,7 @@ function withRollout(command: Command): Command {
     .option('--wait <DURATION>', 'Maximum wait for another `presage apply` to end [2m]', duration)
     .option('--log <FILE>', "Access log whose last 10,000 requests replace the PoPs' samples")
     .option('--host <NAME>', 'Host name of its lines without one')
-    .addOption(new Option('--format <FORMAT>', 'Its format [auto]').choices(LOG_FORMATS));
+    .addOption(new Option('--format <FORMAT>', 'Its format, as for `simulate` [auto]').argParser(logFormat));
 }
 
 /** Adds the `AccessOptions`. `config` describes that option. */

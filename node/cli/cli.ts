@@ -3,7 +3,7 @@ import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts'
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
-import { LOG_FORMATS } from '../ingest/logs/formats/names.ts';
+import { withLogOptions } from './log-options.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
@@ -291,13 +291,12 @@ function dashboardCommand(program: Command, io: CommandIo): void {
 }
 
 function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
-  withDaemon(program.command('ingest').summary('Import requests from access logs'))
+  withDaemon(withLogOptions(program.command('ingest')).summary('Import requests from access logs'))
     .description(
       'Import requests from access logs into the demand history of this PoP. Malformed lines are counted and skipped.',
     )
     .argument('<FILE...>', 'Access logs, plain or gzip; - for standard input')
     .option('--host <NAME>', 'Host name of lines without one')
-    .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
     .action(async (files: string[], options: import('./ingest.ts').IngestOptions) => {
       const { ingest } = await import('./ingest.ts');
       exit(await ingest(files, options, io));
@@ -363,14 +362,12 @@ function predictCommand(program: Command, io: CommandIo, exit: (code: number) =>
 }
 
 function simulateCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
-  program
-    .command('simulate')
+  withLogOptions(program.command('simulate'))
     .summary('Replay access logs and compare caching policies')
     .description(
       'Replay access logs with several caching policies, and compare latency, hits and transferred data.',
     )
     .requiredOption('--log <FILE...>', 'Access logs, oldest first')
-    .addOption(new Option('--format <FORMAT>', 'Log format').choices(LOG_FORMATS).default('auto'))
     .option('--pops <N|FILE>', 'Number of PoPs around the globe, or a JSON file with their distances', '5')
     .option('--storage <LIST>', 'Storage of each PoP: sizes, shares of all unique data, or all (2%,10%,all)')
     .option('--bandwidth <RATE>', 'Bandwidth of each PoP for proactive replication')

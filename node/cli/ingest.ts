@@ -1,3 +1,4 @@
+import { inputLines, LogAccount } from '../ingest/logs/account.ts';
 import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
@@ -17,6 +18,7 @@ const CALL_MS = 120_000;
 export interface IngestOptions extends DaemonOptions {
   readonly host?: string;
   readonly format?: LogFormat;
+  readonly includeBypassed?: boolean;
 }
 
 /** Sends the requests in access logs to the daemon; `-` is standard input. Returns the exit code. */
@@ -27,6 +29,7 @@ export async function ingest(
 ): Promise<number> {
   const client = rpcClient(dataDirOf(options, io));
   const total = { read: 0, accepted: 0, refused: 0, malformed: 0 };
+  const account = new LogAccount(options.includeBypassed);
   const reasons = new Map<string, number>();
   const progress = new Progress(io, options.json !== true);
   const missedBy = new Set<string>();
@@ -35,7 +38,7 @@ export async function ingest(
 
   const send = async () => {
     if (waiting.length === 0) return;
-    const observations = waiting;
+    const observations = waiting.map(({ route, ...observation }) => observation);
     waiting = [];
     const params = { observations, ...(options.host !== undefined && { host: options.host }) };
     const result = await client.call('ingest', params, { timeoutMs: CALL_MS });
@@ -54,7 +57,7 @@ export async function ingest(
       const settings = {
         format: options.format ?? 'auto',
         malformed: (line: number, reason: string) => {
-          total.malformed += 1;
+          total.malformed = account.leaveOut('malformed');
           if (total.malformed <= SHOWN_MAX) progress.report(`${file}:${line}: ${reason}`);
         },
       } as const;
@@ -63,6 +66,12 @@ export async function ingest(
       for await (const batch of batches) {
         total.read += batch.length;
         for (const observation of batch) {
+const omission = account.omissionOf(observation);
+if (omission) {
+account.leaveOut(omission, observation.bytes);
+continue;
+}
+account.use(observation);
           waiting.push(observation);
           if (waiting.length >= BATCH) await send();
         }
@@ -80,10 +89,13 @@ export async function ingest(
     progress.report(
       `warning: ${[...missedBy].join(', ')} did not get all past requests; a forecast counts if most PoPs have them`,
     );
+  const input = account.report();
+for (const warning of input.warnings) progress.report(`warning: ${warning}`);
   progress.end();
   const refusals = [...reasons].map(([code, count]) => ({ code, count }));
-  if (options.json) io.stdout.write(`${jsonText({ ...total, reasons: refusals })}\n`);
+  if (options.json) io.stdout.write(`${jsonText({ ...total, reasons: refusals, input })}\n`);
   else {
+io.stdout.write(`${inputLines(input).join('\n')}\n`);
     io.stdout.write(
       `${total.accepted} accepted, ${total.refused} refused, ${counted(total.malformed, 'malformed line')}\n`,
     );

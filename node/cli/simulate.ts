@@ -1,3 +1,5 @@
+import { type InputReport, inputLines, LogAccount, type Omission } from '../ingest/logs/account.ts';
+import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { writeFile } from 'node:fs/promises';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
@@ -20,6 +22,7 @@ import { type LabelOf, type Trace, TraceBuilder, topLevelDomain } from './simula
 export interface SimulateOptions {
   readonly log: readonly string[];
   readonly format: LogFormat;
+  readonly includeBypassed?: boolean;
   /** Number of PoPs, or a file. */
   readonly pops: string;
   /** Comma-separated storage sizes: `10GiB`, `2%` of the unique bytes, or `all`. */
@@ -67,7 +70,7 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const [labelOf, placed] = await grouping(options, layout, io);
   const publish = await publisher(options.published);
   const progress = progressLine(io);
-  const { trace, malformed } = await readLogs(options, io, progress, (builder) =>
+  const { trace, malformed, input } = await readLogs(options, io, progress, (builder) =>
     publish(builder.finish(layout.names.length, labelOf, placed), builder),
   );
   const spanS = (trace.at.at(-1) ?? 0) - (trace.at[0] ?? 0);
@@ -90,7 +93,8 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
   const subject =
     `${counted(trace.requests, 'request')} for ${counted(trace.sizes.length, 'resource')} of ${bytes(unique)} in total, ` +
     `${counted(layout.names.length, 'PoP')}. ${describeLayout(layout)}`;
-  if (options.html !== undefined) await writeHtml(options.html, htmlReport(subject, policies));
+  const read = [...inputLines(input), ...input.warnings.map((warning) => printable(`Warning: ${warning}.`))];
+  if (options.html !== undefined) await writeHtml(options.html, htmlReport([...read, subject].join(' '), policies));
   if (options.json === true) {
     const { requests, pops, sizes } = trace;
     const result = {
@@ -104,12 +108,11 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
       resources: sizes.length,
     };
     io.stdout.write(
-      `${jsonText({ ...result, malformedLines: malformed, ...retiredFields(trace, policies) })}\n`,
+      `${jsonText({ ...result, malformedLines: malformed, input, ...retiredFields(trace, policies) })}\n`,
     );
     return 0;
   }
-  const skipped = malformed > 0 ? [`Skipped ${counted(malformed, 'malformed line')}.`] : [];
-  const lines = [...verdict(policies), '', subject, ...skipped, '', textReport(policies), ''];
+  const lines = [...read, '', ...verdict(policies), '', subject, '', textReport(policies), ''];
   io.stdout.write(lines.join('\n'));
   return 0;
 }
@@ -164,15 +167,16 @@ async function publisher(given: string | undefined): Promise<(trace: Trace, buil
 }
 
 async function readLogs(
-  { log, format }: SimulateOptions,
+  { log, format, includeBypassed }: SimulateOptions,
   io: CommandIo,
   progress: (text: string) => void,
   finish: (builder: TraceBuilder) => Trace,
-): Promise<{ readonly trace: Trace; readonly malformed: number }> {
+): Promise<{ readonly trace: Trace; readonly malformed: number; readonly input: InputReport }> {
+const account = new LogAccount(includeBypassed);
   let malformed = 0;
   const builder = new TraceBuilder();
   const skip = (place: string, reason: string) => {
-    malformed += 1;
+    malformed = account.leaveOut('malformed');
     if (malformed > SHOWN_MAX) return;
     progress('');
     io.stderr.write(`${printable(`${place}: ${reason}`)}\n`);
@@ -185,11 +189,16 @@ async function readLogs(
     };
     for await (const batch of readLogFile(file, reading)) {
       for (const entry of batch) {
-        const { at, client, method, host, url, status, bytes: sent } = entry;
-        if (method !== 'GET' || status !== 200 || sent === 0) continue;
+        const { at, client, host, url, bytes: sent } = entry;
+        const omission = whyIncomplete(entry) ?? account.omissionOf(entry);
+if (omission) {
+account.leaveOut(omission, sent);
+continue;
+}
         try {
           const { key } = canonicalTarget(host, url, VERBATIM);
           builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
+account.use(entry);
         } catch (error) {
           if (!(error instanceof PresageError)) throw error;
           skip(`${file}: ${url}`, error.message);
@@ -200,13 +209,21 @@ async function readLogs(
       progress(`${builder.requests} requests read`);
     }
   }
+  const input = account.report();
   if (builder.requests === 0) {
-    throw new PresageError(
-      'INPUT_MALFORMED',
-      `--log: no complete response to GET; ${malformed} malformed lines`,
-    );
+    const message = ['--log: no complete response to GET that a cache would store', ...inputLines(input)].join('\n');
+    const remedy = 'Use another log, or describe this one with `--format`. docs/reference/inputs.md has examples.';
+    throw new PresageError('INPUT_MALFORMED', message, { remedy });
   }
-  return { trace: finish(builder), malformed };
+  return { trace: finish(builder), malformed, input };
+}
+
+function whyIncomplete({ method, status, bytes: sent }: LogEntry): Omission | undefined {
+  if (method !== 'GET') return 'method';
+  if (status === 206) return 'range';
+  if (status === 304) return 'not-modified';
+  if (status !== 200) return 'status';
+  return sent === 0 ? 'empty' : undefined;
 }
 
 /** Parses one value of `--storage` into bytes. `2%` and `all` refer to the `unique` bytes. */

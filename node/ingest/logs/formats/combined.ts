@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import { escapeBytes } from '../../../../protocol/sites/key.ts';
-import { clientOf, countOf, isSiteName, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { clientOf, countOf, isSiteName, type LogEntry, routeOf, splitRequestLine, toLogEntry } from './entry.ts';
 import { parseTime } from './time.ts';
 
 /**
@@ -11,7 +11,10 @@ import { parseTime } from './time.ts';
 
 /** The time, and the quote that opens the request. A user name cannot imitate them, because its quotes are escaped. */
 const TIME = / \[([^[\]]{10,48})\] (?:"?([\w.:-]{1,260})"? )?"/;
-const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?!\S)(?: "((?:[^"\\]|\\.)*)")?/;
+const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?!\S)(?: "((?:[^"\\]|\\.)*)"(?: "(?:[^"\\]|\\.)*"(.*))?)?/;
+/** In the format `main` of nginx, X-Forwarded-For follows the user agent. */
+const FORWARDED = /^ "([\da-f.:]+)[,"]/i;
+const PRIVATE = /^(?:10\.|127\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|f[cd]\w\w:|::1$|unix:)/i;
 
 export const NOT_COMBINED = 'not a combined log line';
 
@@ -21,7 +24,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
   const parties = time && partiesOf(line.slice(0, time.index));
   if (!parties) return NOT_COMBINED;
   const open = time.index + time[0].length;
-  const close = closingQuote(line, open);
+  const close = unescapedIndex(line, '"', open);
   if (close < 0) return 'the request has no closing quote';
   const tail = TAIL.exec(line.slice(close, close + 10_000));
   if (!tail) return 'no status after the request';
@@ -30,7 +33,8 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
   return toLogEntry(
     {
       at: parseTime(time[1] ?? ''),
-      client: parties.client,
+      client: senderOf(parties.client, tail[4]),
+route: routeOf(tail[4]),
       method: request.method,
       target: unescaped(request.target),
       host: parties.host ?? [time[2] ?? ''].find(isSiteName),
@@ -62,11 +66,17 @@ function partiesOf(text: string): { client: string; host?: string | undefined } 
   return third === '-' ? { host: first, client: second } : undefined;
 }
 
+/** A private address behind a public one is that of an office behind its proxy, and tells no region. */
+function senderOf(peer: string, further = ''): string {
+  const forwarded = FORWARDED.exec(further)?.[1];
+  return forwarded && isIP(forwarded) && (PRIVATE.test(peer) || !PRIVATE.test(forwarded)) ? forwarded : peer;
+}
+
 const isAddress = (word: string): boolean => isIP(clientOf(word)) !== 0;
 
-/** Returns the index of the next unescaped quote, or −1. */
-function closingQuote(line: string, from: number): number {
-  for (let at = line.indexOf('"', from); at >= 0; at = line.indexOf('"', at + 1)) {
+/** Returns the index of the next `text` that no backslash escapes, or −1. */
+export function unescapedIndex(line: string, text: string, from: number): number {
+  for (let at = line.indexOf(text, from); at >= 0; at = line.indexOf(text, at + 1)) {
     let slashes = 0;
     while (line[at - 1 - slashes] === '\\') slashes += 1;
     if (slashes % 2 === 0) return at;
@@ -77,7 +87,7 @@ function closingQuote(line: string, from: number): number {
 const CONTROLS: Readonly<Record<string, string>> = { b: '\b', n: '\n', r: '\r', t: '\t', v: '\v' };
 
 /** Decodes the escapes of Apache and nginx in a URL. `\xHH` is a byte, so beyond ASCII it becomes `%HH`. */
-const unescaped = (text: string): string =>
+export const unescaped = (text: string): string =>
   text.replace(/\\(x[0-9a-fA-F]{2}|["\\bnrtv])/g, (_, code: string) =>
     code.length === 1 ? (CONTROLS[code] ?? code) : escapeBytes(String.fromCharCode(Number(`0${code}`))),
   );

@@ -17,7 +17,18 @@ export interface LogEntry {
   /** Size of the response body; 0 if it was not logged. */
   readonly bytes: number;
   readonly referer?: string;
+  /** Set if the log says that the request bypassed the cache, or that it came from another cache of the same CDN. */
+  readonly route?: 'bypass' | 'shield';
 }
+
+/** Returns the entry of a line, or the reason why it is malformed. */
+export type Parse = (line: string, defaultHost: string) => LogEntry | string;
+
+/** The cache results of nginx, Varnish, Fastly, Cloudflare and Azure for a response that no cache would store. */
+const BYPASSED = /(?:^|[\s"=])(?:bypass|pass|hitpass|pipe|dynamic|private_nostore|cache_noconfig)(?:$|[\s"]|-(?:wait|cluster))/i;
+
+/** Returns the route that a cache result stands for, also among other fields. */
+export const routeOf = (text = ''): LogEntry['route'] => (BYPASSED.test(text) ? 'bypass' : undefined);
 
 /** Maximum length of a URL, characters. */
 const URL_LENGTH_MAX = 8192;
@@ -50,6 +61,7 @@ export interface RawLogEntry {
   readonly status: number;
   readonly bytes: number;
   readonly referer?: string | undefined;
+  readonly route?: LogEntry['route'];
 }
 
 /** Validates and normalizes the fields of a line. If they are malformed, returns the reason as a string. */
@@ -77,10 +89,10 @@ export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | st
   if (!Number.isSafeInteger(bytes) || bytes < 0) return 'no valid size';
   host = hostOf(host === '' || host === '-' ? defaultHost : host);
   if (host !== '' && !HOST.test(host)) return 'no valid host name';
-  const { referer } = raw;
+  const { referer, route } = raw;
   const hasReferer =
     referer !== undefined && referer !== '' && referer !== '-' && referer.length <= URL_LENGTH_MAX;
-  const entry = { at: Math.round(at), client, method, url, host, status, bytes };
+  const entry = { at: Math.round(at), client, method, url, host, status, bytes, ...(route && { route }) };
   return hasReferer ? { ...entry, referer } : entry;
 }
 

@@ -1,8 +1,9 @@
+import { type FieldMapping, mapped } from './mapping.ts';
 import type { LogEntry } from './entry.ts';
 import { entryOfRow, type LogRow } from './named-fields.ts';
 
 /** Parses a line with one JSON object. If it is malformed, returns the reason as a string. */
-export function parseJsonLine(line: string, defaultHost: string): LogEntry | string {
+export function parseJsonLine(line: string, defaultHost: string, mapping?: FieldMapping): LogEntry | string {
   let parsed: unknown;
   try {
     // Apache, and nginx without `escape=json`, write bytes as `\xHH`, which JSON does not allow.
@@ -13,7 +14,8 @@ export function parseJsonLine(line: string, defaultHost: string): LogEntry | str
     return 'not JSON';
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) return 'not a JSON object';
-  return entryOfRow(parsed as LogRow, defaultHost);
+  const row = mapping ? mapped(parsed as LogRow, mapping) : (parsed as LogRow);
+return typeof row === 'string' ? row : entryOfRow(row, defaultHost);
 }
 
 const jsonOfByte = (hex: string): string => (hex < '80' ? `\\u00${hex}` : `%${hex.toUpperCase()}`);

@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { clientOf, countOf, isSiteName, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { clientOf, countOf, isSiteName, type LogEntry, routeOf, splitRequestLine, toLogEntry } from './entry.ts';
 import { parseTime } from './time.ts';
 
 export type LogRow = Readonly<Record<string, unknown>>;
@@ -10,23 +10,24 @@ const names = (list: string) =>
 
 /**
  * The names of each field in W3C logs and in the JSON of nginx, Apache, Caddy, Traefik, Envoy, Kong, APISIX,
- * Cloudflare, Google Cloud and the Elastic Common Schema, in order of preference. General names come last, because log
- * shippers use `@timestamp`, `host` and `path` for themselves.
+ * Cloudflare, Fastly, Azure, Google Cloud, LanCache and the Elastic Common Schema, in order of preference. General names
+ * come last, because log shippers use `@timestamp`, `host` and `path` for themselves.
  */
 const NAMES = {
   at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp ts time timestamp
     @timestamp datetime date_time beginrequest-utc time-local date`),
   // The sender of the request comes before the peer of the connection, which may be a load balancer.
   client:
-    names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost http_x_forwarded_for
+    names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost properties.clientIp
+    http_cf_connecting_ip proxy_protocol_addr forwarded_for http_x_forwarded_for
     x_forwarded_for x-forwarded-for cs(x-forwarded-for) http_x_real_ip c-ip remote_addr remote_ip request.remote_ip
     request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip
     ip_address`),
   method: names(`request_method method request.method http.request.method RequestMethod ClientRequestMethod
-    httpRequest.requestMethod cs-method http_method verb`),
+    httpRequest.requestMethod properties.httpMethod cs-method http_method verb`),
   /** Path and query as the client sent them. */
   target: names(`request_uri url url.original url.full request.url request.uri RequestPath ClientRequestURI
-    httpRequest.requestUrl cs-uri`),
+    httpRequest.requestUrl properties.requestUri cs-uri`),
   requestLine: names('request request_line http_request'),
   /** A path that may have been rewritten, or may be without its query. */
   path: names('uri url.path request.path request_path ClientRequestPath cs-uri-stem path'),
@@ -36,15 +37,19 @@ const NAMES = {
   /** These count only if their value looks like the name of a site. */
   site: names('domain site virtual_host'),
   status: names(`status status_code response_code response_status response.status http.response.status_code
-    DownstreamStatus EdgeResponseStatus httpRequest.status sc-status response code`),
+    DownstreamStatus EdgeResponseStatus httpRequest.status properties.httpStatusCode sc-status response code`),
   bytes:
     names(`body_bytes_sent http.response.body.bytes DownstreamContentSize EdgeResponseBodyBytes response_body_size
-    bytes bytes_sent response.size EdgeResponseBytes httpRequest.responseSize sc-bytes size`),
+    bytes bytes_sent response.size EdgeResponseBytes httpRequest.responseSize properties.responseBytes sc-bytes size`),
   referer: names(`referer referrer http_referer http_referrer http.request.referrer request.headers.Referer.0
-    request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)`),
+    request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)
+    request_referer properties.referer`),
+  cache: names('cache upstream_cache_status cache_status CacheCacheStatus response_state properties.cacheStatus'),
+  /** False at a shield. */
+  isEdge: names('fastly_is_edge properties.isReceivedFromClient'),
 };
 
-export type LogField = keyof typeof NAMES;
+type LogField = keyof typeof NAMES;
 
 const folded = (name: string): string => name.toLowerCase().replace(/[^a-z\d]/g, '');
 const KNOWN = new Map(
@@ -55,6 +60,17 @@ const KNOWN = new Map(
 
 /** Returns the known name that a column title such as `Client IP` stands for, and its field. */
 export const knownName = (title: string) => KNOWN.get(folded(title));
+
+/** What every log needs: an example of a name, and the fields that can provide it. */
+const NEEDED: readonly (readonly [example: string, fields: readonly LogField[]])[] = [
+  ['time', ['at']],
+  ['client', ['client']],
+  ['url', ['target', 'requestLine', 'path']],
+];
+
+/** Returns a name for the first needed field that is not among `known`. */
+export const missingField = (known: readonly ReturnType<typeof knownName>[]): string | undefined =>
+  NEEDED.find(([, fields]) => !known.some((one) => one && fields.includes(one.field)))?.[0];
 
 /** Converts the fields of a JSON line or of a row. If they are malformed, returns the reason as a string. */
 export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string {
@@ -81,6 +97,7 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
+route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(pick(row, 'cache')),
     },
     defaultHost,
   );
@@ -120,5 +137,5 @@ function pick(row: LogRow, field: LogField, accepts?: (text: string) => boolean)
   return undefined;
 }
 
-const member = (value: unknown, name: string): unknown =>
+export const member = (value: unknown, name: string): unknown =>
   typeof value === 'object' && value !== null ? (value as LogRow)[name] : undefined;

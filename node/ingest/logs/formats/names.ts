@@ -7,8 +7,16 @@ export const LOG_FORMATS = [
   'squid',
   'aws',
   'haproxy',
+'bunny',
+'lancache',
   'csv',
   'tsv',
 ] as const;
 
-export type LogFormat = (typeof LOG_FORMATS)[number];
+export type NamedFormat = (typeof LOG_FORMATS)[number];
+
+/** A name, a `log_format` of nginx, or a mapping of fields. */
+export type LogFormat = NamedFormat | `${string}$${string}` | `${string}=${string}`;
+
+export const isNamedFormat = (text: string): text is NamedFormat => LOG_FORMATS.some((name) => name === text);
+export const isLogFormat = (text: string): text is LogFormat => isNamedFormat(text) || /[$=]/.test(text);

@@ -1,15 +1,22 @@
+import { parseMapping } from './mapping.ts';
+import { templateParser } from './template.ts';
 import { parseAws } from './aws.ts';
 import { NOT_COMBINED, parseCombined } from './combined.ts';
-import type { LogEntry } from './entry.ts';
+import type { LogEntry, Parse } from './entry.ts';
 import { parseHaproxy } from './haproxy.ts';
 import { parseJsonLine } from './json-lines.ts';
-import type { LogFormat } from './names.ts';
+import { isNamedFormat, type LogFormat, type NamedFormat } from './names.ts';
 import { parseSquid, SQUID_LINE } from './squid.ts';
 import { parseTableHeader, parseTableRow } from './table.ts';
 import { parseW3c, parseW3cHeader } from './w3c.ts';
 
-/** Returns the entry of a line, or the reason why it is malformed. */
-type Parse = (line: string, defaultHost: string) => LogEntry | string;
+const BUNNY_LINE = /^[A-Z_-]*\|\d{3}\|\d{13}\|/;
+const parseBunny = templateParser('$cache|$status|$msec|$bytes_sent|$zone|$remote_addr|$http_referer|$url|');
+const LANCACHE_LINE = /^\[[^\]\s]*\] \S+ \/ /;
+const parseLanCache = templateParser(
+  '[$cacheidentifier] $remote_addr / $http_x_forwarded_for - $remote_user [$time_local] "$request" $status ' +
+    '$body_bytes_sent "$http_referer" "$http_user_agent" "$upstream_cache_status" "$host"',
+);
 
 const UNKNOWN = 'not in a known log format';
 const ISO_TIME = /\d{4}-\d\d-\d\dT\S{8,24}/.source;
@@ -18,6 +25,8 @@ const PREFIX = new RegExp(
   [
     // `docker compose logs`, perhaps in color, and `kubectl logs --prefix`
     /^(?:(?:.\[\d+m)?[\w.@-]+ +\|(?:.\[0m)? (?:.\[0m)?|\[pod\/\S+\] )?/.source,
+    // The priority of syslog, which Fastly also writes to files
+    /(?:<\d{1,3}>)?/.source,
     // A file of syslog or `journalctl`, and the timestamps of container runtimes
     `(?:(?:\\w{3} [ \\d]\\d [\\d:]{8}|${ISO_TIME}) (?:\\S+ )?[\\w./-]+(?:\\[\\d+\\])?: |${ISO_TIME} (?:std\\w{3} F )?)?`,
   ].join(''),
@@ -38,6 +47,8 @@ const behindPrefix =
 export const parseLine: Parse = behindPrefix((line, defaultHost) => {
   if (line.trimStart().startsWith('{')) return parseJsonLine(line, defaultHost);
   if (SQUID_LINE.test(line)) return parseSquid(line, defaultHost);
+  if (BUNNY_LINE.test(line)) return parseBunny(line, defaultHost);
+  if (LANCACHE_LINE.test(line)) return parseLanCache(line, defaultHost);
   const result = parseCombined(line, defaultHost);
   if (result !== NOT_COMBINED) return result;
   return parseAws(line, defaultHost) ?? parseHaproxy(line, defaultHost) ?? UNKNOWN;
@@ -46,13 +57,15 @@ export const parseLine: Parse = behindPrefix((line, defaultHost) => {
 const noHeader = () => 'no header line with time, client and url before this one';
 
 /** The parser of each format, until a header has named the columns. */
-const PARSERS: Readonly<Record<LogFormat, Parse>> = {
+const PARSERS: Readonly<Record<NamedFormat, Parse>> = {
   auto: parseLine,
   combined: behindPrefix(parseCombined),
   json: behindPrefix(parseJsonLine),
   squid: behindPrefix(parseSquid),
   aws: (line, host) => parseAws(line, host) ?? 'not a line of an AWS load balancer or of S3',
   haproxy: behindPrefix((line, host) => parseHaproxy(line, host) ?? 'not a line of `option httplog`'),
+  bunny: parseBunny,
+  lancache: behindPrefix(parseLanCache),
   w3c: () => 'no #Fields line before this one',
   csv: noHeader,
   tsv: noHeader,
@@ -63,13 +76,16 @@ export function logParser(
   format: LogFormat,
   defaultHost: string,
 ): (line: string) => LogEntry | string | undefined {
-  let parse = PARSERS[format];
+  const mapping = isNamedFormat(format) || format.includes('$') ? undefined : parseMapping(format);
+  let parse = isNamedFormat(format)
+    ? PARSERS[format]
+    : behindPrefix(mapping ? (line, host) => parseJsonLine(line, host, mapping) : templateParser(format));
   return (line) => {
     if (BLANK.test(line)) return undefined;
     const result = line.startsWith('#') ? undefined : parse(line, defaultHost);
     if (typeof result === 'object') return result;
     const w3c = (format === 'auto' || format === 'w3c') && parseW3cHeader(line);
-    const table = ['auto', 'csv', 'tsv'].includes(format) && parseTableHeader(line);
+    const table = (mapping || ['auto', 'csv', 'tsv'].includes(format)) && parseTableHeader(line, mapping);
     if (w3c) parse = (text, host) => parseW3c(text, w3c, host);
     else if (typeof table === 'object') parse = (text, host) => parseTableRow(text, table, host);
     else return result && (table || result);

@@ -1,13 +1,8 @@
+import type { FieldMapping } from './mapping.ts';
 import type { LogEntry } from './entry.ts';
-import { entryOfRow, knownName, type LogField } from './named-fields.ts';
+import { entryOfRow, knownName, missingField } from './named-fields.ts';
 
 const SEPARATORS = ['\t', ',', ';', '|'];
-/** The columns that a table needs: an example of a name, and the fields that can provide it. */
-const NEEDED: readonly (readonly [example: string, fields: readonly LogField[]])[] = [
-  ['time', ['at']],
-  ['client', ['client']],
-  ['url', ['target', 'requestLine', 'path']],
-];
 
 /** The layout of a table, such as a CSV file, from its header line. */
 export interface LogTable {
@@ -17,19 +12,29 @@ export interface LogTable {
 }
 
 /** Returns undefined if the line is not a header, and a reason if the header lacks a column. */
-export function parseTableHeader(line: string): LogTable | string | undefined {
+export function parseTableHeader(line: string, mapping?: FieldMapping): LogTable | string | undefined {
   if (line.includes('{')) return undefined;
   for (const separator of SEPARATORS) {
-    let known = cellsOf(line.replace(/^#/, ''), separator).map(knownName);
+    const titles = cellsOf(line.replace(/^#/, ''), separator);
+let known = titles.map((title) => columnOf(title, mapping));
     if (known.filter(Boolean).length < 2) continue;
+    const absent = [...(mapping?.keys() ?? [])].find((name) => !titles.includes(name));
+if (absent) return `the header has no column called ${absent}`;
     // In the logs of the Internet Traffic Archive, `host` is the client.
     if (!known.some((one) => one?.field === 'client'))
       known = known.map((one) => (one?.name === 'host' ? knownName('client') : one));
-    const missing = NEEDED.find(([, fields]) => !known.some((one) => one && fields.includes(one.field)));
-    if (missing) return `the header has no column called ${missing[0]}`;
+    const missing = missingField(known);
+    if (missing) return `the header has no column called ${missing}`;
     return { separator, columns: known.map((one) => one?.name) };
   }
   return undefined;
+}
+
+/** A mapped column replaces one that has the same meaning by its name. */
+function columnOf(title: string, mapping: FieldMapping = new Map()): ReturnType<typeof knownName> {
+  const known = knownName(mapping.get(title) ?? title);
+  const isReplaced = [...mapping.values()].some((name) => knownName(name)?.field === known?.field);
+  return isReplaced && !mapping.has(title) ? undefined : known;
 }
 
 /** Parses one row. If it is malformed, returns the reason as a string. */
