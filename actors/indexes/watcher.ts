@@ -356,8 +356,8 @@ class Watcher implements Behavior<Message> {
       dueAt: this.#context.clock.monotonic(),
       notBefore: this.#settledAt,
       isUrgent: false,
-isDropped: false,
-outages: 0,
+      isDropped: false,
+      outages: 0,
     };
   }
 
@@ -435,7 +435,7 @@ outages: 0,
       if (!this.#isHome(entry) || this.#checks.has(id) || (entry.isDropped && !entry.isUrgent)) continue;
       const budget = this.#budgets.get(id) ?? new TokenBucket(REQUESTS, now);
       this.#budgets.set(id, budget);
-const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(id) ?? 0);
+      const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(id) ?? 0);
       if (!isDue(Math.max(entry.dueAt, entry.notBefore, allowedAt))) continue;
       if (this.#siteOf(entry.watch)) this.#check(entry, budget);
       else this.#forget(entry.watch.key);
@@ -454,7 +454,12 @@ const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(i
     });
     const check = new AbortController();
     const cancel = schedule(CHECK_MS, { type: 'overdue', check });
-    const checking = this.#deps.check(site, watch, AbortSignal.any([this.#closing.signal, check.signal]), isUrgent);
+    const checking = this.#deps.check(
+      site,
+      watch,
+      AbortSignal.any([this.#closing.signal, check.signal]),
+      isUrgent,
+    );
     this.#checks.set(site.id, checking);
     pipe(checking, (outcome) => {
       cancel();
@@ -488,10 +493,16 @@ const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(i
     }
     const last = this.#checked.get(key) ?? UNCHECKED;
     entry.isDropped = failure?.data.isForeign === true && !isNamedInWatch(site, key);
-    const shown = failure && entry.isDropped ? new PresageError(failure.code, `no longer watched: ${failure.message}`) : failure;
+    const shown =
+      failure && entry.isDropped
+        ? new PresageError(failure.code, `no longer watched: ${failure.message}`)
+        : failure;
     // A mirror of PyPI has such an index for each project.
-    const isRepeated = entry.isDropped &&
-      [...this.#entries.values()].some((other) => other !== entry && other.isDropped && other.site.id === site.id);
+    const isRepeated =
+      entry.isDropped &&
+      [...this.#entries.values()].some(
+        (other) => other !== entry && other.isDropped && other.site.id === site.id,
+      );
     if (shown && shown.code !== last.failure?.code && !isRepeated)
       log.warn('a watched index cannot be read', { index, code: shown.code, reason: shown.message });
     if (isChanged) entry.told = new Set();
@@ -509,7 +520,8 @@ const allowedAt = Math.max(now + budget.delayMs(now, 1), this.#pausedUntil.get(i
     const backoffMs = Math.max(intervalMs, Math.min(BACKOFF_MAX_MS, intervalMs * 2 ** (entry.outages - 1)));
     const pauseMs = isMissing && wasNeverRead ? MISSING_INTERVALS * intervalMs : backoffMs;
     entry.dueAt = Math.min(entry.dueAt, now + pauseMs);
-    if (typeof retryAfterMs === 'number') this.#pausedUntil.set(entry.site.id, now + (retryAfterMs || pauseMs));
+    if (typeof retryAfterMs === 'number')
+      this.#pausedUntil.set(entry.site.id, now + (retryAfterMs || pauseMs));
   }
 
   #startHandover(pop: PopId): void {

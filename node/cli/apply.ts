@@ -6,7 +6,6 @@ import { codeOf, PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
 import { CHARTER_KEY_VARIABLE, loadConfig } from '../config/config.ts';
 import { readToml, type TomlFile } from '../config/toml.ts';
-import { logFormat } from './log-options.ts';
 import type { LogFormat } from '../ingest/logs/log-reader.ts';
 import { systemClock } from '../platform/clock.ts';
 import { type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
@@ -20,6 +19,7 @@ import { StandaloneTarget } from './apply/standalone.ts';
 import type { ApplyTarget } from './apply/target.ts';
 import { canaryLines, outcomeLines, planLines } from './apply/text.ts';
 import { type DaemonOptions, dataDirOf, duration, integer } from './daemon-options.ts';
+import { logFormat } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
 

@@ -3,12 +3,12 @@ import { coded, ERRORS, type PresageError } from '../../protocol/core/errors.ts'
 import { explainConfig } from '../config/config.ts';
 import { flagOf, PATHS, specOf, variableOf } from '../config/keys.ts';
 import { RETIRED_KEYS } from '../config/retired.ts';
-import { withLogOptions } from './log-options.ts';
 import { findCommit } from '../platform/commit.ts';
 import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import { VERSION } from '../platform/version.ts';
 import { groupCommands } from './command-groups.ts';
 import { ask, type DaemonOptions, dataDirOf, integer, repeated, withDaemon } from './daemon-options.ts';
+import { withLogOptions } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { optionWarnings } from './option-warnings.ts';
 import { preloadCommand } from './preload-command.ts';

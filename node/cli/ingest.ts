@@ -1,7 +1,7 @@
-import { inputLines, LogAccount } from '../ingest/logs/account.ts';
 import { resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { rpcClient } from '../admin/rpc/client.ts';
+import { inputLines, LogAccount } from '../ingest/logs/account.ts';
 import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { type LogFormat, readLog, readLogFile } from '../ingest/logs/log-reader.ts';
 import { type CommandIo, counted, jsonText, printable } from '../platform/terminal.ts';
@@ -66,12 +66,12 @@ export async function ingest(
       for await (const batch of batches) {
         total.read += batch.length;
         for (const observation of batch) {
-const omission = account.omissionOf(observation);
-if (omission) {
-account.leaveOut(omission, observation.bytes);
-continue;
-}
-account.use(observation);
+          const omission = account.omissionOf(observation);
+          if (omission) {
+            account.leaveOut(omission, observation.bytes);
+            continue;
+          }
+          account.use(observation);
           waiting.push(observation);
           if (waiting.length >= BATCH) await send();
         }
@@ -90,12 +90,12 @@ account.use(observation);
       `warning: ${[...missedBy].join(', ')} did not get all past requests; a forecast counts if most PoPs have them`,
     );
   const input = account.report();
-for (const warning of input.warnings) progress.report(`warning: ${warning}`);
+  for (const warning of options.json ? [] : input.warnings) progress.report(`warning: ${warning}`);
   progress.end();
   const refusals = [...reasons].map(([code, count]) => ({ code, count }));
   if (options.json) io.stdout.write(`${jsonText({ ...total, reasons: refusals, input })}\n`);
   else {
-io.stdout.write(`${inputLines(input).join('\n')}\n`);
+    io.stdout.write(`${inputLines(input).join('\n')}\n`);
     io.stdout.write(
       `${total.accepted} accepted, ${total.refused} refused, ${counted(total.malformed, 'malformed line')}\n`,
     );

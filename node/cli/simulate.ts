@@ -1,10 +1,10 @@
-import { type InputReport, inputLines, LogAccount, type Omission } from '../ingest/logs/account.ts';
-import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { writeFile } from 'node:fs/promises';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { canonicalTarget, VERBATIM } from '../../protocol/sites/key.ts';
 import { parseDuration, parseRate, parseSize } from '../config/units.ts';
+import { type InputReport, inputLines, LogAccount, type Omission } from '../ingest/logs/account.ts';
+import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { type LogFormat, readLogFile } from '../ingest/logs/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
 import { openGeoip } from '../platform/geoip.ts';
@@ -94,7 +94,8 @@ export async function simulate(options: SimulateOptions, io: CommandIo): Promise
     `${counted(trace.requests, 'request')} for ${counted(trace.sizes.length, 'resource')} of ${bytes(unique)} in total, ` +
     `${counted(layout.names.length, 'PoP')}. ${describeLayout(layout)}`;
   const read = [...inputLines(input), ...input.warnings.map((warning) => printable(`Warning: ${warning}.`))];
-  if (options.html !== undefined) await writeHtml(options.html, htmlReport([...read, subject].join(' '), policies));
+  if (options.html !== undefined)
+    await writeHtml(options.html, htmlReport([...read, subject].join(' '), policies));
   if (options.json === true) {
     const { requests, pops, sizes } = trace;
     const result = {
@@ -172,7 +173,7 @@ async function readLogs(
   progress: (text: string) => void,
   finish: (builder: TraceBuilder) => Trace,
 ): Promise<{ readonly trace: Trace; readonly malformed: number; readonly input: InputReport }> {
-const account = new LogAccount(includeBypassed);
+  const account = new LogAccount(includeBypassed);
   let malformed = 0;
   const builder = new TraceBuilder();
   const skip = (place: string, reason: string) => {
@@ -191,14 +192,14 @@ const account = new LogAccount(includeBypassed);
       for (const entry of batch) {
         const { at, client, host, url, bytes: sent } = entry;
         const omission = whyIncomplete(entry) ?? account.omissionOf(entry);
-if (omission) {
-account.leaveOut(omission, sent);
-continue;
-}
+        if (omission) {
+          account.leaveOut(omission, sent);
+          continue;
+        }
         try {
           const { key } = canonicalTarget(host, url, VERBATIM);
           builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
-account.use(entry);
+          account.use(entry);
         } catch (error) {
           if (!(error instanceof PresageError)) throw error;
           skip(`${file}: ${url}`, error.message);
@@ -211,8 +212,12 @@ account.use(entry);
   }
   const input = account.report();
   if (builder.requests === 0) {
-    const message = ['--log: no complete response to GET that a cache would store', ...inputLines(input)].join('\n');
-    const remedy = 'Use another log, or describe this one with `--format`. docs/reference/inputs.md has examples.';
+    const message = [
+      '--log: no complete response to GET that a cache would store',
+      ...inputLines(input),
+    ].join('\n');
+    const remedy =
+      'Use another log, or describe this one with `--format`. docs/reference/inputs.md has examples.';
     throw new PresageError('INPUT_MALFORMED', message, { remedy });
   }
   return { trace: finish(builder), malformed, input };

@@ -1,4 +1,3 @@
-import { UnreadableIndexes } from '../http/watching/unreadable.ts';
 import { hash } from 'node:crypto';
 import { IndexVersions } from '../../actors/indexes/versions.ts';
 import type { WatcherPort } from '../../actors/indexes/watcher.ts';
@@ -10,6 +9,7 @@ import type { World } from '../../protocol/core/ports/world.ts';
 import type { Config } from '../config/config.ts';
 import type { Edge } from '../http/edge.ts';
 import { Check, type CheckDeps } from '../http/watching/check.ts';
+import { UnreadableIndexes } from '../http/watching/unreadable.ts';
 import { INDEX_VERSIONS, WATCHES } from '../storage/index-tables.ts';
 import type { Store } from '../storage/storage.ts';
 
@@ -41,7 +41,16 @@ export async function openWatching(
   const publish: CheckDeps['publish'] = (publication) =>
     actors().newFiles.ask<void>((reply) => ({ type: 'publish', publication, reply }), PUBLISH_MS);
   const purge = replacedFilesPurger({ store, actors }, world);
-  const deps = { clock, origin, via, versions, publish, purge, manifests, unreadable: new UnreadableIndexes(clock) };
+  const deps = {
+    clock,
+    origin,
+    via,
+    versions,
+    publish,
+    purge,
+    manifests,
+    unreadable: new UnreadableIndexes(clock),
+  };
   return {
     table: database.table(WATCHES),
     versions,

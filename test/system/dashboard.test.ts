@@ -11,7 +11,7 @@ import { startOrigin, type TestOrigin } from '../e2e/origin.ts';
 import { expectAccessible } from '../support/accessibility.ts';
 import { launchBrowser, openView } from '../support/browser.ts';
 import { freePort } from '../support/ports.ts';
-import { installed } from '../support/programs.ts';
+import { IS_LONG, installed } from '../support/programs.ts';
 
 const HOST = 'files.example';
 const HOSTILE = '"><img/src=//evil.example/>';
@@ -192,7 +192,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await Promise.all([fail(), get(1, '/other')]);
     await shows('.urls tr', /GET files\.example\/cart&lt;b.*pop1.*500/s);
     expect(await page.locator('main').textContent()).not.toMatch(/secret|other/);
-    await expectAccessible(page);
+    if (IS_LONG) await expectAccessible(page);
   });
 
   it('offers no action to the token that only reads, and refuses one', async () => {

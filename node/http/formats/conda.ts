@@ -13,8 +13,8 @@ export function repodataParser(url: string): IndexParser {
     if (section === 'info' && name === 'base_url' && typeof value === 'string')
       base = URL.parse(value.replace(/\/?$/, '/'), url)?.href ?? url;
     const isPackage = section === 'packages' || section === 'packages.conda' || stem !== undefined;
-// Below `v3`, packages are grouped by their extension, which their keys lack (CEP 48).
-const file = stem === undefined ? name : `${stem}.${name}`;
+    // Below `v3`, packages are grouped by their extension, which their keys lack (CEP 48).
+    const file = stem === undefined ? name : `${stem}.${name}`;
     if (!isPackage || !FILE.test(String(file)) || !v.is(PACKAGE, value)) return [];
     return listed(`./${file}`, base, {
       size: sizeOf(String(value.size)),

@@ -10,11 +10,14 @@ export function versionListParser(url: string): IndexParser {
   const versions = new Set<string>();
   const lines = byLines((line) => {
     const [version] = RELEASE.exec(line) ?? [];
-    if (version && versions.add(version).size > RELEASES_MAX) throw malformed(`it has more than ${RELEASES_MAX} versions`);
+    if (version && versions.add(version).size > RELEASES_MAX)
+      throw malformed(`it has more than ${RELEASES_MAX} versions`);
     return [];
   });
   const filesOf = (version: string) =>
-    ['info', 'mod', 'zip'].flatMap((series) => listed(`./${version}.${series}`, url, { series, fields: GZIPPED }));
+    ['info', 'mod', 'zip'].flatMap((series) =>
+      listed(`./${version}.${series}`, url, { series, fields: GZIPPED }),
+    );
   return {
     write: lines.write,
     end() {

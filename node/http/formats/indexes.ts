@@ -62,7 +62,7 @@ export async function* readIndex(
         count += files.length;
         if (count > LISTED_MAX) throw malformed(`it names more than ${LISTED_MAX} files`);
         keptBytes = files.length > 0 ? 0 : keptBytes + Math.min(INDEX_STEP, bytes.length - at);
-if (keptBytes > KEPT_BYTES_MAX) throw malformed(`it names no file in ${KEPT_BYTES_MAX} bytes`);
+        if (keptBytes > KEPT_BYTES_MAX) throw malformed(`it names no file in ${KEPT_BYTES_MAX} bytes`);
         yield files;
       }
     }

@@ -24,8 +24,8 @@ export function jsonParser(
     if (depth > DEPTH_MAX) throw new Error('its values are nested too deeply');
   };
   parser.onValue = ({ value, key, parent, stack }) => {
-// An outer value that is selected too would otherwise keep all of these.
-if (parent && typeof key === 'string') Reflect.deleteProperty(parent, key);
+    // An outer value that is selected too would otherwise keep all of these.
+    if (parent && typeof key === 'string') Reflect.deleteProperty(parent, key);
     unread = 0;
     files.push(...read(value, [...stack.slice(1).map((outer) => outer.key), key]));
   };

@@ -10,7 +10,8 @@ export function repomdParser(url: string): IndexParser {
     const hash = hashOf(data['checksum@type'] ?? '', data.checksum);
     const facts = { hash, series: type, size: sizeOf(data.size), fields: UNCODED };
     // A list without its hash in its name is revalidated each time, so prefetching it would save nothing.
-    const isPrefetched = /^(?:primary|filelists|updateinfo)(?:_zck)?$/.test(type) && hash && href?.includes(hash.hex);
+    const isPrefetched =
+      /^(?:primary|filelists|updateinfo)(?:_zck)?$/.test(type) && hash && href?.includes(hash.hex);
     const parser = (): IndexParser => primaryParser(root);
     return [
       ...(type === 'primary' ? listed(href, root, { ...facts, isIndex: true, parser }) : []),

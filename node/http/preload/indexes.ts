@@ -110,7 +110,8 @@ async function* filesOf(
   const probe: Probe = async (file) =>
     (await deps.files.probe(draft.describe(deps.locate(file), {}), signal)).status;
   const type = headers.filter(([name]) => name === 'content-type');
-  for await (const listed of readIndex(url, type, whole, probe)) yield* listed.filter(({ isExample }) => !isExample).map(namedOf);
+  for await (const listed of readIndex(url, type, whole, probe))
+    yield* listed.filter(({ isExample }) => !isExample).map(namedOf);
 }
 
 const namedOf = ({ hash, fields = [], fallbacks = [], ...file }: Listed): Named => ({

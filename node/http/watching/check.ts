@@ -1,4 +1,3 @@
-import type { UnreadableIndexes, Validators } from './unreadable.ts';
 import { createHash, hash } from 'node:crypto';
 import { IndexNames, idOf, remarkOf, withRemark } from '../../../actors/indexes/names.ts';
 import type { IndexVersions } from '../../../actors/indexes/versions.ts';
@@ -31,6 +30,7 @@ import {
 } from './comparison.ts';
 import { type ImageDeps, Images } from './images.ts';
 import { IndexRequests, type RequestDeps } from './requests.ts';
+import type { UnreadableIndexes, Validators } from './unreadable.ts';
 
 /** Of a suite with more package lists, only those that clients use are read. Debian has ten architectures. */
 const FEW_LISTS = 4;
@@ -101,7 +101,7 @@ export class Check {
   readonly #waiting: (Publication & { readonly version: IndexVersion })[] = [];
 
   constructor(deps: CheckDeps, site: Site, watch: Watch, signal: AbortSignal, isUrgent: boolean) {
-this.#isUrgent = isUrgent;
+    this.#isUrgent = isUrgent;
     this.#deps = deps;
     this.#site = site;
     this.#watch = watch;
@@ -115,8 +115,7 @@ this.#isUrgent = isUrgent;
 
   async run(): Promise<CheckOutcome> {
     const failure = await this.#readWatched().then(
-      () =>
-        this.#failure ?? (this.#remark ? failureOf(this.#remark) : undefined),
+      () => this.#failure ?? (this.#remark ? failureOf(this.#remark) : undefined),
       coded,
     );
     return { requests: this.#requests.count, published: this.#newFiles, isChanged: this.#isChanged, failure };
@@ -182,8 +181,15 @@ this.#isUrgent = isUrgent;
         unmirrored.push({ listed, failure });
         continue;
       }
-const { code, message, data: { status } } = failure;
-this.#failure ??= new PresageError(code, status ? message : about(listed.key, message), { status, isInner: true });
+      const {
+        code,
+        message,
+        data: { status },
+      } = failure;
+      this.#failure ??= new PresageError(code, status ? message : about(listed.key, message), {
+        status,
+        isInner: true,
+      });
       // Its files must not be new when it can be read.
       if (!last && !isNew) await this.#put(this.#versionOf(inner, '', UNREAD));
     }
@@ -258,7 +264,9 @@ this.#failure ??= new PresageError(code, status ? message : about(listed.key, me
   async #download(reading: Reading, last: IndexVersion | undefined, revision: string) {
     const { unreadable } = this.#deps;
     const name = `${this.#watch.key} ${reading.inner}`;
-    const known = this.#isUrgent ? undefined : unreadable.get(name, this.#site.watchInterval ?? WATCH_INTERVAL_MS);
+    const known = this.#isUrgent
+      ? undefined
+      : unreadable.get(name, this.#site.watchInterval ?? WATCH_INTERVAL_MS);
     const failed = known?.version?.revision === revision ? known.version : undefined;
     // The revision of an inner index tells without a request that it is the same.
     if (known && (known.isResting || (failed && reading.listed && revision !== ''))) throw known.error;
@@ -271,7 +279,8 @@ this.#failure ??= new PresageError(code, status ? message : about(listed.key, me
       return compared && { ...compared, headers };
     } catch (error) {
       // The watcher waits for Retry-After, and must not get the same one twice.
-      if (coded(error).data.retryAfterMs === undefined) unreadable.add(name, coded(error), validatorsOf(revision, headers));
+      if (coded(error).data.retryAfterMs === undefined)
+        unreadable.add(name, coded(error), validatorsOf(revision, headers));
       throw error;
     } finally {
       body?.destroy();
@@ -410,7 +419,7 @@ this.#failure ??= new PresageError(code, status ? message : about(listed.key, me
 }
 
 const failureOf = (remark: string): PresageError =>
-new PresageError('CONTENT_UNCACHEABLE', remark, { isForeign: remark.startsWith(ALL_FOREIGN) });
+  new PresageError('CONTENT_UNCACHEABLE', remark, { isForeign: remark.startsWith(ALL_FOREIGN) });
 
 /** Names that cannot be unpacked. */
 const UNREAD = Uint8Array.of(0, 0, 0, 0);
@@ -430,7 +439,10 @@ const about = (index: ResourceKey, text: string): string =>
   `${index.replace(/\?.*/, '').slice(0, 150)}: ${text}`;
 
 const validatorsOf = (revision: string, headers: Fields): Validators => ({
-etag: validatorOf(headers, 'etag'), lastModified: validatorOf(headers, 'last-modified'), revision });
+  etag: validatorOf(headers, 'etag'),
+  lastModified: validatorOf(headers, 'last-modified'),
+  revision,
+});
 
 function validatorOf(headers: Fields, name: string): string {
   const value = firstOf(headers, name) ?? '';

@@ -1,18 +1,18 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
-import type { Validators } from './unreadable.ts';
-import { span } from '../../platform/terminal.ts';
-import { retryDelayMs } from '../semantics/date.ts';
 import { isNamedInWatch, pathOf } from '../../../protocol/sites/watching.ts';
+import { span } from '../../platform/terminal.ts';
 import { backgroundRequest } from '../fills/requests.ts';
 import { acceptOfIndex } from '../formats/indexes.ts';
 import { discard } from '../origins/bodies.ts';
 import type { OriginClient, OriginResponse } from '../origins/origin.ts';
 import { underRules } from '../proxy/origin-request.ts';
+import { retryDelayMs } from '../semantics/date.ts';
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { digestOf, isManifest, namedHashOf } from '../semantics/named-content.ts';
 import { SCHEME_FIELD } from '../semantics/vary.ts';
+import type { Validators } from './unreadable.ts';
 
 export interface RequestDeps {
   readonly origin: OriginClient;
@@ -55,10 +55,7 @@ export class IndexRequests {
   }
 
   /** Returns undefined if the index is still the `last` version. An error for a status has that in `data.status`. */
-  async fetchIfChanged(
-    key: ResourceKey,
-    last: Validators | undefined,
-  ): Promise<OriginResponse | undefined> {
+  async fetchIfChanged(key: ResourceKey, last: Validators | undefined): Promise<OriginResponse | undefined> {
     const { etag = '', lastModified = '' } = last ?? {};
     const conditions = (
       [
@@ -116,7 +113,11 @@ export function refusalOf(key: ResourceKey, { status, headers, receivedAt }: Ori
   const code = isFailing(status) ? 'ORIGIN_UNREACHABLE' : 'CONTENT_UNCACHEABLE';
   const message = `the origin responded to ${key} with status ${status}`;
   const statedMs = status >= 400 ? retryDelayMs(firstOf(headers, 'retry-after'), receivedAt) : 0;
-  if (statedMs <= 0) return new PresageError(code, message + hint, { status, ...(status === 429 && { retryAfterMs: 0 }) });
+  if (statedMs <= 0)
+    return new PresageError(code, message + hint, { status, ...(status === 429 && { retryAfterMs: 0 }) });
   const retryAfterMs = Math.min(statedMs, RETRY_AFTER_MAX_MS);
-  return new PresageError('ORIGIN_UNREACHABLE', `${message}, and asks to wait ${span(retryAfterMs)}`, { status, retryAfterMs });
+  return new PresageError('ORIGIN_UNREACHABLE', `${message}, and asks to wait ${span(retryAfterMs)}`, {
+    status,
+    retryAfterMs,
+  });
 }

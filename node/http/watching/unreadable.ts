@@ -54,7 +54,12 @@ export class UnreadableIndexes {
 
   add(index: string, error: PresageError, version: Validators): void {
     const before = this.#failures.get(index);
-    this.#failures.set(index, { error, version, factor: before ? 2 * before.factor : 1, at: this.#clock.monotonic() });
+    this.#failures.set(index, {
+      error,
+      version,
+      factor: before ? 2 * before.factor : 1,
+      at: this.#clock.monotonic(),
+    });
   }
 
   delete(index: string): void {

@@ -65,7 +65,9 @@ export class LogAccount {
   }
 
   report(): InputReport {
-    const leftOut = [...this.#leftOut].map(([reason, sums]) => ({ reason, ...sums })).sort((a, b) => b.lines - a.lines);
+    const leftOut = [...this.#leftOut]
+      .map(([reason, sums]) => ({ reason, ...sums }))
+      .sort((a, b) => b.lines - a.lines);
     const networks = new Map<string, number>();
     for (const [client, requests] of this.#clients) {
       const network = networkOf(client) || client;
@@ -96,6 +98,9 @@ export function inputLines({ lines, used, leftOut, clients, networks }: InputRep
   const senders = `${clients < CLIENTS_MAX ? '' : 'at least '}${counted(clients, 'client')} in ${counted(networks, 'network')}`;
   return [
     `Read ${counted(lines, 'line')}, and used ${used.toLocaleString('en')}, from ${senders}.`,
-    ...leftOut.map((one) => `Left out ${counted(one.lines, 'line')}${one.bytes > 0 ? ` for ${bytes(one.bytes)}` : ''}: ${REASONS[one.reason]}.`),
+    ...leftOut.map(
+      (one) =>
+        `Left out ${counted(one.lines, 'line')}${one.bytes > 0 ? ` for ${bytes(one.bytes)}` : ''}: ${REASONS[one.reason]}.`,
+    ),
   ];
 }

@@ -10,10 +10,10 @@ const [QUOTE, BACKSLASH, OPEN, CLOSE, NEWLINE, RETURN] = Buffer.from('"\\{}\n\r'
 /** Turns a JSON array or indented JSON into one line for each object. Yields any other stream unchanged. */
 export async function* asJsonLines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const { head, whole } = await peek(pieces, ({ length }) => length >= HEAD_BYTES);
-const start = head.toString('latin1', 0, HEAD_BYTES);
-const isWrapped = WRAPPER.test(start);
-if (!isWrapped && !DOCUMENT.test(start)) return yield* whole;
-let depth = isWrapped ? -1 : 0;
+  const start = head.toString('latin1', 0, HEAD_BYTES);
+  const isWrapped = WRAPPER.test(start);
+  if (!isWrapped && !DOCUMENT.test(start)) return yield* whole;
+  let depth = isWrapped ? -1 : 0;
   let isInString = false;
   let isEscaped = false;
   for await (const piece of whole) {

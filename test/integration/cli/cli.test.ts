@@ -207,6 +207,11 @@ describe('ingest', () => {
     ]);
     expect(calls[0]?.params.host).toBe('www.example');
     expect(JSON.parse(out)).toEqual({
+      input: expect.objectContaining({
+        lines: 4511,
+        clients: 1,
+        warnings: [expect.stringContaining('balancer')],
+      }),
       read: 4510,
       accepted: 4506,
       refused: 4,
@@ -220,7 +225,7 @@ describe('ingest', () => {
     const piped = await run(['ingest', '-'], { stdin: LINE + LINE });
     expect([piped.code, piped.out]).toEqual([
       0,
-      '1 accepted, 1 refused, 0 malformed lines\n1 × HTTP_UNKNOWN_SITE\n',
+      'Read 2 lines, and used 2, from 1 client in 1 network.\n1 accepted, 1 refused, 0 malformed lines\n1 × HTTP_UNKNOWN_SITE\n',
     ]);
     const rubbish = await run(['ingest', '-'], { stdin: 'x\n' });
     expect([rubbish.code, rubbish.err.includes('INPUT_MALFORMED')]).toEqual([1, true]);

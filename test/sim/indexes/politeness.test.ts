@@ -5,13 +5,16 @@ import { Publisher } from './world.ts';
 let world: Publisher;
 afterEach(() => world.stop());
 // Virtual time would not wait for a parser that is being loaded.
-beforeAll(() => Promise.all(['feeds', 'rpm', 'pypi'].map((name) => import(`../../../node/http/formats/${name}.ts`))));
+beforeAll(() =>
+  Promise.all(['feeds', 'rpm', 'pypi'].map((name) => import(`../../../node/http/formats/${name}.ts`))),
+);
 
 async function start(watch: string[], files: Parameters<typeof Publisher.start>[2] = {}): Promise<void> {
   world = await Publisher.start(1, { watch, watchInterval: 10_000 }, files);
 }
 const failures = async () => (await world.watched(0)).map(({ failure }) => failure?.message);
-const downloads = (pattern: RegExp) => world.seen.filter(({ path, status }) => status === 200 && pattern.test(path)).length;
+const downloads = (pattern: RegExp) =>
+  world.seen.filter(({ path, status }) => status === 200 && pattern.test(path)).length;
 const sitemap = (page: string) => ({ body: `<urlset><url><loc>/files/${page}</loc></url></urlset>` });
 
 function repository(list: string) {
@@ -56,19 +59,22 @@ describe('An index that cannot be read', () => {
 });
 
 describe('An origin', () => {
-  it.each([429, 503])('that sends %i with Retry-After gets no check of any index, not even after a purge', async (status) => {
-    await start(['/a', '/b'], { '/a': sitemap('1'), '/b': sitemap('1') });
-    world.seen.length = 0;
-    world.choose = () => ({ body: '', status, headers: [['retry-after', '180']] });
-    await world.pass(20);
-    world.purge('/b');
-    await world.pass(150);
-    expect(world.seen).toHaveLength(1);
-    expect(await failures()).toContainEqual(expect.stringContaining('asks to wait 3 min'));
-    world.choose = () => undefined;
-    await world.pass(30);
-    expect(await failures()).toEqual([undefined, undefined]);
-  });
+  it.each([429, 503])(
+    'that sends %i with Retry-After gets no check of any index, not even after a purge',
+    async (status) => {
+      await start(['/a', '/b'], { '/a': sitemap('1'), '/b': sitemap('1') });
+      world.seen.length = 0;
+      world.choose = () => ({ body: '', status, headers: [['retry-after', '180']] });
+      await world.pass(20);
+      world.purge('/b');
+      await world.pass(150);
+      expect(world.seen).toHaveLength(1);
+      expect(await failures()).toContainEqual(expect.stringContaining('asks to wait 3 min'));
+      world.choose = () => undefined;
+      await world.pass(30);
+      expect(await failures()).toEqual([undefined, undefined]);
+    },
+  );
 
   it('that keeps failing is asked ever more seldom', async () => {
     await start(['/a'], { '/a': { body: '', status: 500 } });
@@ -79,13 +85,13 @@ describe('An origin', () => {
 
 describe('A project whose files are at another host, as at PyPI', () => {
   it.each(['py3-none-any', 'cp312-cp312-win32'])('is checked once, with wheels for %s', async (tag) => {
-    const body = `<html><a href="https://files.example/packages/a-1-${tag}.whl">a</a></html>`;
+    const body = `<html><a href="https://elsewhere.example/packages/a-1-${tag}.whl">a</a></html>`;
     await start(['*simple/*/'], { '/simple/a/': { body } });
     await world.get(0, '/simple/a/');
     await world.pass(20);
     world.purge('/other');
     await world.pass(100);
     expect(world.seen).toHaveLength(2);
-    expect(await failures()).toEqual([expect.stringMatching(/^no longer watched.*files\.example/)]);
+    expect(await failures()).toEqual([expect.stringMatching(/^no longer watched.*elsewhere\.example/)]);
   });
 });

@@ -194,7 +194,7 @@ export class Publisher {
           ['content-type', type],
           ['cache-control', cacheControl],
           ['vary', 'accept-encoding'],
-...(file?.headers ?? []),
+          ...(file?.headers ?? []),
         ],
         requestedAt,
         receivedAt: clock.now(),

@@ -91,7 +91,7 @@ test('simulate prints one JSON object with all keys and policies', async () => {
 
 test('simulate prints a table without --json', async () => {
   expect(await run({ json: false })).toMatch(
-    /clients would wait \d+ % less.*1,500 requests.*1 malformed line\..*presage/s,
+    /1 line: malformed.*clients would wait \d+ % less.*1,500 requests.*presage/s,
   );
 });
 
@@ -187,7 +187,8 @@ test('simulate counts all spellings of a URL as one resource', async () => {
 
 test('simulate promises nothing for requests that bypassed the cache, and warns of a single client', async () => {
   const passed = join(directory, 'passed.log');
-  const line = (status: number) => `10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" ${status} 9 "-" "-" BYPASS\n`;
+  const line = (status: number) =>
+    `10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" ${status} 9 "-" "-" BYPASS\n`;
   writeFileSync(passed, line(200).repeat(100) + line(206));
   await expect(run({ log: [passed] })).rejects.toThrow('Left out 100 lines for 900 B: bypassed the cache');
   expect((await run({ log: [passed], includeBypassed: true, json: false })).split('\n', 3)).toEqual([

@@ -16,7 +16,10 @@ describe('The index of a repository', () => {
 
   it('for conda has packages below `v3`, as in CEP 48', async () => {
     const v3 = { 'tar.bz2': { 'a-1-0': { name: 'a' } }, conda: { 'b-3.0.0-0': { name: 'b' } } };
-    expect(await readRepository('/repodata.json', JSON.stringify({ v3 }))).toEqual(['/a-1-0.tar.bz2', '/b-3.0.0-0.conda']);
+    expect(await readRepository('/repodata.json', JSON.stringify({ v3 }))).toEqual([
+      '/a-1-0.tar.bz2',
+      '/b-3.0.0-0.conda',
+    ]);
   });
 
   it('for Go ends with the highest version, which is the predecessor of the next', async () => {

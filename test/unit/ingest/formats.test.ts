@@ -4,24 +4,43 @@ import { type LogFormat, readLog } from '../../../node/ingest/logs/log-reader.ts
 
 const TIME = '17/May/2015:10:05:03 +0000';
 const ISO = '2015-05-17T10:05:03Z';
-const ENTRY = { at: Date.parse(ISO), client: '192.0.2.7', method: 'GET', host: 'a.example', url: '/a?b=1', status: 200, bytes: 5 };
+const ENTRY = {
+  at: Date.parse(ISO),
+  client: '192.0.2.7',
+  method: 'GET',
+  host: 'a.example',
+  url: '/a?b=1',
+  status: 200,
+  bytes: 5,
+};
 
 async function read(text: string, format: LogFormat = 'auto'): Promise<unknown[]> {
   const found: unknown[] = [];
   const malformed = (_: number, reason: string) => found.push(reason);
-  for await (const batch of readLog(Readable.from([Buffer.from(text)]), { format, malformed })) found.push(...batch);
+  for await (const batch of readLog(Readable.from([Buffer.from(text)]), { format, malformed }))
+    found.push(...batch);
   return found;
 }
 
-const nginx = (peer: string, more: string) => `a.example ${peer} - - [${TIME}] "GET /a?b=1 HTTP/1.1" 200 5 "-" "a \\" PASS b" ${more}`;
-const bunny = (cache: string) => `${cache}|200|${ENTRY.at}|5|390|192.0.2.7|-|https://a.example/a?b=1|WA|curl/8|322b|DE`;
+const nginx = (peer: string, more: string) =>
+  `a.example ${peer} - - [${TIME}] "GET /a?b=1 HTTP/1.1" 200 5 "-" "a \\" PASS b" ${more}`;
+const bunny = (cache: string) =>
+  `${cache}|200|${ENTRY.at}|5|390|192.0.2.7|-|https://a.example/a?b=1|WA|curl/8|322b|DE`;
 const lanCache = (cache: string) =>
   `[steam] 192.0.2.7 / - - - [${TIME}] "GET /a?b=1 HTTP/1.1" 200 5 "-" "Valve/Steam" "${cache}" "a.example" "-"`;
 const azure = (cacheStatus: string, isReceivedFromClient = true) =>
   JSON.stringify({
     time: '2015-05-17T10:05:03.0000000Z',
     category: 'FrontDoorAccessLog',
-    properties: { httpMethod: 'GET', requestUri: 'https://a.example:443/a?b=1', responseBytes: '5', clientIp: '192.0.2.7', httpStatusCode: '200', cacheStatus, isReceivedFromClient },
+    properties: {
+      httpMethod: 'GET',
+      requestUri: 'https://a.example:443/a?b=1',
+      responseBytes: '5',
+      clientIp: '192.0.2.7',
+      httpStatusCode: '200',
+      cacheStatus,
+      isReceivedFromClient,
+    },
   });
 const fastly = (state: string, isEdge = true) =>
   `<134>${ISO} cache-fra1 logs[62]: { "timestamp": "2015-05-17T10:05:03+0000", "client_ip": "192.0.2.7", "host": "a.example", ` +
@@ -30,7 +49,11 @@ const fastly = (state: string, isEdge = true) =>
 
 describe('A log', () => {
   it.each([
-    ['nginx behind a balancer', (cache: string) => nginx('10.0.0.1', `"192.0.2.7, 10.0.0.9" ${cache}`), 'BYPASS'],
+    [
+      'nginx behind a balancer',
+      (cache: string) => nginx('10.0.0.1', `"192.0.2.7, 10.0.0.9" ${cache}`),
+      'BYPASS',
+    ],
     ['Bunny', bunny, 'BYPASS'],
     ['LanCache', lanCache, 'BYPASS'],
     ['Azure Front Door', azure, 'PRIVATE_NOSTORE'],
@@ -40,27 +63,50 @@ describe('A log', () => {
   });
 
   it('marks the requests at a shield, which would count twice', async () => {
-    expect(await read(`${azure('MISS', false)}\n${fastly('MISS', false)}`)).toEqual(Array(2).fill({ ...ENTRY, route: 'shield' }));
+    expect(await read(`${azure('MISS', false)}\n${fastly('MISS', false)}`)).toEqual(
+      Array(2).fill({ ...ENTRY, route: 'shield' }),
+    );
   });
 
   it('of Azure may be wrapped in records', async () => {
-    expect(await read(`{"records": [${azure('HIT')}, ${azure('HIT')}]}\n`.repeat(2))).toEqual(Array(4).fill(ENTRY));
+    expect(await read(`{"records": [${azure('HIT')}, ${azure('HIT')}]}\n`.repeat(2))).toEqual(
+      Array(4).fill(ENTRY),
+    );
   });
 
-  it.each(['"-"', '"10.0.0.5"', '"198.51.100.1:8080"', '"0.003"'])('keeps its public client before %s', async (field) => {
-    expect(await read(nginx('192.0.2.7', field))).toEqual([ENTRY]);
-  });
+  it.each(['"-"', '"10.0.0.5"', '"198.51.100.1:8080"', '"0.003"'])(
+    'keeps its public client before %s',
+    async (field) => {
+      expect(await read(nginx('192.0.2.7', field))).toEqual([ENTRY]);
+    },
+  );
 });
 
 describe('A format of the operator', () => {
   it.each<[LogFormat, string]>([
-    ['$time_local $http_x_forwarded_for $request $host $status $body_bytes_sent', `${TIME} 192.0.2.7, 10.0.0.1 GET /a?b=1 HTTP/1.1 a.example 200 5`],
+    [
+      '$time_local $http_x_forwarded_for $request $host $status $body_bytes_sent',
+      `${TIME} 192.0.2.7, 10.0.0.1 GET /a?b=1 HTTP/1.1 a.example 200 5`,
+    ],
     [
       `log_format main escape=json '$msec\\t"$http_user_agent" $remote_addr '\n  '$scheme://$host$uri$is_args$args $status $bytes_sent';`,
       `${ENTRY.at / 1000}\t"a\\" b" 192.0.2.7 https://a.example/a?b=1 200 5`,
     ],
-    ['time=when,client=host,url=req.to,bytes=out', JSON.stringify({ when: ISO, time: 0.2, host: '192.0.2.7', req: { to: 'http://a.example/a?b=1' }, status: 200, out: 5 })],
-    ['time=Zeit, client=Kunde, url=Ziel', `Zeit;Kunde;Ziel;status;size\n${ISO};192.0.2.7;http://a.example/a?b=1;200;5`],
+    [
+      'time=when,client=host,url=req.to,bytes=out',
+      JSON.stringify({
+        when: ISO,
+        time: 0.2,
+        host: '192.0.2.7',
+        req: { to: 'http://a.example/a?b=1' },
+        status: 200,
+        out: 5,
+      }),
+    ],
+    [
+      'time=Zeit, client=Kunde, url=Ziel',
+      `Zeit;Kunde;Ziel;status;size\n${ISO};192.0.2.7;http://a.example/a?b=1;200;5`,
+    ],
   ])('reads %s', async (format, text) => expect(await read(text, format)).toEqual([ENTRY]));
 
   it('says what it lacks, or where a line differs', async () => {

@@ -472,7 +472,7 @@ const DETAILS = new Set([
   'p2p',
   'rpc',
   'epoch',
-  'consensus',
+  'height, weight',
   'state, plan',
   'memory tier',
   'history',
@@ -531,7 +531,8 @@ function consensusRows({ agreement: state }: Status): Row[] {
   const proposals = `${state.included} of ${counted(state.members, 'proposal')}`;
   const voting = state.voting ? '' : ', not voting';
   return [
-    ['consensus', `height ${state.height}, ${proposals}, weight ${decimal(state.weight)}${voting}`],
+    ['consensus', `${proposals}${voting}`],
+    ['height, weight', `${state.height}, ${decimal(state.weight)}`],
     ['state, plan', `${short(state.stateHash)}, ${short(state.planHash)}`],
   ];
 }

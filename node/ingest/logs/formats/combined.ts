@@ -1,6 +1,14 @@
 import { isIP } from 'node:net';
 import { escapeBytes } from '../../../../protocol/sites/key.ts';
-import { clientOf, countOf, isSiteName, type LogEntry, routeOf, splitRequestLine, toLogEntry } from './entry.ts';
+import {
+  clientOf,
+  countOf,
+  isSiteName,
+  type LogEntry,
+  routeOf,
+  splitRequestLine,
+  toLogEntry,
+} from './entry.ts';
 import { parseTime } from './time.ts';
 
 /**
@@ -34,7 +42,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
     {
       at: parseTime(time[1] ?? ''),
       client: senderOf(parties.client, tail[4]),
-route: routeOf(tail[4]),
+      route: routeOf(tail[4]),
       method: request.method,
       target: unescaped(request.target),
       host: parties.host ?? [time[2] ?? ''].find(isSiteName),

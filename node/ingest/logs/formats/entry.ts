@@ -25,7 +25,8 @@ export interface LogEntry {
 export type Parse = (line: string, defaultHost: string) => LogEntry | string;
 
 /** The cache results of nginx, Varnish, Fastly, Cloudflare and Azure for a response that no cache would store. */
-const BYPASSED = /(?:^|[\s"=])(?:bypass|pass|hitpass|pipe|dynamic|private_nostore|cache_noconfig)(?:$|[\s"]|-(?:wait|cluster))/i;
+const BYPASSED =
+  /(?:^|[\s"=])(?:bypass|pass|hitpass|pipe|dynamic|private_nostore|cache_noconfig)(?:$|[\s"]|-(?:wait|cluster))/i;
 
 /** Returns the route that a cache result stands for, also among other fields. */
 export const routeOf = (text = ''): LogEntry['route'] => (BYPASSED.test(text) ? 'bypass' : undefined);

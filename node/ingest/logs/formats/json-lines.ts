@@ -1,5 +1,5 @@
-import { type FieldMapping, mapped } from './mapping.ts';
 import type { LogEntry } from './entry.ts';
+import { type FieldMapping, mapped } from './mapping.ts';
 import { entryOfRow, type LogRow } from './named-fields.ts';
 
 /** Parses a line with one JSON object. If it is malformed, returns the reason as a string. */
@@ -15,7 +15,7 @@ export function parseJsonLine(line: string, defaultHost: string, mapping?: Field
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) return 'not a JSON object';
   const row = mapping ? mapped(parsed as LogRow, mapping) : (parsed as LogRow);
-return typeof row === 'string' ? row : entryOfRow(row, defaultHost);
+  return typeof row === 'string' ? row : entryOfRow(row, defaultHost);
 }
 
 const jsonOfByte = (hex: string): string => (hex < '80' ? `\\u00${hex}` : `%${hex.toUpperCase()}`);

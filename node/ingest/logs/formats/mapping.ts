@@ -4,8 +4,18 @@ import { type LogRow, member } from './named-fields.ts';
 /** What an operator can map, and the name under which `entryOfRow` prefers each to all others. */
 const PREFERRED: ReadonlyMap<string, string> = new Map(
   Object.entries({
-    time: 'at', client: 'client', method: 'request_method', url: 'request_uri', request: 'request', path: 'uri', query: 'args',
-    host: 'http_host', status: 'status', bytes: 'body_bytes_sent', referer: 'referer', cache: 'cache',
+    time: 'at',
+    client: 'client',
+    method: 'request_method',
+    url: 'request_uri',
+    request: 'request',
+    path: 'uri',
+    query: 'args',
+    host: 'http_host',
+    status: 'status',
+    bytes: 'body_bytes_sent',
+    referer: 'referer',
+    cache: 'cache',
   }),
 );
 /** Writers of JSON omit these if they are empty. */
@@ -20,7 +30,10 @@ export function parseMapping(text: string): FieldMapping {
     const [field = '', name] = pair.split('=', 2).map((part) => part.trim());
     const preferred = PREFERRED.get(field);
     if (preferred && name) return [name, preferred] as const;
-    throw new PresageError('CONFIG_INVALID', `${pair}: expected FIELD=NAME, with one of ${[...PREFERRED.keys()].join(', ')}`);
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `${pair}: expected FIELD=NAME, with one of ${[...PREFERRED.keys()].join(', ')}`,
+    );
   });
   return new Map(pairs);
 }

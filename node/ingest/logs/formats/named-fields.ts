@@ -1,5 +1,13 @@
 import { isIP } from 'node:net';
-import { clientOf, countOf, isSiteName, type LogEntry, routeOf, splitRequestLine, toLogEntry } from './entry.ts';
+import {
+  clientOf,
+  countOf,
+  isSiteName,
+  type LogEntry,
+  routeOf,
+  splitRequestLine,
+  toLogEntry,
+} from './entry.ts';
 import { parseTime } from './time.ts';
 
 export type LogRow = Readonly<Record<string, unknown>>;
@@ -17,8 +25,7 @@ const NAMES = {
   at: names(`at msec time_iso8601 time_local start_time started_at StartUTC EdgeStartTimestamp ts time timestamp
     @timestamp datetime date_time beginrequest-utc time-local date`),
   // The sender of the request comes before the peer of the connection, which may be a load balancer.
-  client:
-    names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost properties.clientIp
+  client: names(`client client_ip request.client_ip client.ip clientip ClientIP ClientHost properties.clientIp
     http_cf_connecting_ip proxy_protocol_addr forwarded_for http_x_forwarded_for
     x_forwarded_for x-forwarded-for cs(x-forwarded-for) http_x_real_ip c-ip remote_addr remote_ip request.remote_ip
     request.remote_addr downstream_remote_address ClientAddr httpRequest.remoteIp source.ip source.address remote ip
@@ -44,7 +51,9 @@ const NAMES = {
   referer: names(`referer referrer http_referer http_referrer http.request.referrer request.headers.Referer.0
     request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)
     request_referer properties.referer`),
-  cache: names('cache upstream_cache_status cache_status CacheCacheStatus response_state properties.cacheStatus'),
+  cache: names(
+    'cache upstream_cache_status cache_status CacheCacheStatus response_state properties.cacheStatus',
+  ),
   /** False at a shield. */
   isEdge: names('fastly_is_edge properties.isReceivedFromClient'),
 };
@@ -97,7 +106,7 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
-route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(pick(row, 'cache')),
+      route: pick(row, 'isEdge')?.toLowerCase() === 'false' ? 'shield' : routeOf(pick(row, 'cache')),
     },
     defaultHost,
   );

@@ -7,8 +7,8 @@ export const LOG_FORMATS = [
   'squid',
   'aws',
   'haproxy',
-'bunny',
-'lancache',
+  'bunny',
+  'lancache',
   'csv',
   'tsv',
 ] as const;

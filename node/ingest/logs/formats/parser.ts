@@ -1,13 +1,13 @@
-import { parseMapping } from './mapping.ts';
-import { templateParser } from './template.ts';
 import { parseAws } from './aws.ts';
 import { NOT_COMBINED, parseCombined } from './combined.ts';
 import type { LogEntry, Parse } from './entry.ts';
 import { parseHaproxy } from './haproxy.ts';
 import { parseJsonLine } from './json-lines.ts';
+import { parseMapping } from './mapping.ts';
 import { isNamedFormat, type LogFormat, type NamedFormat } from './names.ts';
 import { parseSquid, SQUID_LINE } from './squid.ts';
 import { parseTableHeader, parseTableRow } from './table.ts';
+import { templateParser } from './template.ts';
 import { parseW3c, parseW3cHeader } from './w3c.ts';
 
 const BUNNY_LINE = /^[A-Z_-]*\|\d{3}\|\d{13}\|/;

@@ -1,5 +1,5 @@
-import type { FieldMapping } from './mapping.ts';
 import type { LogEntry } from './entry.ts';
+import type { FieldMapping } from './mapping.ts';
 import { entryOfRow, knownName, missingField } from './named-fields.ts';
 
 const SEPARATORS = ['\t', ',', ';', '|'];
@@ -16,10 +16,10 @@ export function parseTableHeader(line: string, mapping?: FieldMapping): LogTable
   if (line.includes('{')) return undefined;
   for (const separator of SEPARATORS) {
     const titles = cellsOf(line.replace(/^#/, ''), separator);
-let known = titles.map((title) => columnOf(title, mapping));
+    let known = titles.map((title) => columnOf(title, mapping));
     if (known.filter(Boolean).length < 2) continue;
     const absent = [...(mapping?.keys() ?? [])].find((name) => !titles.includes(name));
-if (absent) return `the header has no column called ${absent}`;
+    if (absent) return `the header has no column called ${absent}`;
     // In the logs of the Internet Traffic Archive, `host` is the client.
     if (!known.some((one) => one?.field === 'client'))
       known = known.map((one) => (one?.name === 'host' ? knownName('client') : one));

@@ -33,13 +33,21 @@ export function templateParser(format: string): Parse {
   const [before = '', ...parts] = stringOf(format).split(VARIABLE);
   const variables = Array.from({ length: parts.length / 2 }, (_, index): Variable => {
     const name = (parts[2 * index] ?? '').replace(/[{}]/g, '');
-    return { name, shape: SHAPES.find(([names]) => names.test(name))?.[1], after: parts[2 * index + 1] ?? '' };
+    return {
+      name,
+      shape: SHAPES.find(([names]) => names.test(name))?.[1],
+      after: parts[2 * index + 1] ?? '',
+    };
   });
   const missing = missingField(variables.map(({ name }) => knownName(name)));
   if (missing)
-    throw new PresageError('CONFIG_INVALID', `the format has no ${missing}; it needs variables such as $time_local, $remote_addr and $request`);
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `the format has no ${missing}; it needs variables such as $time_local, $remote_addr and $request`,
+    );
   const joined = variables.slice(0, -1).find(({ shape, after }) => !shape && after === '');
-  if (joined) throw new PresageError('CONFIG_INVALID', `nothing in the format marks the end of $${joined.name}`);
+  if (joined)
+    throw new PresageError('CONFIG_INVALID', `nothing in the format marks the end of $${joined.name}`);
   return (line, defaultHost) => {
     if (!line.startsWith(before)) return `it does not start with ${before}`;
     const row: Record<string, string> = {};
