@@ -49,7 +49,11 @@ export function withService(command: Command): Command {
     .option('--region <REGION>', 'Region in the charter')
     .option('--address <IP>', 'Address for clients, IPv4 or IPv6. May be repeated', several(String))
     .option('--http <PORT>', 'Port for HTTP; 0 for none [80 for a new PoP]', port)
-    .option('--https <PORT>', 'Port for HTTPS; 0 for none [0 for a new PoP]', port)
+    .option(
+      '--https <PORT>',
+      'Port for HTTPS; 0 for none [443 for a PoP that joins a charter with certificates, otherwise 0]',
+      port,
+    )
     .option('--dns <PORT>', 'Port for DNS; 0 for none [53 for a new PoP]', port);
 }
 

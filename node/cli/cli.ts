@@ -166,7 +166,12 @@ const effective = (options: Readonly<Record<string, unknown>>, io: CommandIo) =>
   });
 
 function startCommand(program: Command, io: CommandIo): void {
-  withConfiguration(program.command('start').summary('Run this PoP'))
+  withConfiguration(
+    program
+      .command('start')
+      .summary('Run this PoP')
+      .option('--join <TOKEN>', 'Join a cluster first, with a token from `presage invite`, or its file'),
+  )
     .description(
       'Run this PoP until it receives SIGTERM. With --origin only, it serves all host names from that origin.',
     )
@@ -176,6 +181,11 @@ function startCommand(program: Command, io: CommandIo): void {
       process.once('SIGHUP', () => {
         isReloadDue = true;
       });
+      if (typeof options.join === 'string') {
+        const { joinAtStart } = await import('../p2p/joining/enrollment.ts');
+        // An https listener is valid only once there is a charter.
+        await joinAtStart(options.join, effective({ ...options, http: 'off' }, io).config, io.cwd);
+      }
       const explained = effective(options, io);
       const { start } = await import('../daemon/start.ts');
       await start(explained.config, explained, () => isReloadDue);
@@ -202,12 +212,14 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
     });
 }
 
-/** Adds `keys` and `join`, but loads their definitions only if they or their help are requested. */
+/** Adds `keys`, `invite` and `join`, but loads their definitions only if they or their help are requested. */
 async function membershipCommands(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
   const keys = program.command('keys').summary('Manage the keys and signed documents of a cluster');
+  const invite = program.command('invite').summary('Add a machine to a standalone PoP or a cluster');
   const join = program.command('join').summary('Join a cluster with a token from `keys invite`');
   const requested = args[0] === 'help' ? args[1] : args[0];
   if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
+  if (requested === 'invite') (await import('./invite.ts')).inviteCommand(invite, io);
   if (requested === 'join') (await import('./join.ts')).joinCommand(join, io);
 }
 

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 /** The sections of `presage --help`. Programs find the commands under headings that start with "Commands". */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Commands to run a PoP:': ['start', 'config', 'doctor', 'drain', 'undrain', 'store', 'front'],
-  'Commands to manage a cluster:': ['keys', 'join', 'apply', 'changes', 'rollback', 'export'],
+  'Commands to manage a cluster:': ['invite', 'keys', 'join', 'apply', 'changes', 'rollback', 'export'],
   'Commands for rules:': ['rules', 'advise', 'checks'],
   'Commands for monitoring:': ['status', 'overview', 'sites', 'top', 'tail', 'peers', 'dashboard'],
   'Commands for cached content:': [

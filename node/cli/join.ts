@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
+import { stringify } from 'smol-toml';
 import {
   type ApprovedToken,
   isApprovedToken,
@@ -15,9 +16,10 @@ import { popIdOf } from '../../protocol/cluster/membership/pop-key.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { exists, type Membership, writePrivate } from '../cluster/files.ts';
 import { type Config, loadConfig } from '../config/config.ts';
+import { CONFIG_FILE } from '../config/implied.ts';
 import { peerAddress } from '../p2p/joining/invitations.ts';
-import { CONFIG_FILE, configurationFor, PopDirectory } from '../p2p/joining/pop-directory.ts';
-import { type CommandIo, instant, jsonText, printable } from '../platform/terminal.ts';
+import { PopDirectory, settingsFor } from '../p2p/joining/pop-directory.ts';
+import { type CommandIo, jsonText, printable } from '../platform/terminal.ts';
 import {
   changesOf,
   printCertificate,
@@ -82,9 +84,10 @@ async function run(text: string, options: JoinOptions, io: CommandIo): Promise<v
   const current = await directory.certificate();
   // Reports invalid options before the token is used, and provides the defaults of the daemon.
   const settings = loadConfig({ flags: { name: options.name ?? current?.name, region, listen, transfer } });
+  const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
   const { membership, isNew } =
     'grant' in token
-      ? await joinApproved(token, directory, options)
+      ? await joinApproved(token, directory, { ...options, dataDir: resolve(dir, dataDir) })
       : await joinOnRequest(token, directory, settings, options, io);
   const certificate = membership.own;
   const previous =
@@ -92,8 +95,7 @@ async function run(text: string, options: JoinOptions, io: CommandIo): Promise<v
 
   const config = join(dir, CONFIG_FILE);
   const { bootstrap } = 'grant' in token ? token : token.invitation;
-  const dataDir = options.dataDir === undefined ? '.presage' : resolve(io.cwd, options.dataDir);
-  const toml = configurationFor(membership, { dataDir, p2p: { bootstrap, listen, transfer } });
+  const toml = stringify({ dataDir, ...settingsFor(membership, { bootstrap, listen, transfer }) });
   const hasConfig = await exists(config);
   if (!hasConfig) await writePrivate(config, toml);
   else if (!previous)
@@ -116,7 +118,7 @@ async function run(text: string, options: JoinOptions, io: CommandIo): Promise<v
 async function joinApproved(
   token: ApprovedToken,
   directory: PopDirectory,
-  options: JoinOptions,
+  options: JoinOptions & { readonly dataDir: string },
 ): Promise<Joined> {
   const { own } = token;
   const approved = { ...own, ...own.ports, address: [...own.addressesV4, ...own.addressesV6].sort() };
@@ -133,10 +135,7 @@ async function joinApproved(
   }
   const membership = await directory.membership();
   if (membership?.own.pop === own.pop && !renews(own, membership.own)) return { membership, isNew: false };
-  if (Date.now() >= own.expiry)
-    throw new PresageError('JOIN_TOKEN', `the token expired at ${instant(own.expiry)}`);
-  await directory.takeKey(token);
-  return { membership: await directory.install(token.grant, token.members), isNew: true };
+  return { membership: await directory.redeem(token, options.dataDir), isNew: true };
 }
 
 async function joinOnRequest(
@@ -170,7 +169,7 @@ async function joinOnRequest(
 }
 
 /** Returns the local address of the route to the first multiaddr that has one. Sends no packet. */
-async function sourceAddress(targets: readonly string[]): Promise<string[]> {
+export async function sourceAddress(targets: readonly string[]): Promise<string[]> {
   for (const target of targets) {
     const [, protocol, host, , port] = target.split('/');
     const socket = createSocket(protocol?.endsWith('6') ? 'udp6' : 'udp4');

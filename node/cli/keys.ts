@@ -17,6 +17,7 @@ import {
   createFounders,
   createOperator,
   createPop,
+  issuedCertificates,
   type OperatorFiles,
   openOperator,
   regionWarnings,
@@ -38,7 +39,7 @@ import {
 import { findReaders } from './charter-readers.ts';
 import { type DaemonOptions, dataDirOf, integer } from './daemon-options.ts';
 import { delegateCommand } from './delegate.ts';
-import { inviteCommand } from './invite.ts';
+import { keysInviteCommand } from './keys-invite.ts';
 import type { Common, Print } from './keys-output.ts';
 import { membersCommand, replaceCommand, retireCommand, retireDisplaced } from './members.ts';
 import { operatorDirectory } from './operator-directory.ts';
@@ -68,7 +69,7 @@ export function keysCommand(keys: Command, io: CommandIo): void {
       .option('--dir <DIR>', "Operator's directory", directory)
       .option('--json', 'Print the result as JSON');
   clusterCommand(add('cluster', "Create a cluster and its operator's key", '.'), print);
-  inviteCommand(add('invite', 'Create tokens with which machines join'), io);
+  keysInviteCommand(add('invite', 'Create tokens with which machines join'), io);
   approveCommand(add('approve', 'Answer or list requests to join'), io);
   renewCommand(add('renew', 'Renew the certificates of PoPs'), io);
   popCommand(add('pop', "Create a PoP's key and certificate, to copy by hand"), print);
@@ -132,7 +133,9 @@ function charterCommand(command: Command, print: Print, io: CommandIo): void {
         ...(options.out !== undefined && { path: options.out }),
       });
       const readers = await findReaders(made, operator.cluster.name, () => dataDirOf(options, io));
-      const warnings = [...toml.warnings, ...made.warnings, ...readers.warnings];
+      // A cluster without PoPs has none of an earlier release.
+      const isNew = made.version === 1 && (await issuedCertificates(operator)).length === 0;
+      const warnings = [...toml.warnings, ...made.warnings, ...(isNew ? [] : readers.warnings)];
       print(options, { ...made, ...readers }, `${made.path}: version ${made.version}`, warnings);
     });
 }

@@ -13,7 +13,7 @@ import { Sites } from '../../protocol/sites/sites.ts';
 import { mintToken } from '../../protocol/sites/token.ts';
 import { derivedSigningKey } from '../cluster/charter-toml.ts';
 import { fromPem, readPrivateKey, readText } from '../cluster/files.ts';
-import { STANDALONE_KEY } from '../cluster/identity.ts';
+import { loadIdentity, STANDALONE_KEY } from '../cluster/identity.ts';
 import { CHARTER_FILE, CLUSTER_FILE, openOperator } from '../cluster/issue.ts';
 import { standaloneCharter } from '../cluster/standalone.ts';
 import { loadConfig } from '../config/config.ts';
@@ -63,6 +63,7 @@ export async function sign(url: string, options: SignOptions, io: CommandIo, now
 async function sitesOf({ dir, charter, config: file }: SignOptions, { env, cwd }: CommandIo): Promise<Sites> {
   if (file !== undefined) {
     const config = loadConfig({ file, env, cwd });
+    if (config.cluster.charter) return new Sites((await loadIdentity(config, Date.now())).charter);
     const key = await readPrivateKey(join(config.dataDir, STANDALONE_KEY), 'the key of the standalone PoP');
     return new Sites(standaloneCharter(config, key));
   }

@@ -156,7 +156,7 @@ export function charterFromTable(
   };
 }
 
-const siteSecret = (operator: KeyObject, genesis: Genesis, id: string): Uint8Array =>
+export const siteSecret = (operator: KeyObject, genesis: Genesis, id: string): Uint8Array =>
   derived(operator, genesis, `presage/site-secret/1 ${id}`);
 
 function accessKey(

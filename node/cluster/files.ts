@@ -41,6 +41,7 @@ export type DocumentLabel =
   | 'REVOCATIONS'
   | 'INVITATION'
   | 'SURVEY'
+  | 'SOURCE'
   | 'DELEGATION';
 export const REVOCATIONS_FILE = 'revocations.pem';
 export const MEMBERS_FILE = 'members.pem';

@@ -33,6 +33,8 @@ export interface Identity {
   readonly name: string;
   readonly region: RegionId;
   readonly privateKey: KeyObject;
+  /** The key that encrypts the data directory, if that is from when this PoP was standalone. */
+  readonly storageKey?: KeyObject;
   /** The charter at startup. `ActiveCharter` has the current one. */
   readonly charter: Charter;
   /** This PoP's certificate at startup. `OwnCertificate` has the current one. That of a standalone PoP is self-signed. */

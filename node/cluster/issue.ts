@@ -56,6 +56,8 @@ import { inFile } from './toml-issues.ts';
 export const OPERATOR_KEY = 'operator.key';
 export const CLUSTER_FILE = 'cluster.pem';
 export const CHARTER_FILE = 'charter.pem';
+/** The charter in TOML, in a cluster that has grown from a standalone PoP. */
+export const SOURCE_FILE = 'charter.toml';
 export const FOUNDERS_FILE = 'founders.pem';
 /** The export from which `keys recover` has created this cluster. */
 export const INHERITED_FILE = 'inherited.export';
@@ -216,7 +218,12 @@ export async function draftCertificate(
   operator: OperatorFiles,
   pop: PopId,
   fields: PopFields,
-  options: { readonly now: number; readonly force?: boolean; readonly defaultRegion?: string },
+  options: {
+    readonly now: number;
+    readonly force?: boolean;
+    readonly defaultRegion?: string;
+    readonly hasTls?: boolean;
+  },
 ): Promise<CertificateDraft> {
   const { name } = fields;
   if (RESERVED.includes(name)) {
@@ -237,7 +244,7 @@ export async function draftCertificate(
   }
   const region = fields.region ?? previous?.region ?? options.defaultRegion;
   if (region === undefined) throw new PresageError('CONFIG_INVALID', 'a new PoP needs --region');
-  const ports = previous?.ports ?? { http: 80, https: 0, dns: 53 };
+  const ports = previous?.ports ?? { http: 80, https: options.hasTls ? 443 : 0, dns: 53 };
   const certificate: Certificate = {
     genesis: operator.genesis,
     pop,

@@ -17,7 +17,15 @@ import {
   toPem,
   writePrivate,
 } from './files.ts';
-import { CHARTER_FILE, CLUSTER_FILE, createOperator, INHERITED_FILE, type OperatorFiles } from './issue.ts';
+import {
+  CHARTER_FILE,
+  CLUSTER_FILE,
+  createCharter,
+  createOperator,
+  INHERITED_FILE,
+  type OperatorFiles,
+  SOURCE_FILE,
+} from './issue.ts';
 
 /**
  * Nothing can be signed for a cluster whose operator.key is lost, so a new cluster succeeds it. That one keeps the keys of
@@ -27,8 +35,12 @@ export interface Successor {
   readonly operator: OperatorFiles;
   /** The old certificates of the PoPs that were neither retired nor revoked, and the multiaddrs of those PoPs. */
   readonly pops: readonly { readonly certificate: Certificate; readonly addresses: readonly string[] }[];
+  readonly wasStandalone: boolean;
   readonly warnings: readonly string[];
 }
+
+/** Name of a cluster that succeeds a standalone PoP. It is only for display. */
+const GROWN_CLUSTER = 'cdn';
 
 /** Returns the file of `presage export`. `survey` is a reply to `SURVEY_CALL`. */
 export const encodeExport = (cluster: Cluster, charter: Uint8Array, survey: Uint8Array): string =>
@@ -56,9 +68,23 @@ export async function createSuccessor(file: string, directory: string): Promise<
     const remedy = 'Name an empty directory with --dir.';
     throw new PresageError('CONFIG_INVALID', `${directory} contains a cluster`, { remedy });
   }
+  const wasStandalone = text.includes('PRESAGE SOURCE');
+  const source = join(directory, SOURCE_FILE);
+  if (wasStandalone && !isRepeated && (await exists(source)))
+    throw new PresageError('CONFIG_INVALID', `${source} exists`, {
+      remedy: 'Name an empty directory with --dir.',
+    });
   await writePrivate(inherited, text);
-  const operator = await createOperator({ directory, name, generation: generation + 1 });
-  if (!(await exists(join(directory, CHARTER_FILE)))) {
+  const operator = await createOperator({
+    directory,
+    ...(wasStandalone ? { name: GROWN_CLUSTER } : { name, generation: generation + 1 }),
+  });
+  const isSigned = await exists(join(directory, CHARTER_FILE));
+  if (!isSigned && wasStandalone) {
+    const toml = Buffer.from(fromPem('SOURCE', text, file)).toString();
+    await writePrivate(source, toml);
+    await createCharter({ ...operator, inherited: charter }, toml, { file: source });
+  } else if (!isSigned) {
     // Without them, the responses that a stolen PoP has fetched would be trusted again.
     const { version, revoked } = revocations;
     const list =
@@ -69,7 +95,7 @@ export async function createSuccessor(file: string, directory: string): Promise<
   }
   // Of several keys with one name, the last one counts.
   const byName = new Map(pops.map((pop) => [pop.certificate.name, pop]));
-  return { operator, pops: [...byName.values()], warnings: signingWarnings(charter) };
+  return { operator, pops: [...byName.values()], wasStandalone, warnings: signingWarnings(charter) };
 }
 
 const signingWarnings = ({ sites }: Charter): string[] =>

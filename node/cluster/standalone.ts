@@ -1,8 +1,9 @@
 import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { encodeCharter } from '../../protocol/cluster/charter/document.ts';
-import { type Genesis, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
+import { type Cluster, type Genesis, genesisOf } from '../../protocol/cluster/membership/genesis.ts';
 import { rawPublicKey } from '../../protocol/cluster/membership/pop-key.ts';
 import { coded, PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
@@ -11,7 +12,9 @@ import type { Peers } from '../../protocol/core/ports/peers.ts';
 import type { Streams } from '../../protocol/core/ports/streams.ts';
 import type { Transfers } from '../../protocol/core/ports/transfers.ts';
 import type { Config, ConfigPath } from '../config/config.ts';
-import { charterFromTable } from './charter-toml.ts';
+import { DEFAULT_SITE_KEYS } from '../config/implied.ts';
+import { tcpListeners } from '../config/listeners.ts';
+import { charterFromTable, siteSecret } from './charter-toml.ts';
 
 /** Cluster name in the genesis and the charter of a standalone PoP. */
 const CLUSTER = 'lone';
@@ -20,9 +23,7 @@ const DEFAULT_SITE = 'default';
 
 /** The configuration keys from which the sites of a standalone PoP follow, besides `Config.tables`. */
 export const SITE_KEYS: readonly ConfigPath[] = [
-  'origin',
-  'preset',
-  'trial',
+  ...DEFAULT_SITE_KEYS,
   'http.prefetch',
   'http.warm',
   'http.spotChecks',
@@ -31,8 +32,21 @@ export const SITE_KEYS: readonly ConfigPath[] = [
   'http.shareCookies',
 ];
 
-export const standaloneGenesis = (key: KeyObject): Genesis =>
-  genesisOf({ operatorKey: rawPublicKey(key), name: CLUSTER, generation: 1 });
+export const standaloneCluster = (key: KeyObject): Cluster => ({
+  operatorKey: rawPublicKey(key),
+  name: CLUSTER,
+  generation: 1,
+});
+
+export const standaloneGenesis = (key: KeyObject): Genesis => genesisOf(standaloneCluster(key));
+
+export const isWildcard = (host: string): boolean => host === '0.0.0.0' || host === '::';
+
+/** Returns the addresses that DNS gives for a standalone PoP: by default, those on which it serves HTTP. */
+export function standaloneAddresses({ address, http }: Pick<Config, 'address' | 'http'>): readonly string[] {
+  const hosts = new Set(tcpListeners(http).map(({ host }) => host));
+  return address ?? [...hosts].filter((host) => isIP(host) !== 0 && !isWildcard(host));
+}
 
 /**
  * Returns the charter of a standalone PoP: one region, the sites of its file and, if `origin` is set, one for all other
@@ -40,10 +54,14 @@ export const standaloneGenesis = (key: KeyObject): Genesis =>
  * `CONFIG_INVALID`.
  */
 export function standaloneCharter(config: Config, key: KeyObject): Charter {
-  const { file, values } = config.tables;
+  const { file } = config.tables;
   const genesis = standaloneGenesis(key);
   try {
-    const table = { ...values, version: 1, regions: [config.region], sites: siteTables(config, key) };
+    const alone = (id: unknown) => ({
+      shield: 'off',
+      ...(id === DEFAULT_SITE && { secret: defaultSecret(key) }),
+    });
+    const table = { ...standaloneTables(config, alone), version: 1, regions: [config.region] };
     const charter = charterFromTable(table, CLUSTER, genesis, key, undefined, file && dirname(file));
     // Only encoding checks names, sizes and conflicts between sites.
     encodeCharter(charter, genesis, key);
@@ -59,12 +77,17 @@ export function standaloneCharter(config: Config, key: KeyObject): Charter {
 export const previewCharter = (config: Config): Charter =>
   standaloneCharter(config, generateKeyPairSync('ed25519').privateKey);
 
-/** Returns the `[[sites]]` with the defaults of this PoP. The reader of charters refuses whatever is malformed. */
-function siteTables({ origin, preset, trial, http, tables }: Config, key: KeyObject): unknown {
+/**
+ * Returns `[acme]` and the `[[sites]]`, with the defaults of this PoP and those of `defaultsOf`. The reader of charters
+ * refuses whatever is malformed.
+ */
+export function standaloneTables(
+  { origin, preset, trial, domain, zone, acceptTerms, authority, http, tables }: Config,
+  defaultsOf: (id: unknown) => object = () => ({}),
+): Record<string, unknown> {
   const { sites = [] } = tables.values;
-  if (!Array.isArray(sites)) return sites;
+  if (!Array.isArray(sites)) return tables.values;
   const defaults = {
-    shield: 'off',
     ...(http.prefetch && { prefetch: http.prefetch === 'on' }),
     ...(http.warm === 'off' && { warm: false }),
     ...(http.spotChecks === 'off' && { spotChecks: false }),
@@ -73,16 +96,30 @@ function siteTables({ origin, preset, trial, http, tables }: Config, key: KeyObj
     ...(http.clientAddress === 'passed' && { clientAddress: 'passed' }),
     ...(http.shareCookies === 'on' && { shareCookies: true }),
   };
-  const catchAll =
-    origin === undefined
-      ? []
-      : [{ id: DEFAULT_SITE, hosts: ['*'], origin, ...(preset && { preset, trial: trial === 'on' }) }];
-  return [...sites, ...catchAll].map((site) => ({
-    ...defaults,
-    ...(site.id === DEFAULT_SITE && { secret: defaultSecret(key) }),
-    ...site,
-  }));
+  const own = {
+    id: DEFAULT_SITE,
+    hosts: domain ?? ['*'],
+    origin,
+    ...(preset && { preset, ...(trial === 'on' && { trial: true }) }),
+    ...(domain && { certificate: 'auto', httpsRedirect: true }),
+    ...(zone && { zone }),
+  };
+  return {
+    ...(acceptTerms === 'on' && { acme: { acceptTerms: true, ...(authority && { directory: authority }) } }),
+    ...tables.values,
+    sites: [...sites, ...(origin === undefined ? [] : [own])].map((site) => ({
+      ...defaults,
+      ...defaultsOf(site.id),
+      ...site,
+    })),
+  };
 }
+
+/** Returns the secret of a site of a standalone PoP, unless the site states one. */
+export const standaloneSecret = (key: KeyObject, site: string): Uint8Array =>
+  site === DEFAULT_SITE
+    ? Buffer.from(defaultSecret(key), 'hex')
+    : siteSecret(key, standaloneGenesis(key), site);
 
 /** Returns the secret of the site `default` in hex. Responses that earlier releases stored are found only with it. */
 function defaultSecret(key: KeyObject): string {

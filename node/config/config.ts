@@ -1,7 +1,9 @@
+import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { budgetOf } from './disks.ts';
+import { CONFIG_FILE, DEFAULT_SITE_KEYS, impliedDefault, MEMBERSHIP_FOLDER } from './implied.ts';
 import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';
 import { hasCertificates, printListener } from './listeners.ts';
 import { CACHE_KEYS, fittedCacheBytes, LEAST_CACHE_BYTES, leastMemory, machineBytes } from './memory.ts';
@@ -99,12 +101,18 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   });
   warnings.push(...(toml?.warnings ?? []));
 
+  const joined = joinedSettings(inputs);
   const problems: Problem[] = [];
   const values = new Map<ConfigPath, unknown>();
   const entries: ConfigEntry[] = [];
   for (const path of PATHS) {
     const spec = specOf(path);
-    const { raw, source, from, base } = pick(path, spec.default, inputs);
+    const isJoined = joined && pick(path, undefined, inputs).source === 'unset';
+    const { raw, source, from, base } = pick(
+      path,
+      impliedDefault(path, values) ?? spec.default,
+      isJoined ? joined : inputs,
+    );
     let value: unknown;
     if (source !== 'unset') {
       try {
@@ -127,11 +135,33 @@ export function explainConfig(sources: ConfigSources = {}): Explained {
   }
   if (problems.length > 0) throw invalid(problems);
   const fitted = fitTransfer(values, fitCaches(values, fitStorage(values, inheritTimeout(values, entries))));
-  const hasTables = Object.keys(tables).length > 0;
-  const config = { ...nest(values), tables: { file: hasTables ? file : undefined, values: tables } };
+  const unused = joined ? [...(values.get('origin') ? ['origin'] : []), ...Object.keys(tables)] : [];
+  if (unused.length > 0)
+    warnings.push(
+      `this PoP has joined a cluster, so its charter replaces ${unused.join(', ')}: change sites with \`presage apply\``,
+    );
+  for (const path of joined ? DEFAULT_SITE_KEYS : []) values.set(path, specOf(path).default);
+  const hasTables = !joined && Object.keys(tables).length > 0;
+  const config = {
+    ...nest(values),
+    tables: hasTables ? { file, values: tables } : { file: undefined, values: {} },
+  };
   const wrong = contradictions(config);
   if (wrong.length > 0) throw invalid(wrong);
   return { config, entries: fitted, sources, table, file, warnings };
+}
+
+type Inputs = Parameters<typeof pick>[2];
+
+/** Returns the settings in `MEMBERSHIP_FOLDER`, unless there are none or the operator names another certificate. */
+function joinedSettings(inputs: Inputs): Inputs | undefined {
+  const { raw, base } = pick('dataDir', specOf('dataDir').default, inputs);
+  const file = resolve(base, String(raw), MEMBERSHIP_FOLDER, CONFIG_FILE);
+  const named = pick('cluster.certificate', undefined, inputs);
+  const isOther =
+    named.source !== 'unset' && dirname(resolve(named.base, String(named.raw))) !== dirname(file);
+  if (isOther || !existsSync(file)) return undefined;
+  return { ...inputs, file, fromFile: flatten(readToml(file).table) };
 }
 
 /** Lets an `http.originTimeout` that the operator has set replace the default of `http.passTimeout`. */
@@ -301,8 +331,20 @@ function contradictions(config: Config): readonly Problem[] {
       config.trial,
       'set preset too, or write `trial = true` in a table [[sites]] or in a rule',
     );
-  if (config.preset !== undefined && config.origin === undefined)
-    report('preset', config.preset, 'set origin too, or move it into a table [[sites]]');
+  for (const key of config.origin === undefined ? (['preset', 'domain', 'zone'] as const) : [])
+    if (config[key] !== undefined)
+      report(key, config[key], 'set origin too, or move it into a table [[sites]]');
+  const hasAcme = config.acceptTerms === 'on' || 'acme' in config.tables.values;
+  if (config.domain && !hasAcme)
+    report(
+      'domain',
+      config.domain,
+      `read the terms of service of ${config.authority ?? "Let's Encrypt"}, and add --accept-terms on`,
+    );
+  if (config.authority && 'acme' in config.tables.values)
+    report('authority', config.authority, 'move it into the table [acme], as `directory`');
+  if (config.zone && !config.address)
+    report('zone', config.zone, 'set address too, to the public address of this machine');
   for (const key of cluster.charter === undefined ? [] : Object.keys(config.tables.values)) {
     // The value may contain secrets.
     found.push({
@@ -323,7 +365,7 @@ function contradictions(config: Config): readonly Problem[] {
     );
   }
   const secure = http.listen.find((entry) => entry.secure);
-  const mayOrder = cluster.charter !== undefined || 'acme' in config.tables.values;
+  const mayOrder = cluster.charter !== undefined || hasAcme || config.domain !== undefined;
   if (secure && !hasCertificates(http) && !mayOrder) {
     report(
       'http.listen',

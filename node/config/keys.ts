@@ -62,6 +62,27 @@ export const KEYS = {
     'off',
     'Whether preset only runs in shadow mode: it serves no client, and `presage advise` reports what it would have done.',
   ),
+  domain: optional(
+    KINDS.domains,
+    'Host names for origin, with an automatic certificate and a redirect to HTTPS. http.listen then defaults to ports 80 and 443.',
+  ),
+  acceptTerms: key(
+    KINDS.toggle,
+    'off',
+    'Whether you accept the terms of service of the certificate authority, as domain requires.',
+  ),
+  authority: optional(
+    KINDS.url,
+    "ACME directory of the certificate authority for domain. By default, that of Let's Encrypt.",
+  ),
+  zone: optional(
+    KINDS.zone,
+    'DNS zone that sends the clients of origin to this PoP, and to those that you invite. dns.listen then defaults to port 53.',
+  ),
+  address: optional(
+    KINDS.addresses,
+    'Public addresses of a standalone PoP, for DNS and for the PoPs that it invites. By default, those in http.listen.',
+  ),
   'http.listen': key(
     KINDS.listeners,
     '127.0.0.1:8080',

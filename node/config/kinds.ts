@@ -130,6 +130,12 @@ const matching = (pattern: RegExp, expected: string) => (raw: unknown) => {
   return value;
 };
 
+const parseDomain = (raw: unknown): string =>
+  matching(
+    ZONE,
+    'expected a domain name such as "cdn.example.net"',
+  )(String(raw).toLowerCase()).replace(/\.$/, '');
+
 const number = (expected: string, valid: (value: number) => boolean): Kind<number> =>
   kind(
     'NUMBER',
@@ -180,12 +186,13 @@ export const KINDS = {
     'MULTIADDR',
     matching(MULTIADDR, 'expected a multiaddress such as "/ip4/192.0.2.1/tcp/7400/p2p/12D3KooW…"'),
   ),
-  zones: listOf('ZONE', (raw) =>
-    matching(
-      ZONE,
-      'expected a domain name such as "cdn.example.net"',
-    )(String(raw).toLowerCase()).replace(/\.$/, ''),
-  ),
+  zone: kind('ZONE', parseDomain, plain),
+  zones: listOf('ZONE', parseDomain),
+  domains: listOf('NAME', parseDomain),
+  addresses: listOf('IP', (raw) => {
+    if (isIP(text(raw)) === 0) throw new Error('expected an IP address such as "192.0.2.10"');
+    return text(raw);
+  }),
   networks: listOf('CIDR', parseCidr),
   headers: listOf('HEADER', (raw) =>
     matching(

@@ -66,8 +66,8 @@ export async function openCertificates(
 ): Promise<{ certificates: AutomaticCertificates; certifying: Certifying }> {
   const { operator, store, edge } = pop;
   const { clock, log } = world;
-  const { name, privateKey } = identity;
-  const holdings = await Holdings.open(name, store.database.table(holdingTable(privateKey)), log);
+  const { name, privateKey, storageKey = privateKey } = identity;
+  const holdings = await Holdings.open(name, store.database.table(holdingTable(storageKey)), log);
   edge.challengeResponse = httpChallenges({ ...pop, texts: store.texts, clock });
   let states = (): CertificateState[] => [];
   let isListening = false;

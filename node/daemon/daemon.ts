@@ -52,6 +52,7 @@ import { explainListenError, isPortTaken } from './listen-error.ts';
 import { isOfEarlierRelease, refuseNewer } from './migrations/formats.ts';
 import { migrateIndexes } from './migrations/indexes.ts';
 import { formerPeers } from './migrations/peers.ts';
+import { adoptStandalone } from './migrations/standalone.ts';
 import { checkFormat, migrate } from './migrations/upgrade.ts';
 import { answerOperator } from './operator-calls.ts';
 import { type Origins, openOrigins } from './origins.ts';
@@ -100,6 +101,8 @@ export interface DaemonDeps {
   readonly explained: Explained;
   /** Called if the actors reach their restart limit. The process should then exit with a non-zero code. */
   readonly failed: (error: PresageError) => void;
+  /** Called when a standalone PoP has become a member. The process should then start again. */
+  readonly restart: () => void;
 }
 
 /** A running daemon with open listeners. */
@@ -147,9 +150,10 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   onClose('database', () => database.close());
   if (isUpgrade) await preflight(explained, sockets, world);
   const format = await checkFormat(config.dataDir, database, world);
-  const identity = await loadIdentity(config, clock.now());
-  if (format === 'old') await migrate(config, identity, database, world);
+  const loaded = await loadIdentity(config, clock.now());
+  if (format === 'old') await migrate(config, loaded, database, world);
   await migrateIndexes(config.dataDir, world);
+  const identity = await adoptStandalone(config, loaded, database, world);
   for (const warning of identity.membership?.warnings ?? []) log.warn(warning);
   const trainer = await NetworkTrainer.open({ ...world, table: database.table(NEURAL_NETWORK) });
   const telemetry = await openTelemetry(config, identity, world, onClose);
@@ -202,6 +206,11 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
     canary,
     siteFile,
     charterHistory,
+    async becomeMember(token: string) {
+      const cluster = await (await import('./founding.ts')).becomeMember(token, config, identity);
+      deps.restart();
+      return cluster;
+    },
     reload: () => void process.emit('SIGHUP', 'SIGHUP'),
     trainer,
     signals,

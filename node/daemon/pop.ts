@@ -1,4 +1,4 @@
-import { isIP } from 'node:net';
+import { isIPv4, isIPv6 } from 'node:net';
 import type { Authority } from '../../actors/certificates/authority.ts';
 import { ObservationBuffer } from '../../actors/demand/observer.ts';
 import { VoteGuard } from '../../actors/demand/vote-guard.ts';
@@ -38,9 +38,9 @@ import { Sites } from '../../protocol/sites/sites.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
 import { ClusterDocuments } from '../cluster/documents.ts';
 import { consensusMembership, type Identity } from '../cluster/identity.ts';
-import { standaloneNetwork } from '../cluster/standalone.ts';
+import { standaloneAddresses, standaloneNetwork } from '../cluster/standalone.ts';
 import type { Config } from '../config/config.ts';
-import { plainEndpoint, tcpListeners } from '../config/listeners.ts';
+import { plainEndpoint } from '../config/listeners.ts';
 import { ZoneList } from '../dns/zones/list.ts';
 import type { Edge } from '../http/edge.ts';
 import { ClusterFronts } from '../http/front/cluster-fronts.ts';
@@ -124,6 +124,7 @@ export interface Pop extends PopBase {
 
 export type PopConfig = Pick<
   Config,
+  | 'address'
   | 'dataDir'
   | 'storage'
   | 'mirror'
@@ -375,8 +376,8 @@ const addressesOf = (config: PopConfig, identity: Identity): PopAddresses =>
     pop: identity.self,
     name: identity.name,
     region: identity.region,
-    addressesV4: standaloneAddresses(config, 4),
-    addressesV6: standaloneAddresses(config, 6),
+    addressesV4: standaloneAddresses(config).filter(isIPv4),
+    addressesV6: standaloneAddresses(config).filter(isIPv6),
   };
 
 const networkOf = (
@@ -513,11 +514,4 @@ function sampling(clock: Clock, sample: () => void): () => void {
   };
   again();
   return () => cancel();
-}
-
-/** Returns the addresses that DNS gives for a standalone PoP: those on which it serves HTTP. */
-function standaloneAddresses(config: Pick<Config, 'http'>, family: 4 | 6): readonly string[] {
-  const hosts = new Set(tcpListeners(config.http).map(({ host }) => host));
-  // Clients cannot connect to a wildcard address.
-  return [...hosts].filter((host) => isIP(host) === family && !/^(0\.0\.0\.0|::)$/.test(host));
 }

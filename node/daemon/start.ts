@@ -11,7 +11,7 @@ import { collectGarbage } from '../platform/garbage.ts';
 import { openLog } from '../platform/log.ts';
 import { MetricsRegistry } from '../platform/metrics.ts';
 import { openDaemon } from './daemon.ts';
-import { notifyReady } from './service-manager.ts';
+import { notifyReady, RESTART_CODE, startAgain } from './service-manager.ts';
 
 /** Time after `http.grace` at which the process exits even if the shutdown hangs, real ms. */
 const SHUTDOWN_MS = 25_000;
@@ -40,6 +40,7 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
     metrics,
     events,
     failed,
+    restart: () => ended.resolve(RESTART_CODE),
     explained,
   });
   const warnOfSites = ({ sites }: Charter) => {
@@ -86,5 +87,6 @@ export async function start(config: Config, explained: Explained, isReloadDue: (
   setTimeout(() => process.exit(code === 0 ? 1 : code), config.http.grace + SHUTDOWN_MS).unref();
   const clean = await close();
   log.info('closed', { clean });
+  if (code === RESTART_CODE && signals === 0) startAgain();
   process.exit(clean ? code : code || 1);
 }

@@ -175,7 +175,7 @@ export async function openDatabase(config: Config, deps: { log: Log; metrics: Me
 /** Prepares the real files of a store. `place` lets other threads read its blobs. Throws `STORE_*`. */
 export async function openStoreFiles(
   config: Pick<Config, 'dataDir' | 'storage'>,
-  { privateKey }: Pick<Identity, 'privateKey'>,
+  { privateKey, storageKey = privateKey }: Pick<Identity, 'privateKey' | 'storageKey'>,
   deps: { readonly clock: Clock; readonly log: Log; readonly metrics: Metrics; readonly random: Random },
 ): Promise<StoreFiles & { readonly place: BlobPlace }> {
   const { dataDir, storage } = config;
@@ -183,7 +183,7 @@ export async function openStoreFiles(
   const table = new BlobTable(storage.objects, fileBytes);
   const folders = {
     directories: disks.paths.map((path) => join(path, 'blobs')),
-    encryptionKey: encryptionKey(privateKey),
+    encryptionKey: encryptionKey(storageKey),
   };
   const sizes = {
     memoryBytes: Math.floor(storage.memory * (1 - SMALL_SHARE)),
@@ -217,7 +217,7 @@ export async function openStore(
   },
 ): Promise<Store> {
   const { log, metrics, clock, demand, random, disks } = deps;
-  const { self, privateKey } = identity;
+  const { self, privateKey, storageKey = privateKey } = identity;
   let replicas: ReplicaStore | undefined;
   const failed = (error: unknown) => log.error('store cleanup failed', { error: String(error) });
   const freeSpace = async (bytes: number, disk = disks.paths.indexOf(dataDir)) =>
@@ -272,7 +272,7 @@ export async function openStore(
           log,
           metrics,
           policy,
-          secret: encryptionKey(privateKey),
+          secret: encryptionKey(storageKey),
           capacity: storage.objects,
         }),
       learned: database.table(LEARNED),

@@ -9,7 +9,7 @@ import { blocksOf } from '../system/docs/page.ts';
 import type { BenchResult } from './bench.ts';
 
 /**
- * Follows docs/start/joining.md on four empty machines (namespaces), and times every command. The machines cannot reach a
+ * Follows docs/guides/approving.md on four empty machines (namespaces), and times every command. The machines cannot reach a
  * registry, so npm installs from its cache. The result compares the total with the time that npm alone takes.
  */
 const ADDRESSES = { operator: '192.0.2.1', fra1: '192.0.2.10', nyc1: '192.0.2.11', sin1: '192.0.2.12' };
@@ -35,7 +35,7 @@ export async function run({ json }: { json: boolean }): Promise<BenchResult> {
       copyFileSync(path, join(directory, name, basename(path)));
     }
     const blocks = blocksOf(
-      readFileSync(join(directory, 'cached/lib/node_modules/presage/docs/start/joining.md'), 'utf8'),
+      readFileSync(join(directory, 'cached/lib/node_modules/presage/docs/guides/approving.md'), 'utf8'),
     );
     writeFileSync(
       join(directory, 'operator/charter.toml'),

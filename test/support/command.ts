@@ -20,3 +20,9 @@ export function presage(args: readonly string[], io: Partial<CommandIo> = {}) {
   const finished = runCli(args, { ...commandIo(printed), ...io }).then((code) => ({ code, ...printed }));
   return Object.assign(finished, { printed });
 }
+
+/** Runs a command in `cwd`. Returns its exit code, and all that it has printed. */
+export async function presageIn(cwd: string, ...args: string[]) {
+  const { code, out, err } = await presage(args, { cwd });
+  return { code, said: out + err };
+}

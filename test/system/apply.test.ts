@@ -1,20 +1,10 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { runCli } from '../../node/cli/cli.ts';
 import { startCluster } from '../e2e/cluster.ts';
 import { type Daemon, http, scratch, startDaemon, until } from '../e2e/daemon.ts';
 import { startOrigin } from '../e2e/origin.ts';
-
-async function presage(cwd: string, ...args: string[]) {
-  const [stdout, stderr] = [new PassThrough(), new PassThrough()];
-  const printed = Promise.all([text(stdout), text(stderr)]);
-  const code = await runCli(args, { stdin: Readable.from([]), stdout, stderr, env: {}, cwd });
-  for (const stream of [stdout, stderr]) stream.end();
-  return { code, said: (await printed).join('') };
-}
+import { presageIn as presage } from '../support/command.ts';
 
 const get = ({ ready }: Daemon) => http({ url: `${ready.http}/page`, headers: { host: 'www.test' } });
 const site = (origin: string, more = '') =>

@@ -220,7 +220,7 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('.purges', '1 of 2, not pop1');
     await shows('.problems', 'Purges wait for it');
     expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
-    for (const address of ['#/purges', '#/pop/pop1', '#/']) {
+    for (const address of ['#/purges', '#/changes', '#/pop/pop1', '#/']) {
       await openView(page, address);
       await expectAccessible(page);
     }

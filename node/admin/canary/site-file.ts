@@ -57,6 +57,11 @@ export class SiteFile {
     return this.#problems;
   }
 
+  /** The configuration whose sites are in effect. */
+  get config(): Explained['config'] {
+    return this.#explain(this.#inEffect).config;
+  }
+
   /** Rolls back to the earlier sites, if the file is still as it was in an unconfirmed canary. */
   async restore(): Promise<void> {
     const saved = v.safeParse(UNCONFIRMED, await readFile(this.#unconfirmed, 'utf8').catch(() => ''));

@@ -20,9 +20,15 @@ export async function draftInCharter(
   fields: PopFields,
   force = false,
 ): Promise<CertificateDraft> {
-  const { regions, defaultRegion } = (await loadCharter(join(operator.directory, CHARTER_FILE), operator))
-    .charter;
-  const draft = await draftCertificate(operator, pop, fields, { now: Date.now(), force, defaultRegion });
+  const { regions, defaultRegion, sites } = (
+    await loadCharter(join(operator.directory, CHARTER_FILE), operator)
+  ).charter;
+  const draft = await draftCertificate(operator, pop, fields, {
+    now: Date.now(),
+    force,
+    defaultRegion,
+    hasTls: sites.some(({ certificate }) => certificate),
+  });
   const { name, region } = draft.certificate;
   if (regions.includes(region)) return draft;
   throw new PresageError(

@@ -1,8 +1,6 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFile, rename, rm } from 'node:fs/promises';
-import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
-import { stringify } from 'smol-toml';
 import type { ApprovedToken } from '../../../protocol/cluster/joining/approved-token.ts';
 import type { Grant } from '../../../protocol/cluster/joining/grant.ts';
 import type { Invitation } from '../../../protocol/cluster/joining/invitation.ts';
@@ -23,12 +21,14 @@ import {
   writePrivate,
   writePrivateKey,
 } from '../../cluster/files.ts';
+import { STANDALONE_KEY } from '../../cluster/identity.ts';
 import { CHARTER_FILE, FOUNDERS_FILE } from '../../cluster/issue.ts';
+import { dnsListeners } from '../../config/implied.ts';
 import { printEndpoint } from '../../config/units.ts';
+import { instant } from '../../platform/terminal.ts';
 
 /** The files that `presage join` writes, as values of `cluster.*`. They have the same names on all PoPs. */
 const FILES = { key: 'pop.key', certificate: 'pop.pem', charter: CHARTER_FILE, founders: FOUNDERS_FILE };
-export const CONFIG_FILE = 'presage.toml';
 /** Has the id of the invitation with which the PoP has joined last. */
 const JOINED_FILE = 'joined';
 
@@ -75,8 +75,17 @@ export class PopDirectory {
     return readPrivateKey(path, 'the key of this PoP');
   }
 
+  /** Installs an approved token. It may be for the key of the standalone PoP in `dataDir`. Throws `JOIN_TOKEN`. */
+  async redeem(token: ApprovedToken, dataDir: string): Promise<Membership> {
+    const { expiry, pop } = token.own;
+    if (Date.now() >= expiry) throw new PresageError('JOIN_TOKEN', `the token expired at ${instant(expiry)}`);
+    const own = await readPrivateKey(join(dataDir, STANDALONE_KEY), 'the key').catch(() => undefined);
+    await this.#takeKey(own && popIdOf(own) === pop ? { ...token, key: own } : token);
+    return this.install(token.grant, token.members);
+  }
+
   /** Makes sure that the PoP has the key that a token is for. Throws `JOIN_TOKEN`. */
-  async takeKey({ key, own: { name, pop } }: ApprovedToken): Promise<void> {
+  async #takeKey({ key, own: { name, pop } }: ApprovedToken): Promise<void> {
     const path = this.#paths.key;
     const held = (await exists(path)) ? popIdOf(await this.obtainKey()) : undefined;
     if (held === pop) return;
@@ -123,30 +132,25 @@ export class PopDirectory {
   }
 }
 
-export interface LocalSettings {
-  readonly dataDir: string;
-  readonly p2p: {
-    readonly bootstrap: readonly string[];
-    readonly listen: readonly string[] | undefined;
-    readonly transfer: string | undefined;
-  };
+interface PeerSettings {
+  readonly bootstrap: readonly string[];
+  readonly listen?: readonly string[] | undefined;
+  readonly transfer?: string | undefined;
+  readonly announce?: readonly string[] | undefined;
 }
 
-/** Returns a configuration in TOML that serves the addresses and ports of a certificate. */
-export function configurationFor({ own, founders }: Membership, { dataDir, p2p }: LocalSettings): string {
+/** Returns the tables of a configuration that serves the addresses and ports of a certificate. */
+export function settingsFor({ own, founders, charter }: Membership, p2p: PeerSettings) {
   const { addressesV4, addressesV6, ports } = own;
   // With bootstrap addresses, the first PoP would not be ready until a second one joins.
   const isFirst = founders?.list.every(({ certificate }) => certificate.pop === own.pop);
-  const local = Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => address));
-  const hosts = [...addressesV4, ...addressesV6].filter((host) => local.includes(host));
-  const wildcard = addressesV6.length > 0 ? '::' : '0.0.0.0';
-  // A local resolver often has port 53 on a loopback address, which rules out the wildcard.
-  const dns = (hosts.length > 0 ? hosts : [wildcard]).map((host) => printEndpoint({ host, port: ports.dns }));
-  return stringify({
-    dataDir,
+  const at = (port: number) => printEndpoint({ host: addressesV6.length > 0 ? '::' : '0.0.0.0', port });
+  const plain = ports.http === 0 ? [] : [at(ports.http)];
+  const hasTls = ports.https > 0 && charter?.charter.sites.some(({ certificate }) => certificate);
+  return {
     cluster: FILES,
-    http: { listen: ports.http === 0 ? 'off' : printEndpoint({ host: wildcard, port: ports.http }) },
-    dns: { listen: ports.dns === 0 ? 'off' : dns },
+    http: { listen: hasTls ? [...plain, `https://${at(ports.https)}`] : (plain[0] ?? 'off') },
+    dns: { listen: ports.dns === 0 ? 'off' : dnsListeners([...addressesV4, ...addressesV6], ports.dns) },
     p2p: isFirst ? { ...p2p, bootstrap: [] } : p2p,
-  });
+  };
 }

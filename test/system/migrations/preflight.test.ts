@@ -70,7 +70,12 @@ describe('A start that fails on the data directory of 429bf85', () => {
     ]);
     const explained = explainConfig({ flags: Object.fromEntries(flags), env: {}, cwd });
     const deps = { log: silentLog, metrics: new MetricsRegistry(), events: new EventHub(Date.now) };
-    const started = openDaemon(explained.config, { ...deps, explained, failed: () => undefined });
+    const started = openDaemon(explained.config, {
+      ...deps,
+      explained,
+      failed: () => undefined,
+      restart: () => undefined,
+    });
     await expect(started.then((daemon) => daemon.close())).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
     expect(existsSync(join(cwd, 'fra1/format.json'))).toBe(false);
   });

@@ -26,6 +26,7 @@ import { forecast } from './forecast.ts';
 import { frontCheck, frontConfig } from './front.ts';
 import { history } from './history.ts';
 import { ingest } from './ingest.ts';
+import { joinCluster } from './join.ts';
 import { link } from './link.ts';
 import { overview } from './overview.ts';
 import { peers } from './peers.ts';
@@ -86,6 +87,7 @@ export const METHODS = {
   history,
   spread,
   export: exportDocuments,
+  join: joinCluster,
   'release.start': preloadStart,
   'release.upload': preloadUpload,
   'release.list': preloadList,

@@ -684,6 +684,7 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
   'apply.try': { run: KEY16 },
   'apply.confirm': { run: KEY16 },
   'apply.release': { run: KEY16 },
+  join: { cluster: 'cdn' },
   'apply.interrupt': { run: KEY16 },
   'apply.recall': { path: '/var/lib/presage/recalled.toml' },
   changes: {

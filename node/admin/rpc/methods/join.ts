@@ -1,0 +1,12 @@
+import * as v from 'valibot';
+import { text } from '../results/fields.ts';
+import { method } from './method.ts';
+
+export const joinCluster = method({
+  summary: 'Restart a standalone PoP as the first member of a cluster',
+  params: v.strictObject({ token: text('Token from `presage keys recover`, for the export of this PoP') }),
+  result: v.object({ cluster: text('Name of the cluster') }),
+  run: async ({ token }, daemon: { becomeMember(token: string): Promise<string> }) => ({
+    cluster: await daemon.becomeMember(token),
+  }),
+});
