@@ -220,10 +220,14 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('.purges', '1 of 2, not pop1');
     await shows('.problems', 'Purges wait for it');
     expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
-    for (const address of ['#/purges', '#/changes', '#/pop/pop1', '#/']) {
+    for (const address of ['#/purges', '#/pop/pop1', '#/']) {
       await openView(page, address);
       await expectAccessible(page);
     }
+    await openView(page, '#/changes');
+    await shows('h2', /Version 1\s+by operator.key/);
+    await expectAccessible(page);
+    await openView(page, '#/');
     for (const name of ['overview', 'history', 'spread', 'top', 'tail'] as const)
       expect(v.safeParse(METHODS[name].result, await rpc().call(name, {})).issues).toBeUndefined();
   });

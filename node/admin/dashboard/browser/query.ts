@@ -3,10 +3,11 @@ import { html, type MarkupContent } from './markup.ts';
 import { note } from './parts.ts';
 import { call, RpcError } from './rpc.ts';
 
-/** Interval between two calls of each method, ms. All but the first two query all PoPs. */
+/** Interval between two calls of each method, ms. All but the first three query all PoPs. */
 const INTERVALS_MS = {
   overview: 2_000,
   history: 5_000,
+  changes: 5_000,
   sites: 5_000,
   top: 5_000,
   tail: 500,
@@ -30,6 +31,7 @@ export interface RpcQuery<Result> {
 const queries: { [M in Readable]: Map<string, RpcQuery<Api[M]['result']>> } = {
   overview: new Map(),
   history: new Map(),
+  changes: new Map(),
   sites: new Map(),
   top: new Map(),
   tail: new Map(),
