@@ -103,8 +103,9 @@ export async function createOperator(
   await keys('cluster', '--name', 'example');
   const features = (await hasFeatures(program)) ? featuresToml(port) : '';
   writeFileSync(join(directory, 'charter.toml'), charterOf(port) + features);
-  await keys('charter', join(directory, 'charter.toml'));
+  // Only with a PoP does the charter get a warning, whose type belongs to the surface.
   await pop('fra1', 'eu');
+  await keys('charter', join(directory, 'charter.toml'));
   await pop('nyc1', 'us');
   await keys('founders');
   await pop('lost1', 'eu');
