@@ -123,7 +123,7 @@ export interface ConsensusMembership {
 /** How a resource is replicated. */
 export interface ReplicationOptions {
   /** A row of the edge's table of purposes. Default: `copy`. */
-  readonly purpose?: 'copy' | 'part' | 'published' | 'sequence' | 'warming' | undefined;
+  readonly purpose?: 'copy' | 'imminent' | 'part' | 'published' | 'sequence' | 'warming' | undefined;
   readonly source: ReplicaSource;
   /** Resolves when `bytes` more may be received. */
   readonly pace: (bytes: number) => Promise<void>;

@@ -21,6 +21,8 @@ import type { ActorReferences } from './references.ts';
 
 /** The kinds of replication that are not fetched for the purpose `copy`. */
 const PURPOSE_OF: Partial<Record<ReplicationKind, ReplicationOptions['purpose']>> = {
+  burst: 'imminent',
+  segments: 'imminent',
   parts: 'part',
   dependencies: 'part',
   published: 'published',

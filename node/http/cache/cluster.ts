@@ -70,6 +70,8 @@ export interface PeerFill {
       readonly awaited: Promise<void>;
       /** The way to the origin, if it is not the direct one. */
       readonly otherwise?: FetchSource | undefined;
+      /** Whether that way spares the origin as a peer would, so that only speed decides between them. */
+      readonly endsAtParent?: boolean | undefined;
       /** Set if parents should fetch what no PoP stores, with these headers for the origin. */
       readonly onBehalf?: { readonly parents: readonly PopId[]; readonly headers: Fields } | undefined;
       /** See `Pull.isBulk`. */
@@ -104,6 +106,8 @@ export interface ParentRoute {
   readonly source: FetchSource;
   /** Whether the request first tries the direct way, which has failed, and takes the parent only if that still holds. */
   readonly isReserve?: boolean;
+  /** Whether the first parent stores the file already. */
+  readonly isHeld?: boolean;
   /**
    * Like `OriginClient.fetch`. Returns `undefined` if the request must go directly. Throws `CONTENT_UNCACHEABLE` if the
    * response to a background or stripped request is of no use. Absent if the site takes no byte before its hash.

@@ -77,7 +77,7 @@ export class PeerSources implements PeerFill {
       options,
       request: { key16, file, ...options, silent: (pop) => void silent.add(pop) },
       origin: options.otherwise ?? fetchTimes.origin(site.id, site.originPrice),
-      prefersPeers: site.shield === 'home' || options.use !== 'if-faster',
+      prefersPeers: !options.endsAtParent && (site.shield === 'home' || options.use !== 'if-faster'),
       reachable: () => allowed.filter((pop) => !silent.has(pop)),
     };
     // The replicas of other holders expire together with the one that is being refreshed.

@@ -41,6 +41,8 @@ export const PURPOSES = {
   part: row('if-faster', 200, 'by-size', 'join'),
   /** Proactive replication. It may be too early or lack a header of the clients, so its error must not reach them. */
   copy: row('preferred', 200, 'by-size', 'join', true),
+  /** Clients will want the file within seconds, here and at other PoPs: a segment of a stream, or a file in a burst. */
+  imminent: row('preferred', 200, 'by-size', 'join'),
   /** The file comes next in the request sequence of an earlier visit. */
   sequence: row('preferred', 200, 'by-size', 'join'),
   /**

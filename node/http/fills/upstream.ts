@@ -426,6 +426,8 @@ export class Upstream {
         use,
         isBulk: PURPOSES[purpose].isBulk && sliceOf(resolved.key) !== undefined,
         otherwise: route?.source,
+        // Copies that can wait come from the nearest holder, which spares the parent's uplink.
+        endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
         onSlowerPeers,
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),

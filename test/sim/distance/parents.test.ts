@@ -159,6 +159,19 @@ describe('A parent', () => {
     }
   });
 
+  it('streams a segment that it has already, because a pull by hash would start cold', async () => {
+    cluster = await DistantCluster.start({ prefetch: true }, 'on');
+    await cluster.warm('a', SIZE);
+    const segment = '/live/1~1500000.ts';
+    const body = `#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n${segment}\n#EXT-X-ENDLIST\n`;
+    cluster.origin.pages.set('/live/a~1.m3u8', { type: 'application/vnd.apple.mpegurl', body });
+    await cluster.get(segment, NEAR);
+    await cluster.get('/live/a~1.m3u8', FAR);
+    await cluster.wait(3_000);
+    expect(cluster.pop(FAR).metrics.sum('pulled_bytes_total', 'plan')).toBe(1_500_000);
+    expect(cluster.calls.get('chunk')).toBeUndefined();
+  });
+
   it('collapses the blocking requests of all PoPs for a playlist', async () => {
     await start();
     cluster.origin.state = 'slow';

@@ -91,6 +91,7 @@ export class Parents implements ParentFinder {
         return {
           pop,
           peer,
+          isHeld,
           through: isHeld ? ({ ...peer, kind: 'origin', roundTripMs: 0 } as const) : through,
         };
       })
@@ -107,6 +108,7 @@ export class Parents implements ParentFinder {
       pops,
       source: first.through,
       isReserve: isProbe,
+      isHeld: first.isHeld,
       fetch: (request) => this.#client.fetch(pops, file, request),
     };
   }
