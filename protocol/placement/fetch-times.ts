@@ -90,7 +90,7 @@ export class FetchTimes {
     const times = this.of(source);
     const before = times[field] ?? newest;
     // A handshake, or a pause of this PoP, must not make a distant PoP look better than the origin for long.
-    const step = newest < before && field !== 'roundTripMs' ? FASTER_STEP : STEP;
+    const step = newest < before ? FASTER_STEP : STEP;
     this.#sources.set(source, { ...times, [field]: before + step * (newest - before) });
   }
 }

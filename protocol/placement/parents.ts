@@ -14,6 +14,8 @@ import { costMs, type FetchSource, fetchMs, isNear, NEAR_MS } from './miss-cost.
 const EQUAL_SHARE = 0.05;
 /** Longest time to the first byte through a parent, relative to the direct way. */
 const DETOUR_MAX = 1.5;
+/** Share of the direct time that a parent must save on small files. Its own work and pacing cost less than that. */
+const GAIN_MIN = 0.15;
 /** Mean size from which the origin's bandwidth matters more than a detour, bytes. */
 const LARGE_BYTES = 256 * 1024;
 
@@ -58,7 +60,6 @@ export function whyParent(
   if (through.firstByteMs > DETOUR_MAX * origin.firstByteMs) return undefined;
   const total = (of: (size: number) => number) => sizes.reduce((sum, size) => sum + of(size), 0);
   if (total((size) => size) >= sizes.length * LARGE_BYTES) return 'large';
-  return total((size) => fetchMs(through, size)) < total((size) => costMs(origin, size))
-    ? 'faster'
-    : undefined;
+  const directMs = total((size) => costMs(origin, size));
+  return total((size) => fetchMs(through, size)) < (1 - GAIN_MIN) * directMs ? 'faster' : undefined;
 }
