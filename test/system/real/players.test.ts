@@ -133,7 +133,8 @@ describe.runIf(IS_LONG && installed('ffmpeg', 'nginx', 'chromium', 'mediamtx'))(
       if ($arg__HLS_msn) { expires 6s; } }`;
       const requestsFor = await play('hls.js', root, '/live/index.m3u8', proxy);
       expect(requestsFor(/_HLS_msn=/)).toBeLessThanOrEqual(1.15);
-      expect(requestsFor(/_part\d+\.mp4$/)).toBeLessThanOrEqual(1.15);
+      // A player that has fallen behind loads whole segments.
+      expect(requestsFor(/_(part|seg)\d+\.mp4/)).toBeLessThanOrEqual(1.15);
     });
   },
 );

@@ -30,6 +30,7 @@ describe('whyParent', () => {
     ['a segment, with a long detour', 260, warm, [1.5e6], undefined],
     ['an image from a warm origin', 180, warm, [100_000], undefined],
     ['an image from an origin that starts slowly', 180, { ...warm, roundTripMs: 170 }, [100_000], 'faster'],
+    ['an image from an origin that only paces', 160, { ...warm, roundTripMs: 10 }, [100_000], undefined],
     ['an image from an origin with a price', 180, { ...warm, price: 1_000 }, [100_000], 'faster'],
   ])('decides on %s', (_, roundTripMs, origin, sizes, why) => {
     const peer = peerSource(roundTripMs, BYTE_MS);
