@@ -23,19 +23,28 @@ function* bindingsOf({ sites, acme }: Charter): Iterable<string> {
 function* bindingsOfSite(site: Site): Iterable<string> {
   const written = rulesOf(site);
   if (!written.some((rule) => rule.originAuth)) return;
-  const rules = written.map((rule) => ({ isGeneral: rule.name === SITE_RULE, ...settingsOf(rule) }));
-  for (const rule of rules) if (rule.origin && !rule.isGeneral) yield* combinations(rule.origin, [rule]);
+  const rules = written.map((rule) => ({
+    isGeneral: rule.name === SITE_RULE,
+    isForAll: !rule.path && !rule.host,
+    ...settingsOf(rule),
+  }));
+  for (const rule of rules)
+    if (rule.origin && !rule.isGeneral) yield* combinations(rule.origin, [{ ...rule, isForAll: true }]);
   // A rule with an origin keeps its settings to itself, unless the origin of the site comes first.
   const first = rules.findIndex(({ isGeneral, origin }) => isGeneral && origin);
   const shared = rules.filter(({ origin }, at) => !origin || (first >= 0 && at >= first));
   const origins = [site.origin, ...rules.flatMap(({ isGeneral, origin = [] }) => (isGeneral ? origin : []))];
   const { originHost } = site;
-  yield* combinations(origins, [...shared, ...(originHost ? [{ originHost }] : [])]);
+  yield* combinations(origins, [...shared, ...(originHost ? [{ originHost, isForAll: true }] : [])]);
 }
 
-function* combinations(origins: readonly string[], rules: readonly Settings[]): Iterable<string> {
+/** A rule `isForAll` if it applies to every request to these origins. */
+function* combinations(
+  origins: readonly string[],
+  rules: readonly (Settings & { readonly isForAll: boolean })[],
+): Iterable<string> {
   const manners = new Set(rules.flatMap(mannersOf));
-  if (!rules.some(({ originHost }) => originHost)) manners.add('without originHost');
+  if (!rules.some(({ originHost, isForAll }) => originHost && isForAll)) manners.add('without originHost');
   for (const secret of new Set(rules.flatMap(({ originAuth }) => originAuth?.secret ?? []))) {
     for (const origin of origins) {
       yield `the secret "${secret}" to ${origin}`;

@@ -37,6 +37,13 @@ describe('The bindings of secrets', () => {
     ['an origin that gets no secret', rule({ origin: OTHER })],
   ])('stay with %s', (_, change) => expect(added(change)).toEqual([]));
 
+  it('grow if originHost no longer covers all paths', () => {
+    const { originHost, ...rest } = SITE;
+    expect(newBindings(charterOf(SITE), charterOf({ ...rest, ...rule({ originHost }) }))).toEqual([
+      expect.stringContaining('without originHost'),
+    ]);
+  });
+
   it('include rules in shadow mode', () => {
     const before = charterOf(SITE);
     const trial = { rules: [{ name: 'x', origin: OTHER, originAuth: AUTH }], positions: [0] };
