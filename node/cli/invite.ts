@@ -7,6 +7,7 @@ import { BOOTSTRAP_MAX } from '../../protocol/cluster/joining/invitation.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
 import { isRegionId, type RegionId } from '../../protocol/core/ids.ts';
 import {
+  checkPopName,
   fieldsIn,
   issuedCertificates,
   type OperatorFiles,
@@ -70,6 +71,7 @@ export function inviteCommand(command: Command, io: CommandIo): void {
       command.error(
         `error: region ${fields.region}: expected at most 32 lower-case letters, digits and hyphens`,
       );
+    checkPopName(pop.name);
     const directory = resolve(io.cwd, options.dir);
     const [address] = await sourceAddress(addresses.map(peerAddress));
     const founded =

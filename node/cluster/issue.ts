@@ -213,6 +213,11 @@ export async function regionWarnings(operator: OperatorFiles, region: string): P
   ];
 }
 
+export function checkPopName(name: string): void {
+  if (RESERVED.includes(name))
+    throw new PresageError('CONFIG_INVALID', `the name ${name} is reserved for a file of the operator`);
+}
+
 /** Signs a certificate. Throws `ADMIT_*`, or `CONFIG_INVALID` if the name is taken. */
 export async function draftCertificate(
   operator: OperatorFiles,
@@ -226,9 +231,7 @@ export async function draftCertificate(
   },
 ): Promise<CertificateDraft> {
   const { name } = fields;
-  if (RESERVED.includes(name)) {
-    throw new PresageError('CONFIG_INVALID', `--name ${name} is reserved for a file of the operator`);
-  }
+  checkPopName(name);
   if ((await revocationsOf(operator)).has(pop)) {
     throw new PresageError('ADMIT_REVOKED', `the key of ${name} has been revoked`);
   }

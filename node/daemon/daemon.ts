@@ -40,6 +40,7 @@ import { NEURAL_NETWORK, openDatabase, openStoreFiles } from '../storage/storage
 import { eventLoopUtilization } from './capacity.ts';
 import { acmeAuthority } from './certificates.ts';
 import { openChanges } from './changes.ts';
+import { keepCharterFile } from './charter-file.ts';
 import { openDns } from './dns.ts';
 import { announceService, followDrains } from './draining.ts';
 import { watchFront } from './front.ts';
@@ -175,6 +176,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const reread = () => void pop.operator.reread();
   process.on('SIGHUP', reread);
   onClose('charter file', () => void process.off('SIGHUP', reread));
+  keepCharterFile(config, pop.operator.charters, log);
   followRenewals({ ...pop, config, identity, operatorHandler }, world, onClose);
   const charterHistory = openHistory(operatorHandler, pop, identity, world);
   const canary = openChanges(operatorHandler, { ...pop, charterHistory }, identity, world, onClose);

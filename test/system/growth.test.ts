@@ -84,7 +84,8 @@ async function setUp() {
 
 describe.runIf(IS_LONG)('A standalone PoP keeps its responses, purges and certificate', () => {
   it('when it invites a second one, also after a failed attempt and a crash', async () => {
-    const { pebble, peerPort, first, flags, start, startSecond, outcomesAt, presage } = await setUp();
+    const { directory, pebble, peerPort, first, flags, start, startSecond, outcomesAt, presage } =
+      await setUp();
     const invite = (more = '') => presage(`invite b@127.0.0.1 --data-dir a${more}`);
     const blocker = createServer().listen(peerPort, '127.0.0.1');
     expect((await invite()).said).toContain('keeps running alone');
@@ -94,6 +95,9 @@ describe.runIf(IS_LONG)('A standalone PoP keeps its responses, purges and certif
 
     const second = await startSecond();
     expect((await invite()).said).toContain('--replace');
+    expect((await presage(`keys show ${directory}/a/cluster/charter.pem`)).said).toContain('"version": 2');
+    // Version 2 has only added the region of b.
+    expect((await presage('rollback 1')).said).toContain('Unchanged');
     await Promise.all([first.stop('SIGKILL'), second.stop('SIGKILL')]);
     expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', 'hit', 'hit']);
     expect((await invite(' --replace')).said).toContain('The cluster decides');

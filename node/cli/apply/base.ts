@@ -116,7 +116,7 @@ export function chooseRevision<R extends { readonly version: number }>(
   );
 }
 
-/** Fetches an earlier charter; see `chooseRevision`. */
+/** Fetches an earlier charter; see `chooseRevision`. PoPs that have joined since keep their regions. */
 export async function recall(
   link: ClusterLink,
   { operatorKey, genesis }: Credentials,
@@ -125,6 +125,7 @@ export async function recall(
 ): Promise<Charter> {
   const reports = await historiesOf(link);
   const { version, hash, witnesses } = chooseRevision(mergeHistories(reports), active.version, wanted);
+  const hasPop = (region: string) => link.pops.some(({ certificate }) => certificate.region === region);
   for (const pop of link.pops) {
     const signed = await link
       .call(pop, RECALL_CALL, hash)
@@ -134,7 +135,8 @@ export async function recall(
     // One PoP must not get a charter of a stolen key signed again by calling it history.
     const objection =
       witnesses < Math.min(2, link.pops.length) && objectionTo(signed, active, keyStatusOf(link));
-    if (!objection) return signed.charter;
+    const regions = [...new Set([...signed.charter.regions, ...active.regions.filter(hasPop)])];
+    if (!objection) return { ...signed.charter, regions };
     throw new PresageError(
       'OPERATOR_REFUSED',
       `only one PoP knows version ${version}, and ${objection.message}`,
