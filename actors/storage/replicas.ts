@@ -136,7 +136,7 @@ export class ReplicaStore implements ReplicaIndex {
       meta: deps.database.table(META),
       ruleOf,
       refetch: (key16) => this.onDamage(key16),
-      isPurged: (replica) => this.catalogue.validity(replica) === 'gone',
+      isPurged: (replica) => this.catalogue.isPurged(replica),
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });

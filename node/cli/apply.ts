@@ -23,7 +23,7 @@ import { logFormat } from './log-options.ts';
 import { operatorDirectory } from './operator-directory.ts';
 import { type ViaOptions, withVia } from './via.ts';
 
-const CANARY_MS = 10_000;
+const CANARY_MS = 7_000;
 const WAIT_MS = 120_000;
 /** Interval between lines of progress in a canary, ms. */
 const PROGRESS_MS = 3_000;
@@ -93,8 +93,8 @@ interface Subject {
 export function applyCommand(command: Command, io: CommandIo, ending: Ending): void {
   command
     .description(
-      'Show how a file differs from what the PoPs run, and what would change for recent requests. Then try it on one ' +
-        'canary PoP, which rolls back if errors rise, and roll it out to all. The version is raised automatically.',
+      'Show how a file differs from what the PoPs run, and rehearse it at each of them, from DNS to the origin. If a doubt ' +
+        'remains, try it on one canary PoP. Then roll it out to all. The version is raised automatically.',
     )
     .argument('<FILE>', 'Charter in TOML, or configuration file of a standalone PoP on this machine');
   withAccess(withRollout(command), io, 'Configuration file of the standalone PoP, which FILE replaces [FILE]')
@@ -126,15 +126,17 @@ export function rollbackCommand(command: Command, io: CommandIo, ending: Ending)
 
 function withRollout(command: Command): Command {
   return command
-    .option('--dry-run', 'Only show the difference and the effect')
+    .option('--dry-run', 'Only show the difference, and rehearse it')
     .option('--force', 'Accept risks, such as a removed site or many new errors. The canary still applies')
-    .option('--now', 'Skip the canary, and end that of another change')
+    .option('--now', 'Ask no origin, skip the canary, and end that of another change')
     .addOption(
-      new Option('--trial <DURATION>', 'Duration of the canary [10s]')
+      new Option('--trial <DURATION>', 'Run a canary for this long [7s, if one is needed]')
         .argParser(canaryDuration)
         .conflicts('now'),
     )
-    .addOption(new Option('--on <NAME>', 'Canary PoP [one with enough traffic]').conflicts('now'))
+    .addOption(
+      new Option('--on <NAME>', 'Run a canary on this PoP [one with enough traffic]').conflicts('now'),
+    )
     .option('--wait <DURATION>', 'Maximum wait for another `presage apply` to end [2m]', duration)
     .option('--log <FILE>', "Access log whose last 10,000 requests replace the PoPs' samples")
     .option('--host <NAME>', 'Host name of its lines without one')
@@ -212,6 +214,7 @@ async function apply(subject: Subject, options: ApplyOptions, io: CommandIo): Pr
     dryRun,
     force,
     canaryMs: options.now ? undefined : trial,
+    wantsCanary: options.trial !== undefined || options.on !== undefined,
     isUrgent: options.now === true,
     waitMs,
     requests,

@@ -145,6 +145,7 @@ async function addRegion(
       dryRun: false,
       force: true,
       canaryMs: undefined,
+      wantsCanary: false,
       isUrgent: false,
       waitMs: WAIT_MS,
       requests: undefined,

@@ -24,6 +24,7 @@ import type { SiteId } from '../../protocol/core/ids.ts';
 import { isAddress } from '../../protocol/core/networks.ts';
 import { certificateKeys } from './acme-toml.ts';
 import { checkRoutes, withAuthorities } from './origin-toml.ts';
+import { withPages } from './page-toml.ts';
 import { presetNames, presetText } from './presets.ts';
 import { invalid, readTable } from './toml-issues.ts';
 import { resolveTtl } from './ttl-alias.ts';
@@ -173,7 +174,7 @@ function readAsLive(written: Table, position: number, directory: string): Writte
   // Checking each of far too many rules would take seconds.
   if (Array.isArray(given.rules) && given.rules.length > RULES_MAX)
     throw invalid(where, `it has ${given.rules.length} rules, and may have at most ${RULES_MAX}`);
-  const table = resolveTtl(given, where);
+  const table = withPages(resolveTtl(given, where), directory, where);
   readTable(siteTable, table, where);
   const chosen = table.preset === undefined ? undefined : readTable(presetChoice(), table, where).preset;
   const { preset, defaults } = chosen === undefined ? NO_PRESET : readPreset(chosen, presetText(chosen));

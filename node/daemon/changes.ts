@@ -6,6 +6,7 @@ import {
   INTERRUPT_CALL,
   PRELOAD_CALL,
   PREVIEW_CALL,
+  REHEARSE_CALL,
   STANDING_CALL,
   TRY_CALL,
 } from '../../protocol/admin/operator/change-calls.ts';
@@ -68,6 +69,9 @@ export function openChanges(
     return active ? [active.encoded, ...(await formerCharters())] : [];
   });
   operatorHandler.handle(PREVIEW_CALL, (draft, caller) => canary.preview(admitDraft(draft, caller).sites));
+  operatorHandler.handle(REHEARSE_CALL, ({ draft, fetches }, caller) =>
+    pop.rehearse(admitDraft(draft, caller), fetches),
+  );
   operatorHandler.handle(HOLD_CALL, (run) => canary.hold(run));
   operatorHandler.handle(PRELOAD_CALL, (run) => canary.release(run));
   operatorHandler.handle(INTERRUPT_CALL, () => canary.interrupt());
@@ -93,7 +97,7 @@ export function openChanges(
     if (objection) throw objection;
     if (delegation && charters.terms().hash === hash) pop.charterHistory.noteApplied(delegation.key, version);
     await Promise.all([charters.stored, pop.charterHistory.report()]);
-    await served.purged;
+    await served.saved;
     return standingOf(pop);
   });
   return canary;

@@ -183,7 +183,7 @@ async function build(config: Config, deps: DaemonDeps, clock: Clock, onClose: On
   const siteFile = await followSites(
     explained,
     identity,
-    { charters: pop.operator.charters, canary, charterHistory },
+    { charters: pop.operator.charters, canary, charterHistory, rehearse: pop.rehearse, name: identity.name },
     world,
     onClose,
   );
@@ -293,7 +293,7 @@ async function openPlatform(
     trainer,
     operatorHandler,
   }: { database: Database; trainer: NetworkTrainer; operatorHandler: OperatorHandler },
-  { client: origin, health }: Origins,
+  { client: origin, health, openApart }: Origins,
   { clock, random, log, metrics }: World & Pick<DaemonDeps, 'metrics'>,
 ): Promise<Platform & { readonly memory: MemoryMonitor; readonly place: BlobPlace }> {
   const { config } = explained;
@@ -302,6 +302,7 @@ async function openPlatform(
     ...files,
     database,
     origin,
+    openOrigin: openApart,
     countries: config.geo.database === undefined ? undefined : await openGeoip(config.geo.database),
     bundledCountries: bundledGeoip(),
     ...(identity.membership && { probes: networkProbes(health) }),

@@ -42,7 +42,7 @@ function lifetimeLogger(log: World['log']): (site: string, record: SiteRecord) =
 
 /** The HTTP edge, which fetches misses from other PoPs or from the origin. */
 export function createEdge(
-  config: Pick<Config, 'http' | 'storage'>,
+  config: Pick<Config, 'http' | 'storage' | 'geo'>,
   { name, region: home }: Identity,
   pop: PopBase & {
     readonly fronts: ClusterFronts;
@@ -71,7 +71,8 @@ export function createEdge(
   const sampler = new Sampler(COUNTED_PER_SECOND, () => random.float());
   const indexUses = new IndexUses(clock, () => pop.actors().watcher);
   const logLifetimes = lifetimeLogger(log);
-  const edge: Edge = new Edge(edgeOptions(config, name), {
+  const settings = { ...edgeOptions(config, name), geoDatabase: config.geo.database };
+  const edge: Edge = new Edge(settings, {
     index,
     blobs,
     markers: new Markers(store.database, config.storage),

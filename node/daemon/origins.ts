@@ -14,10 +14,19 @@ import type { OnClose } from './pop.ts';
 /** How long a skipped origin stays a problem without a further failure, real ms. A spare one gets no requests. */
 const REPORTED_MS = 5 * 60_000;
 
+const ignore = (): void => undefined;
+/** A mistake in a draft must raise no alarm. */
+const UNRECORDED: Pick<World, 'log' | 'metrics'> = {
+  log: { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => UNRECORDED.log },
+  metrics: { count: ignore, gauge: ignore, observe: ignore },
+};
+
 /** The way to the origins, and what this PoP knows about them. */
 export interface Origins {
   readonly client: OriginClient;
   readonly health: OriginHealth;
+  /** See `RehearsalDeps.openOrigin`. */
+  openApart(): OriginClient;
   /** Returns the problems of the PoP with this name. */
   problems(sites: readonly Site[], name: string): Problem[];
 }
@@ -55,6 +64,12 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
   return {
     client: createOrigin(options, { ...world, health, secrets, tracer }),
     health,
+    openApart: () =>
+      createOrigin(options, {
+        clock: world.clock,
+        ...UNRECORDED,
+        secrets: new Secrets(secretsDirectory(config)),
+      }),
     problems(sites, name) {
       const audience = new OwnAudience(name);
       const routes = sites.filter((site) => audience.allowsSelf(site)).flatMap(routesOf);

@@ -17,6 +17,8 @@ import { sitePolicyOf } from '../../actors/supervision/replication.ts';
 import type { PlannerOptions } from '../../forecasting/planner/planner.ts';
 import type { PlannerThread } from '../../forecasting/planner/thread.ts';
 import { WaitLedger } from '../../protocol/admin/advice/ledger.ts';
+import type { Rehearsal } from '../../protocol/admin/rehearsal/report.ts';
+import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { type CountryLookup, Geography } from '../../protocol/cluster/charter/geography.ts';
 import { verifyByPop } from '../../protocol/cluster/membership/pop-key.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
@@ -35,6 +37,8 @@ import { Audience } from '../../protocol/sites/audience.ts';
 import { mainOriginsOf } from '../../protocol/sites/origins.ts';
 import { Names } from '../../protocol/sites/resources.ts';
 import { Sites } from '../../protocol/sites/sites.ts';
+import { Entrances } from '../admin/rehearsal/entrances.ts';
+import { rehearse } from '../admin/rehearsal/rehearsal.ts';
 import { DocumentExchange } from '../cluster/document-exchange.ts';
 import { ClusterDocuments } from '../cluster/documents.ts';
 import { consensusMembership, type Identity } from '../cluster/identity.ts';
@@ -69,6 +73,7 @@ import {
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { createEdge } from './edge.ts';
+import { migrateOrigins } from './migrations/origins.ts';
 import { WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
 import { wirePreloads } from './preloads.ts';
@@ -85,6 +90,8 @@ import { openWatching } from './watching.ts';
 export interface Platform extends StoreFiles, RoutingMachine {
   readonly database: Database;
   readonly origin: OriginClient;
+  /** See `RehearsalDeps.openOrigin`. */
+  openOrigin(): OriginClient;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
   readonly countries: CountryLookup | undefined;
@@ -119,7 +126,10 @@ export interface Pop extends PopBase {
   readonly releases: PreloadCommands;
   readonly drafts: Drafts;
   readonly certificates: AutomaticCertificates;
+  readonly entrances: Entrances;
   table(): RoutingTable;
+  /** Plays a change to `next`. Unless it `fetches`, no origin is asked. */
+  rehearse(next: Charter, fetches: boolean): Promise<Rehearsal>;
 }
 
 export type PopConfig = Pick<
@@ -174,6 +184,7 @@ export async function startPop(
   const estimates = newEstimates();
   const storageMiB = Math.ceil(config.storage.budget / 2 ** 20);
   const location = new Location(config.cluster.location, { pop: identity.self, storageMiB });
+  await migrateOrigins(charter, database);
   const store = await openStore(config, identity, sites, alone, database, {
     ...world,
     disks,
@@ -292,6 +303,10 @@ export async function startPop(
     if (!alone && isNew(store)) actors.warmer.notify({ type: 'joined', hold });
   });
 
+  const table = () => routing.current.table;
+  const entrances = new Entrances({ name: identity.name, clock, edge, zones, certificates, table });
+  const isDrained = () => connections.drains.of(identity.self) !== undefined;
+  const stage = { ...world, isDrained, edge, store, entrances, openOrigin: platform.openOrigin };
   const pop = {
     ...base,
     known,
@@ -303,8 +318,11 @@ export async function startPop(
     zones,
     actors,
     hold,
-    served: new ServedSites({ ...base, actors, edge, fronts }, log),
-    table: () => routing.current.table,
+    served: new ServedSites({ ...base, edge, fronts }, world),
+    entrances,
+    table,
+    rehearse: (next: Charter, fetches: boolean) =>
+      rehearse(stage, operator.charters.current(), next, fetches),
   };
   servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);

@@ -1,16 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Actors } from '../../actors/supervision/actors.ts';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
-import type { Log } from '../../protocol/core/ports/log.ts';
+import type { World } from '../../protocol/core/ports/world.ts';
 import type { Edge } from '../http/edge.ts';
 import type { ClusterFronts } from '../http/front/cluster-fronts.ts';
+import { SITE_PERIODS } from '../storage/site-periods.ts';
 import type { PopBase } from './pop-base.ts';
 import { withNewRules } from './rule-changes.ts';
-import { forgetKeyRules, purgeChangedSites } from './site-purges.ts';
 
 interface Parts extends Pick<PopBase, 'operator' | 'sites' | 'store' | 'waits'> {
-  readonly actors: Actors;
   readonly edge: Edge;
   readonly fronts: ClusterFronts;
 }
@@ -18,35 +16,41 @@ interface Parts extends Pick<PopBase, 'operator' | 'sites' | 'store' | 'waits'> 
 /** Sets the sites with which a PoP serves clients: those of its charter, or those of a canary. */
 export class ServedSites {
   readonly #pop: Parts;
-  readonly #log: Log;
-  #purged = Promise.resolve();
+  readonly #world: World;
+  #saved = Promise.resolve();
 
-  constructor(pop: Parts, log: Log) {
+  constructor(pop: Parts, world: World) {
     this.#pop = pop;
-    this.#log = log;
+    this.#world = world;
   }
 
-  /** Resolves when the purges that the last change needs have been issued. Never rejects. */
-  get purged(): Promise<void> {
-    return this.#purged;
+  /** Resolves when the periods of the last change are on disk. Never rejects. */
+  get saved(): Promise<void> {
+    return this.#saved;
   }
 
-  /** Serves the sites of the charter, and drops or purges the stored responses that they outdate. */
+  /** Serves the sites of the charter, and sets aside or drops the stored responses that do not fit them. */
   obey(): void {
-    const { operator, store, actors } = this.#pop;
-    const { sites } = operator.charters.current();
+    const { operator, store } = this.#pop;
+    const { clock, demand, log } = this.#world;
+    const { sites, version } = operator.charters.current();
+    const writes = store.trust.periods
+      .follow(sites, version, { real: clock.now(), demand: demand.now() })
+      .map(([key, value]) => ({ type: 'put' as const, key, value }));
     this.#replace(sites);
     void store.obey();
-    this.#queue(() => purgeChangedSites(sites, store, actors.notices));
+    if (writes.length === 0) return;
+    this.#saved = this.#saved
+      .then(() => store.database.table(SITE_PERIODS).batch(writes, { sync: true }))
+      .catch((error: unknown) =>
+        log.warn('the time of a change could not be stored', { code: codeOf(error) }),
+      );
   }
 
   /** Serves the sites of a canary, or without them those of the charter. DNS, certificates and peers see no canary. */
   try(sites: readonly Site[] | undefined): void {
-    const { operator, store } = this.#pop;
-    if (sites) {
-      this.#replace(sites);
-      this.#queue(() => forgetKeyRules(operator.charters.current().sites, sites, store));
-    } else this.obey();
+    if (sites) this.#replace(sites);
+    else this.obey();
   }
 
   #replace(next: readonly Site[]): void {
@@ -61,11 +65,5 @@ export class ServedSites {
     const reruled = withNewRules(previous, next);
     for (const { id } of reruled) edge.rulesChanged(id);
     if (reruled.length > 0) fronts.own?.leases.purgeAllDownstream();
-  }
-
-  #queue(work: () => Promise<void>): void {
-    this.#purged = this.#purged.then(work).catch((error: unknown) => {
-      this.#log.warn('a site with new keys or origins could not be purged', { code: codeOf(error) });
-    });
   }
 }

@@ -1,9 +1,11 @@
 import type { RequestSample } from '../../protocol/admin/canary/sample.ts';
 import type { ResponseCounts } from '../../protocol/admin/monitoring/response-counts.ts';
+import type { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
 import type { ListenerSpec } from '../config/listeners.ts';
 import type { Endpoint } from '../config/units.ts';
+import { clientCountries } from '../platform/geoip.ts';
 import type { ChallengeResponse } from './admission/acme-challenge.ts';
 import { Admission, type Purger } from './admission/admission.ts';
 import { Clients } from './admission/client.ts';
@@ -75,6 +77,7 @@ export class Edge {
   /** Counts all responses, also those of HTTP threads. */
   readonly responses: ResponseCounts;
   readonly sample: RequestSample;
+  readonly knownUrls: KnownUrls;
   readonly witness: SiteObserver;
   readonly fills: Fills;
   readonly checks: Checks;
@@ -88,7 +91,12 @@ export class Edge {
     const context = new EdgeContext({ ...EDGE_DEFAULTS, ...settings }, deps);
     const { options, via, pop } = context;
     const { clock, metrics, memory } = deps;
-    const clients = new Clients(deps.regionOf, options.trusted, deps.clientKey);
+    const clients = new Clients(
+      deps.regionOf,
+      options.trusted,
+      deps.clientKey,
+      clientCountries(options.geoDatabase, clock),
+    );
     const resolver = new Resolver(deps);
     const lookup = new Lookup(context);
     const cache = new Cache(context, lookup);
@@ -107,6 +115,8 @@ export class Edge {
     const reports = new Reports(context, this.#ahead, checks);
     this.responses = reports.responses;
     this.sample = reports.sample;
+    this.sample.countryOf = clients.countryOf;
+    this.knownUrls = reports.knownUrls;
     const exchanges = new Exchanges(context, clients);
     this.witness = reports.witness;
     const admission = new Admission(

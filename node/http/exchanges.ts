@@ -27,7 +27,11 @@ function sharedKey({ request, resolved }: Admitted): Key16 | undefined {
   const { signed, effectiveRules, key16 } = resolved;
   if (request.method !== 'GET' || request.hasAuthorization || signed || isPrivate(resolved)) return undefined;
   // A front cannot evaluate request conditions, and needs the true Vary.
-  return mayAct(effectiveRules) || effectiveRules.settings.responseHeaders?.vary !== undefined
+  const { settings, showsAddress } = effectiveRules;
+  return mayAct(effectiveRules) ||
+    showsAddress ||
+    settings.cors ||
+    settings.responseHeaders?.vary !== undefined
     ? undefined
     : key16;
 }
@@ -91,7 +95,7 @@ export class Exchanges {
     } catch (failure) {
       const error = coded(failure);
       this.quotas.refuse(error.code, () =>
-        refuse({ kind: 'refused', client, error }, pendingLease, startedAt),
+        refuse({ kind: 'refused', client, error, request }, pendingLease, startedAt),
       );
     } finally {
       this.#open.delete(serial);

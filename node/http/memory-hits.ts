@@ -57,6 +57,7 @@ export class MemoryHits {
     if (!stored || stored.file || stored.isUnconfirmed || verdict === 'failed') return undefined;
     const { replica } = stored;
     if (lacksParameters(replica.status, requested.request)) return undefined;
+    if (replica.status >= 400 && requested.resolved.effectiveRules.settings.errorPages) return undefined;
     const short = verdict === 'not-modified';
     const coding = codingOf(requested, stored);
     const body = short ? undefined : this.#bodyOf(replica, coding);
@@ -65,7 +66,7 @@ export class MemoryHits {
     if (requested.request.rate?.take()) return undefined;
     let response: PreparedResponse;
     try {
-      response = this.#prepared.of(requested.resolved, stored, now, body, coding);
+      response = this.#prepared.of(requested, stored, now, body, coding);
     } catch (error) {
       void this.#context.lost(replica, error);
       return undefined;

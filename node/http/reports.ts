@@ -1,5 +1,6 @@
 import { RequestSample } from '../../protocol/admin/canary/sample.ts';
 import { NO_SITE, ResponseCounts } from '../../protocol/admin/monitoring/response-counts.ts';
+import { KnownUrls } from '../../protocol/admin/rehearsal/known-urls.ts';
 import type { ErrorCode } from '../../protocol/core/errors.ts';
 import { isRefusal } from '../../protocol/core/origin-statuses.ts';
 import type { Replica } from '../../protocol/core/replica.ts';
@@ -36,6 +37,7 @@ export class Reports {
   recorder: RequestRecorder = { around: (_head, serve) => serve(), finished: () => undefined };
   readonly responses = new ResponseCounts();
   readonly sample = new RequestSample();
+  readonly knownUrls = new KnownUrls();
   readonly witness: SiteObserver;
   readonly seen = new SeenRequests();
   readonly #tap: RequestTap;
@@ -74,6 +76,7 @@ export class Reports {
       bytes,
       size: reply.size?.() ?? sizeOf(reply) ?? bytes,
       source: reply.source,
+      fields: reply.fields,
       content: reply.content?.(sent),
       waitMs: headAt === undefined ? undefined : headAt - startedAt,
     });
@@ -96,12 +99,13 @@ export class Reports {
     if (kind === 'hit') this.#checks.spots.countHits(resolved.site.id, count ?? 1);
     const isCacheable = kind === 'hit' || kind === 'stale' || source.isReusable === true;
     if (!isCacheable) this.sample.countUncacheable(resolved.site.id, count);
+    const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     // A thread has sampled its requests already.
     const sampled = served.sampled ?? this.sample.weigh(startedAt);
-    if (sampled > 0) {
+    if (sampled > 0 && !this.sample.isPaused) {
       const { method, host, target, secure, head } = request;
       const outcome = { status: kind === 'none' ? 0 : status, isCacheable, weight: sampled };
-      this.sample.keep({
+      const kept = {
         method,
         host,
         target,
@@ -109,7 +113,9 @@ export class Reports {
         address: client.address,
         raw: head.rawHeaders,
         ...outcome,
-      });
+      };
+      this.sample.keep(kept);
+      this.knownUrls.keep(resolved.site.id, kept, shareable ? resolved.path : undefined, served.fields);
     }
     this.witness.served(client, requested, served, now);
     const mirrored =
@@ -132,7 +138,6 @@ export class Reports {
     if (options.makesBackgroundRequests) prefetcher.served(requested, at, served);
     this.#ahead.pulls.served(requested, served);
     if (resolved.site.watch) deps.watch?.(requested, served);
-    const shareable = source.isReusable === true && !request.hasAuthorization && !resolved.signed;
     if (shareable && !isRefusal(status) && weight !== 0) this.#context.repeated.count(requested, stored, at);
     if (shareable && stored) refresher.watch(stored, at);
     deps.observe({

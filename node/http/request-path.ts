@@ -67,7 +67,12 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
   const received =
     (message.received as AdmissionVerdict | undefined) ?? receive(parts, message, message.socket, onAdmitted);
   const refuse = async (refusal: Refusal, pendingLease?: PendingLease, startedAt?: number) =>
-    reports.refused(refusal, message, await delivery.refuse(refusal.error, channel, pendingLease), startedAt);
+    reports.refused(
+      refusal,
+      message,
+      await delivery.refuse(refusal.error, channel, pendingLease, refusal.request),
+      startedAt,
+    );
   if (received instanceof PreparedResponse) sendPrepared(received, response);
   else if (received.kind === 'answered') void delivery.send(ownReply(received.response), channel);
   else if (received.kind === 'purge')

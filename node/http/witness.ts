@@ -51,6 +51,14 @@ export class SiteObserver {
     const isGood = status > 0 && status < 400;
     if (status === 0 || (!isGood && !isRead(request.method))) return;
     const evidence = this.#evidenceOf(site.id);
+    if (isForwarded(source) && !source.error && !source.isCollapsed)
+      evidence.answered(
+        resolved.effectiveRules.settings.origin?.[0] ?? site.origin,
+        status,
+        path,
+        prefixHash,
+        now,
+      );
     if (!isGood) {
       const rule = action?.kind === 'respond' ? action.rule : undefined;
       const isSelective = rule?.tests.some(({ kind }) => kind !== 'method');

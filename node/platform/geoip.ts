@@ -1,15 +1,21 @@
-import { readFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { isIP } from 'node:net';
 import type { CountryResponse, Reader } from 'maxmind';
 import type { CountryLookup } from '../../protocol/cluster/charter/geography.ts';
 import type { Position } from '../../protocol/cluster/charter/positions.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
 import { PresageError } from '../../protocol/core/errors.ts';
+import type { Clock } from '../../protocol/core/ports/clock.ts';
+import type { CountryOf } from '../../protocol/sites/conditions.ts';
 import { unreadable } from '../config/unreadable.ts';
-import { addressText } from './address.ts';
+import { addressText, senderAddress } from './address.ts';
 
 /** Maximum number of cached prefixes, which take about 8 MB. */
 const REMEMBERED = 65_536;
+/** Number of clients whose country is remembered, and the interval at which a database is checked for an update, real ms. */
+const CLIENTS_MAX = 4_096;
+const UPDATE_MS = 60_000;
 
 const require = createRequire(import.meta.url);
 /** Loaded on demand, because most standalone PoPs locate nobody. */
@@ -80,6 +86,37 @@ export function bundledGeoip(): CountryLookup {
   return (address) => {
     lookup ??= lookupIn(new (maxmind().Reader)(readFileSync(path)));
     return lookup(address);
+  };
+}
+
+/**
+ * Returns the countries of clients for rules: from the database at `path`, or else from the bundled one. It reads nothing
+ * before the first call, and follows the file without a signal, so that each thread can have its own.
+ */
+export function clientCountries(path: string | undefined, clock: Pick<Clock, 'monotonic'>): CountryOf {
+  const known = new BoundedMap<string, string | undefined>(CLIENTS_MAX);
+  let bundled: CountryLookup | undefined;
+  let own: { readonly changedAt: number; readonly lookup: CountryLookup } | undefined;
+  let checkAt = Number.NEGATIVE_INFINITY;
+  const update = (file: string) => {
+    checkAt = clock.monotonic() + UPDATE_MS;
+    try {
+      const changedAt = statSync(file).ctimeMs;
+      if (changedAt === own?.changedAt) return;
+      own = { changedAt, lookup: lookupIn(new (maxmind().Reader)(readFileSync(file))) };
+      known.clear();
+    } catch {
+      // The start has checked the file, so it is being replaced.
+    }
+  };
+  return (address) => {
+    if (path !== undefined && clock.monotonic() >= checkAt) update(path);
+    if (!known.has(address) && isIP(address) > 0) {
+      const bytes = senderAddress(address);
+      bundled ??= bundledGeoip();
+      known.set(address, own?.lookup(bytes).country ?? bundled(bytes).country);
+    }
+    return known.get(address);
   };
 }
 

@@ -48,6 +48,7 @@ import { openLevel } from './level.ts';
 import { openDisks, type StoreDisks } from './open-disks.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
+import { readPeriods } from './site-periods.ts';
 
 /** Demand history, one row per resource. `LEARNED` holds the state derived from it. */
 export const HISTORY: TableSpec<readonly unknown[]> = recordTable('history', v.array(v.unknown()));
@@ -230,7 +231,14 @@ export async function openStore(
   });
   const hybrid = new HybridClock(self);
   const capacity = Math.min(PURGES_MAX, (PURGES_SHARE * memory.history) / BATCHED_PURGE_BYTES);
-  const purges = new PurgeSet({ self, secretOf: (site) => sites.ofId(site)?.secret, capacity, random });
+  const periods = await readPeriods(database, { real: clock.now(), demand: demand.now() });
+  const purges = new PurgeSet({
+    self,
+    periods,
+    secretOf: (site) => sites.ofId(site)?.secret,
+    capacity,
+    random,
+  });
   const texts = new TextRecords();
   const drains = new DrainNotices();
   const witnesses = await deps.openDisk('witness');
@@ -250,7 +258,7 @@ export async function openStore(
     { database, disk: witnesses, hasLostBatches: archive.isDamaged, freeSpace, clock, log, metrics },
   );
   const audience = new OwnAudience(identity.name);
-  const trust = new Trust((site) => sites.ofId(site));
+  const trust = new Trust((site) => sites.ofId(site), periods);
   const index = await ReplicaStore.open(
     replicaOptions({ storage, memory }, sites, audience, notices),
     {

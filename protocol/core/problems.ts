@@ -17,7 +17,8 @@ export interface ProblemKind {
 
 const KINDS = {
   SITE_FAILING: {
-    meaning: 'The clients of a site get errors. `status` and `doctor` begin with it, but `lacks` omits it.',
+    meaning:
+      'The clients of a site fail in DNS or TLS, or get errors. `status` and `doctor` begin with it, but `lacks` omits it.',
     subject: 'site',
     effect: 'Clients get errors.',
     isUnlisted: true,

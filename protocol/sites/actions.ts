@@ -1,7 +1,9 @@
 import type { RuleRate } from '../cluster/charter/rate.ts';
 import { isNamed, type RuledRequest } from './conditions.ts';
+import { isPreflight } from './cors.ts';
 import {
   type CompiledRule,
+  deciderOf,
   type EffectiveRules,
   effectiveRulesOfKey,
   filledIn,
@@ -24,6 +26,8 @@ export function actionOf(effectiveRules: EffectiveRules, request: RuledRequest):
   const responder = firstHolding(responders, request);
   const status = responder?.settings.respond;
   if (responder && status) return { kind: 'respond', rule: responder, status };
+  if (effectiveRules.settings.cors && isPreflight(request))
+    return { kind: 'respond', rule: { ...deciderOf(effectiveRules, 'cors')!, settings: {} }, status: 204 };
   const bypasser = firstHolding(bypassers, request);
   if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
   if (overruledBy && sendsCredentials(effectiveRules, request))

@@ -1,4 +1,9 @@
-import { REQUEST_CONDITIONS, type RequestCondition, type RuleConditions } from '../cluster/charter/rule.ts';
+import {
+  NO_COUNTRY,
+  REQUEST_CONDITIONS,
+  type RequestCondition,
+  type RuleConditions,
+} from '../cluster/charter/rule.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
 import { addressBytes, networkSet } from '../core/networks.ts';
 import {
@@ -15,6 +20,9 @@ import {
 /** Maximum number of client addresses for which a condition remembers its result. */
 const ADDRESSES_MAX = 1024;
 
+/** Returns the country of an address. The first call may read a database. */
+export type CountryOf = (address: string) => string | undefined;
+
 /** The parts of a request that conditions look at. */
 export interface RuledRequest {
   readonly method: string;
@@ -22,6 +30,7 @@ export interface RuledRequest {
   readonly query: string;
   /** The client's address; empty if it is unknown. */
   readonly address: string;
+  readonly countryOf?: CountryOf | undefined;
   /** Header lines, `[name, value, …]`. */
   readonly raw: readonly string[];
 }
@@ -120,6 +129,10 @@ const TESTS: Record<RequestCondition, (entries: readonly string[]) => Test['hold
   cookie: (entries) => pairTest(entries.flatMap(readingsOfText), cookiesOf, patternOf),
   header: (entries) =>
     pairTest(entries.flatMap(readingsOfText), headersOf, (name) => patternOf(name.toLowerCase()), patternOf),
+  country(entries) {
+    const list = listed(entries, patternOf);
+    return ({ address, countryOf }) => covers(list, countryOf?.(address) ?? NO_COUNTRY);
+  },
   from(entries) {
     const { wanted, excepted } = listed(entries, String);
     const [isWanted, isExcepted] = [networkSet(wanted), networkSet(excepted)];
@@ -143,6 +156,18 @@ export const testsOf = (conditions: RuleConditions): Test[] =>
     const entries = conditions[kind];
     return entries ? [{ kind, entries, holds: TESTS[kind](entries) }] : [];
   });
+
+/** Whether a condition tells apart the clients of one URL. */
+export const isAboutClient = ({ kind }: Test): boolean => kind !== 'method' && kind !== 'query';
+
+/** Whether the response conditions of a rule hold. `type` is in lower case, without parameters. */
+export const holdsForResponse = (rule: RuleConditions, status: number, type: string): boolean =>
+  (!rule.type || covers(listed(rule.type, patternOf), type)) &&
+  (!rule.status ||
+    covers(
+      listed(rule.status, (entry) => entry.split('xx')),
+      String(status),
+    ));
 
 /** Describes why a test holds for a request, as in `cookie wordpress_logged_in_*`. It shows nothing of the request. */
 export function reasonOf({ kind, entries }: Test, request: RuledRequest): string {

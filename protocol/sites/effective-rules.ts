@@ -8,12 +8,14 @@ import {
   type SettingName,
   type Settings,
 } from '../cluster/charter/rule-settings.ts';
+import { hasAddress } from '../cluster/charter/variables.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
-import { type Test, testsOf } from './conditions.ts';
+import { holdsForResponse, type Test, testsOf } from './conditions.ts';
 import {
   capturesOf,
   comparablePath,
   covers,
+  folded,
   listed,
   patternOf,
   urlPatternOf,
@@ -33,10 +35,13 @@ import { candidateOf, isShadowKey } from './shadow-rules.ts';
 //
 // - The result depends only on site, host and path, so it is the same for clients, peers and background requests.
 // - `respond`, `bypass` and `rate` may depend on the request. For these, the result lists only the candidate rules.
-// - Moving a whole site to another origin keeps its config hashes, and so its cache.
+// - Rules with a condition on the response apply later, through `forResponse`.
+// - Moving a whole site to another origin keeps its config hashes; `periods.ts` deals with that.
 
 /** Number of combinations of rules for which a site remembers the result, besides one for each group. */
 const COMBINATIONS_MAX = 256;
+/** Number of pairs of status and type for which a combination remembers the result. */
+const RESPONSES_MAX = 32;
 /** Length of a config hash that is not empty, hex digits. */
 export const CONFIG_HASH_LENGTH = 16;
 
@@ -79,7 +84,13 @@ export interface EffectiveRules {
   readonly rewritten: string | undefined;
   /** Hash of the settings that shape the origin's response; empty if there are none. */
   readonly configHash: string;
+  /** Whether a header of the response may have the client's address. */
+  readonly showsAddress: boolean;
+  /** Set if a rule has a response condition. `settings` lacks such rules, and `sources` has them last. */
+  readonly forResponse: ((status: number, contentType?: string) => Decided) | undefined;
 }
+
+export type Decided = Pick<EffectiveRules, 'settings' | 'sources'>;
 
 /** The effective rules of a URL that no rule matches. */
 export const NO_RULES: EffectiveRules = {
@@ -92,16 +103,21 @@ export const NO_RULES: EffectiveRules = {
   overruledBy: undefined,
   rewritten: undefined,
   configHash: '',
+  showsAddress: false,
+  forResponse: undefined,
 };
 
 /** The rules that have the same conditions on the URL, each with its position. */
 interface Group extends UrlConditions {
+  readonly ignoresCase: boolean;
   readonly members: (readonly [position: number, rule: CompiledRule])[];
 }
 
 interface Compiled {
   readonly groups: readonly Group[];
   readonly index: RuleIndex;
+  /** Whether a group ignores case. The index then does so for all. */
+  readonly isFolded: boolean;
   /** Effective rules by the positions of the matching groups. */
   readonly combinations: BoundedMap<string, EffectiveRules>;
 }
@@ -123,11 +139,17 @@ export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[
 function compiled(site: RuledSite): Compiled {
   let known = compiledSites.get(site);
   if (!known) {
-    const byUrl = Map.groupBy(rulesOf(site).entries(), ([, { host, path }]) => JSON.stringify([host, path]));
+    const byUrl = Map.groupBy(rulesOf(site).entries(), ([, { host, path, ignoreCase }]) =>
+      JSON.stringify([host, path, ignoreCase]),
+    );
     const groups = [...byUrl.values()].map(groupOf);
+    const isFolded = groups.some(({ ignoresCase }) => ignoresCase);
     known = {
       groups,
-      index: new RuleIndex(groups),
+      isFolded,
+      index: new RuleIndex(
+        isFolded ? groups.map(({ host, path }) => ({ host, path: foldedList(path) })) : groups,
+      ),
       combinations: new BoundedMap(COMBINATIONS_MAX + groups.length),
     };
     compiledSites.set(site, known);
@@ -135,10 +157,18 @@ function compiled(site: RuledSite): Compiled {
   return known;
 }
 
+const foldedList = (list: Group['path']): Group['path'] =>
+  list && {
+    wanted: list.wanted.map((one) => one.map(folded)),
+    excepted: list.excepted.map((one) => one.map(folded)),
+  };
+
 function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
   const first = rules[0]?.[1];
   const host = first?.host && listed(first.host, patternOf);
-  const path = first?.path && listed(first.path, (text) => urlPatternOf(text.replace(/\/{2,}/g, '/')));
+  const ignoresCase = first?.ignoreCase === true;
+  const exact = first?.path && listed(first.path, (text) => urlPatternOf(text.replace(/\/{2,}/g, '/')));
+  const path = ignoresCase ? foldedList(exact) : exact;
   const members = rules.map(([position, written]) => {
     const rule = {
       name: written.name,
@@ -150,7 +180,7 @@ function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
     };
     return [position, rule] as const;
   });
-  return { host, path, members };
+  return { host, path, ignoresCase, members };
 }
 
 /**
@@ -161,18 +191,19 @@ function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
  */
 export function effectiveRulesOf(site: RuledSite, host: string, target: string): EffectiveRules {
   if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULES;
-  const { groups, index, combinations } = compiled(site);
+  const { groups, index, isFolded, combinations } = compiled(site);
   const path = withoutQuery(target);
   const comparable = comparablePath(path);
+  const lower = isFolded ? folded(comparable) : comparable;
   const name = host.includes(':') ? host.replace(/:\d+$/, '') : host;
   const matching: Group[] = [];
   let positions = '';
-  for (const position of index.candidates(name, comparable)) {
+  for (const position of index.candidates(name, lower)) {
     const group = groups[position];
     if (
       !group ||
       (group.host && !covers(group.host, name)) ||
-      (group.path && !covers(group.path, comparable))
+      (group.path && !covers(group.path, group.ignoresCase ? lower : comparable))
     )
       continue;
     positions += String.fromCharCode(position);
@@ -212,8 +243,7 @@ export const deciderOf = (
     ({ setting, entries }) => setting === name && (entry === undefined || entries?.includes(entry)),
   )?.rule;
 
-function combine(matching: readonly CompiledRule[]): EffectiveRules {
-  if (matching.length === 0) return NO_RULES;
+function decide(matching: readonly CompiledRule[]): Decided {
   const values: Record<string, unknown> = {};
   const sources: SettingSource[] = [];
   for (const setting of SETTING_NAMES) {
@@ -235,7 +265,28 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
       sources.push({ setting, entries, rule });
     }
   }
-  const settings: Settings = values;
+  return { settings: values, sources };
+}
+
+export const needsResponse = ({ written }: CompiledRule): boolean => Boolean(written.type ?? written.status);
+
+function byResponse(matching: readonly CompiledRule[]): EffectiveRules['forResponse'] {
+  const known = new BoundedMap<string, Decided>(RESPONSES_MAX);
+  return (sent, contentType = '') => {
+    const status = sent === 206 || sent === 304 ? 200 : sent;
+    const type = contentType.replace(/;.*/s, '').trim().toLowerCase();
+    const name = `${status} ${type}`;
+    const decided =
+      known.get(name) ?? decide(matching.filter(({ written }) => holdsForResponse(written, status, type)));
+    known.set(name, decided);
+    return decided;
+  };
+}
+
+function combine(matching: readonly CompiledRule[]): EffectiveRules {
+  if (matching.length === 0) return NO_RULES;
+  const { settings, sources: certain } = decide(matching.filter((rule) => !needsResponse(rule)));
+  const sources = [...certain, ...matching.filter(needsResponse).flatMap((rule) => decide([rule]).sources)];
   const ignoresOrigin = settings.ignore?.some((what) => what !== 'reload');
   const overruledBy =
     deciderOf({ sources }, 'lifetime') ?? (ignoresOrigin ? deciderOf({ sources }, 'ignore') : undefined);
@@ -254,6 +305,10 @@ function combine(matching: readonly CompiledRule[]): EffectiveRules {
     overruledBy,
     rewritten: undefined,
     configHash: configHashOf(withoutSiteOrigin(settings, sources), overruledBy !== undefined),
+    showsAddress: matching.some((rule) =>
+      Object.values(rule.settings.responseHeaders ?? {}).some(hasAddress),
+    ),
+    forResponse: matching.some(needsResponse) ? byResponse(matching) : undefined,
   };
 }
 
@@ -290,7 +345,7 @@ const digest = (parts: unknown): string => hash('sha256', JSON.stringify(parts))
 
 /** Returns a template with the texts that the stars of a rule's `path` match. */
 export const filledIn = (template: string, rule: CompiledRule, path: string): string =>
-  withCaptures(template, capturesOf(rule.path?.wanted ?? [], path));
+  withCaptures(template, capturesOf(rule.path?.wanted ?? [], path, rule.written.ignoreCase));
 
 function withRewrite(effectiveRules: EffectiveRules, path: string): EffectiveRules {
   const rule = deciderOf(effectiveRules, 'rewrite')!;

@@ -1,4 +1,5 @@
 import type { Site } from '../cluster/charter/charter.ts';
+import type { Rule } from '../cluster/charter/rule.ts';
 import { pairOf } from './conditions.ts';
 import { effectiveRulesOf, type RuledSite, rulesOf } from './effective-rules.ts';
 import type { Keying } from './key.ts';
@@ -24,11 +25,21 @@ export function keyingOf(site: KeyedSite): Keying {
   return keying;
 }
 
-/** Returns the parts of a site's rules that decide `key.query`. Their hash shows when cache keys change. */
-export const queryRulesOf = (site: RuledSite): unknown[] =>
-  rulesOf(site).flatMap(({ host, path, key }) => {
+/** Returns the parts of a site's rules that decide `key.query`. */
+export const queryRulesOf = (site: RuledSite): Rule[] =>
+  rulesOf(site).flatMap(({ host, path, ignoreCase, key }) => {
     const { query } = (key ?? {}) as { query?: readonly string[] };
-    return query ? [[host, path, query.toSorted()]] : [];
+    return query
+      ? [
+          {
+            name: 'query',
+            ...(host && { host }),
+            ...(path && { path }),
+            ...(ignoreCase && { ignoreCase }),
+            key: { query: query.toSorted() },
+          },
+        ]
+      : [];
   });
 
 /** Reduces a `Cookie` header to the cookies in `key.cookies`. Sorts them, so that any order gives the same variant. */

@@ -80,9 +80,12 @@ export function comparablePath(path: string): string {
   return text.includes('//') ? text.replace(/\/{2,}/g, '/') : text;
 }
 
+/** Puts the letters A to Z into lower case. The other characters are bytes of UTF-8. */
+export const folded = (text: string): string => text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+
 /** Returns the texts of a path that the stars of the first matching pattern take, as the path spells them. */
-export function capturesOf(patterns: readonly Pattern[], path: string): string[] {
-  const comparable = comparablePath(path);
+export function capturesOf(patterns: readonly Pattern[], path: string, ignoresCase = false): string[] {
+  const comparable = ignoresCase ? folded(comparablePath(path)) : comparablePath(path);
   const spans: number[] = [];
   const pattern = patterns.find((candidate) => matches(candidate, comparable));
   if (pattern) matches(pattern, comparable, spans);

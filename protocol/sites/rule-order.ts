@@ -35,6 +35,7 @@ export function shadowsIn(rules: readonly Rule[]): (position: number) => Iterabl
 
   /** A pattern that matches the text of another one matches all that the other does. */
   const includes = (wide: Compiled, narrow: Compiled) =>
+    (!wide.path || !wide.rule.ignoreCase === !narrow.rule.ignoreCase) &&
     CONDITIONS.every((name, at) => {
       if (wide.texts[at] === undefined || wide.texts[at] === narrow.texts[at]) return true;
       const list = name === 'host' || name === 'path' ? wide[name] : undefined;

@@ -1,7 +1,9 @@
 import * as v from 'valibot';
 import type { Site } from '../cluster/charter/charter.ts';
+import { COUNTRY_POSITIONS } from '../cluster/charter/countries.ts';
 import { OWN_HOST, originHost, origins } from '../cluster/charter/origin-settings.ts';
-import { CONDITIONS, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
+import { CONDITIONS, NO_COUNTRY, type Rule, SITE_RULE } from '../cluster/charter/rule.ts';
+import { VARIABLES } from '../cluster/charter/variables.ts';
 import { networkSet, parseNetwork } from '../core/networks.ts';
 import { checkHeader, checkHeaderName } from './header-misspellings.ts';
 import {
@@ -101,6 +103,11 @@ const checkSiteHost: SpellingCheck = (host) => {
   return meant === host ? undefined : { why: 'matches no request; list each name in full', meant: [meant] };
 };
 
+const checkCountry: SpellingCheck = (code) =>
+  code === NO_COUNTRY || COUNTRY_POSITIONS.has(code)
+    ? undefined
+    : { why: 'is no country of ISO 3166', meant: code === 'UK' ? ['GB'] : [] };
+
 function hostCheckOf(names: ReadonlySet<string>): SpellingCheck {
   const isServed = (entry: string) =>
     names.has('*') ||
@@ -122,6 +129,7 @@ function* ofConditions(rule: Rule, hosts: ReadonlySet<string>): Iterable<string>
   yield* checked('cookie', rule.cookie, checkCookie);
   yield* checked('header', rule.header, checkHeader);
   yield* checked('from', rule.from, checkNetwork);
+  yield* checked('country', rule.country, checkCountry);
   if (rule.from?.includes('0.0.0.0/0') && !rule.from.includes('::/0'))
     yield 'from "0.0.0.0/0" leaves out clients with IPv6. Did you mean "0.0.0.0/0", "::/0"?';
   if (rule.from?.includes('::/0') && !rule.from.includes('0.0.0.0/0'))
@@ -185,7 +193,7 @@ function* ofSettings(rule: Rule): Iterable<string> {
     for (const [header, value] of Object.entries(rule[name] ?? {})) {
       yield* checked(name, [header], checkHeaderName, false);
       // The value may be a secret.
-      const found = typeof value === 'string' && checkLiteral(value);
+      const found = typeof value === 'string' && checkLiteral(value.replace(VARIABLES[name], ''));
       if (found) yield `${name}.${header} ${found.why}.`;
     }
 }

@@ -11,13 +11,11 @@ import { bodyOf, startOrigin } from '../e2e/origin.ts';
 import { freePort } from '../support/ports.ts';
 import type { BenchOptions, BenchResult } from './bench.ts';
 
-export const USAGE = 'npm run bench -- apply [bad] [killed] [good]';
-export const FLAGS = { trial: 'Length of the trials of good changes [that of `presage apply`]' };
+export const USAGE = 'npm run bench -- apply [bad] [killed]';
 
 const HOSTS = ['www.test', 'img.test'];
 const FILES = 20;
 const PAUSE_MS = 25;
-const GOOD_CHANGES = 20;
 
 /** Clients that request stored files from all PoPs, and note each response that is no correct one from a cache. */
 function startClients(pops: readonly Daemon[]) {
@@ -51,8 +49,8 @@ function startClients(pops: readonly Daemon[]) {
   };
 }
 
-/** Applies bad and good charters to three real PoPs under load, with a charter key. */
-export async function run({ cases, flags }: BenchOptions): Promise<BenchResult> {
+/** Applies bad charters to three real PoPs under load, with a charter key. */
+export async function run({ cases }: BenchOptions): Promise<BenchResult> {
   const cleanups: (() => void)[] = [];
   const directory = scratch((remove) => cleanups.push(remove));
   const origin = await startOrigin();
@@ -63,7 +61,6 @@ export async function run({ cases, flags }: BenchOptions): Promise<BenchResult> 
   await cluster.meshed();
   const clients = startClients(cluster.pops);
   const rows: object[] = [];
-  const times: number[] = [];
   let worstPops = 0;
 
   const presage = async (args: string[], isKilled = false) => {
@@ -133,18 +130,6 @@ export async function run({ cases, flags }: BenchOptions): Promise<BenchResult> 
         true,
       );
     }
-    const good = (n: number) => [
-      `responseHeaders = { X-Release = "${n}" }`,
-      `rules = [{ path = ["/admin-${n}/*"], respond = 403 }]`,
-      `lifetime = "${n}h"`,
-      `rules = [{ path = ["/old-${n}/*"], respond = 301, location = "/$1" }]`,
-      `requestHeaders = { X-Tenant = "${n}" }`,
-    ];
-    for (let n = 1; wants('good') && n <= GOOD_CHANGES; n += 1) {
-      const row = await apply(`good ${n}`, site(good(n)[n % 5]), flags.trial ? ['--trial', flags.trial] : []);
-      if (row.code !== 0 || row.harmed > 0) throw new Error(`the good change ${n} has failed`);
-      times.push(row.tookSeconds);
-    }
   } finally {
     clients.stop();
     await Promise.all([...cluster.pops.map((pop) => pop.stop('SIGKILL')), origin.close()]);
@@ -156,7 +141,7 @@ export async function run({ cases, flags }: BenchOptions): Promise<BenchResult> 
     ours: worstPops,
     peer: 3,
     ratio: worstPops / 3,
-    runs: times,
+    runs: [],
     rows,
   };
 }

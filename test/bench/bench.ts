@@ -29,6 +29,7 @@ interface BenchModule {
 /** Benchmarks by name, loaded on demand. */
 const BENCHES: Record<string, () => Promise<BenchModule>> = {
   apply: () => import('./apply.ts'),
+  rehearsal: () => import('./rehearsal/rehearsal.ts'),
   apt: () => import('./apt.ts'),
   builds: () => import('./builds/builds.ts'),
   certificates: () => import('./certificates.ts'),

@@ -42,7 +42,7 @@ const SITE: Meanings<Omit<typeof siteTable.entries, SettingName>> = {
   secret:
     "64 hex digits with which PoPs hash the site's URLs in their messages. After a change, they cannot find its stored responses. By default derived from `operator.key`.",
   normalise:
-    'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change purges the site softly.',
+    'Which parts of the query are ignored: `{ dropParameters = ["utm_*"], sortParameters = true, ignoreQuery = false }`. A change [keeps the stored responses](../guides/changing.md#the-cache).',
   rules: '[Rules](../guides/rules.md) in their order. `moreRules` continues the list.',
   preset: 'Name of a [preset](../guides/presets.md), whose rules follow your own',
   trial: '`true` runs the preset in [shadow mode](../guides/checks.md), without effect on clients',
@@ -71,7 +71,7 @@ const SETTING: Meanings<typeof SETTINGS> = {
   bypass:
     '`true` passes the request on as it came, without lookup, collapsing, peers or storing. `key` and `ignore` do not apply. `false` exempts a request from later rules.',
   requestHeaders:
-    'Fixed headers for the origin, such as `{ X-Tenant = "7", Referer = false }`. `false` removes one.',
+    'Headers for the origin, such as `{ X-Tenant = "7", Referer = false }`, also with [variables](../guides/rules.md#variables). `false` removes one.',
   responseHeaders: 'The same for the client. They never affect what Presage stores or purges.',
   respond:
     'Responds with this status without the origin. It takes precedence over `bypass`. `false` exempts a request from later rules.',
@@ -82,6 +82,12 @@ const SETTING: Meanings<typeof SETTINGS> = {
     'Which requests carry [the client\'s address](origin-requests.md#requests-of-clients): `true` (the default), `"passed"` or `false`',
   harmlessHeaders:
     '[Unknown request headers](origin-requests.md#request-headers) that change no response, such as `["want-digest"]`. After a change of the list, responses are fetched again.',
+  staleWhileRevalidate:
+    'How long an expired response is served at once while it is revalidated, such as `"6h"`. It overrules `s-maxage` and `stale-while-revalidate`, but not `must-revalidate` or a purge. It makes nothing storable.',
+  body: 'The [body](../guides/rules.md#error-pages) of a `respond`, as text or as `{ file = "…" }`',
+  errorPages:
+    '[Pages for browsers](../guides/rules.md#error-pages) by status, such as `{ 5xx.file = "down.html" }`',
+  cors: 'Lets [a list of origins](../guides/rules.md#cors) read responses, and answers their preflights',
   compress: '`true` [compresses](http.md#compression) text for clients',
   key: 'The cache key; see [below](#the-cache-key)',
   origin:

@@ -93,7 +93,7 @@ describe('presage apply', () => {
     await get(pop);
 
     writeFileSync(file, site(other.url));
-    const applying = apply(file, '--trial', '45s');
+    const applying = apply(file, '--force', '--trial', '45s');
     await until(
       'the trial serves the other origin',
       async () => (await get(pop)).headers.etag === '"/page-2"',

@@ -1,10 +1,16 @@
 import { changedSites } from '../../../protocol/admin/canary/canary-sites.ts';
 import type { Effect, Preview } from '../../../protocol/admin/canary/reports.ts';
+import {
+  type PopRehearsal,
+  type Rehearsed,
+  sumOfRehearsals,
+} from '../../../protocol/admin/rehearsal/report.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { countryWarnings } from '../../../protocol/cluster/charter/countries.ts';
 import { siteWarnings } from '../../../protocol/sites/warnings.ts';
 import { accessWarnings } from '../../cluster/access-warnings.ts';
 import { secretWarnings } from '../../cluster/origin-toml.ts';
+import { listed } from '../../platform/wording.ts';
 import type { Difference } from './difference.ts';
 import { assess } from './risks.ts';
 
@@ -13,11 +19,14 @@ export interface ChangePlan {
   /** Empty if there is nothing to do. */
   readonly differences: Difference[];
   readonly effect: Effect;
+  readonly rehearsal: Rehearsed;
   /** Why it needs `--force`. */
   readonly risks: string[];
   readonly warnings: string[];
   /** Whether there is something to try. */
   readonly changesSites: boolean;
+  /** Whether there are risks or doubts, and clients on which they can show. */
+  readonly needsCanary: boolean;
 }
 
 export const NO_PREVIEW: Preview = {
@@ -31,21 +40,32 @@ export function planOf(
   after: Charter,
   differences: Difference[],
   preview: Preview,
+  rehearsals: readonly PopRehearsal[],
 ): ChangePlan {
   const { effect } = preview;
-  if (differences.length === 0) return { differences, effect, risks: [], warnings: [], changesSites: false };
+  const rehearsal = sumOfRehearsals(rehearsals);
+  const known = { differences, effect, rehearsal };
+  if (differences.length === 0)
+    return { ...known, risks: [], warnings: [], changesSites: false, needsCanary: false };
   const { risks, warnings } = assess(before.sites, after.sites, preview);
+  const harms = rehearsal.findings.map(({ url, before: was, after: is, pops }) => {
+    const where = pops.length < rehearsal.pops.length ? ` at ${listed(pops)}` : '';
+    return `${url}${where}: ${was} → ${is}`;
+  });
+  const changed = changedSites(before.sites, after.sites);
+  const doubts = changed.length > 0 ? [...warnings, ...rehearsal.doubts] : [];
+  const hasClients = preview.traffic > 0 || effect.sites.some(({ site }) => changed.includes(site));
   return {
-    differences,
-    effect,
-    risks,
+    ...known,
+    risks: [...harms, ...risks],
     warnings: [
       ...accessWarnings(after, before),
       ...secretWarnings(after),
       ...siteWarnings(after.sites),
       ...countryWarnings(after),
-      ...warnings,
+      ...doubts,
     ],
-    changesSites: changedSites(before.sites, after.sites).length > 0,
+    changesSites: changed.length > 0,
+    needsCanary: hasClients && harms.length + risks.length + doubts.length > 0,
   };
 }

@@ -11,12 +11,15 @@ import { Sites } from '../../../protocol/sites/sites.ts';
 /** Shares of a site's requests from which new errors, and a new bypass of cacheable ones, need `--force`. */
 const ERRORS_SHARE = 0.1;
 const BYPASS_SHARE = 0.5;
+/** Share of new redirects from which a canary must show that clients follow them. */
+const REDIRECTS_SHARE = 0.5;
 /** Stands for any URL of a site without recent requests. */
 const ANY_PATH = '/any/path';
 
 export interface Assessment {
   /** Why the change needs `--force`. */
   readonly risks: string[];
+  /** What only a canary can show. */
   readonly warnings: string[];
 }
 
@@ -58,6 +61,8 @@ export function assess(
       );
       (known && failures.length === origin.length ? risks : warnings).push(...lines);
     }
+    if (shareOf(effect, site.id, 'redirect') >= REDIRECTS_SHARE)
+      warnings.push(`most requests to ${site.id} would get a new redirect`);
     const earlier = new Set(
       (known ? rulesOf(known) : []).filter(whyUnpredictable).map((rule) => JSON.stringify(rule)),
     );

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import * as v from 'valibot';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
+import type { Rehearsal } from '../../../protocol/admin/rehearsal/report.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import type { World } from '../../../protocol/core/ports/world.ts';
@@ -34,6 +35,9 @@ export interface SiteFileDeps extends Pick<World, 'log' | 'metrics'> {
   readonly canary: Canary;
   readonly charterHistory: CharterHistory;
   readonly privateKey: KeyObject;
+  /** Name of this PoP. */
+  readonly name: string;
+  rehearse(next: Charter, fetches: boolean): Promise<Rehearsal>;
 }
 
 /** The sites in the configuration file of a standalone PoP, as SIGHUP and `presage apply` change them. */
@@ -81,8 +85,12 @@ export class SiteFile {
   }
 
   /** Throws `CONFIG_INVALID`. */
-  async plan(content: Table, requests?: readonly SampledRequest[]): Promise<ChangePlan & { file: string }> {
-    const { charters, canary } = this.#deps;
+  async plan(
+    content: Table,
+    requests?: readonly SampledRequest[],
+    fetches = true,
+  ): Promise<ChangePlan & { file: string }> {
+    const { charters, canary, name, rehearse } = this.#deps;
     const { file } = this.#explained;
     if (file === undefined) {
       const remedy = 'Start it with `presage start --config FILE`.';
@@ -91,12 +99,15 @@ export class SiteFile {
     const [before, after] = [charters.current(), this.#charterOf(this.#explain(content))];
     const settings = this.#settingsChangedBy(content);
     const differences = [...settings, ...differencesOf(before, after)];
-    const preview = differences.length > 0 ? await canary.preview(after.sites, requests) : NO_PREVIEW;
-    const plan = planOf(before, after, differences, preview);
+    const [preview, rehearsal] =
+      differences.length > 0
+        ? await Promise.all([canary.preview(after.sites, requests), rehearse(after, fetches)])
+        : [NO_PREVIEW];
+    const plan = planOf(before, after, differences, preview, rehearsal ? [{ name, rehearsal }] : []);
     const keys = settings.map(({ key }) => key).join(', ');
     if (keys)
       plan.warnings.push(
-        `the canary covers only sites. These keys change as with SIGHUP, or at a restart: ${keys}`,
+        `the rehearsal covers only sites. These keys change as with SIGHUP, or at a restart: ${keys}`,
       );
     return { ...plan, file };
   }

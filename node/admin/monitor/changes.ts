@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { hasNewRoutes } from '../../../protocol/admin/canary/canary-sites.ts';
 import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
 import type { ActiveCharter } from '../../cluster/charter.ts';
@@ -20,6 +21,8 @@ export type Charters = Pick<ActiveCharter, 'current' | 'terms' | 'watch'>;
 
 /** Remembers the changes since the start, oldest first. */
 export class ChangeLog {
+  /** When each site has last got another way to its origins, monotonic ms. */
+  readonly movedAt = new Map<string, number>();
   readonly #changes: RecordedChange[] = [];
   readonly #startedAt: number;
 
@@ -31,6 +34,10 @@ export class ChangeLog {
       const name = version > 0 ? `charter ${version}` : `reload ${++reloads}`;
       this.#changes.push({ name, at: clock.monotonic(), sites: changedSites(before, charter) });
       if (this.#changes.length > CHANGES_MAX) this.#changes.shift();
+      const earlier = new Map(before.sites.map((site) => [site.id, site]));
+      for (const site of charter.sites)
+        if (earlier.has(site.id) && hasNewRoutes(earlier.get(site.id), site))
+          this.movedAt.set(site.id, clock.monotonic());
       before = charter;
     });
   }

@@ -1,3 +1,4 @@
+import type { CertificateState } from '../../../actors/certificates/renewer.ts';
 import type { ObservedFailure } from '../../../protocol/admin/monitoring/site-evidence.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Clock } from '../../../protocol/core/ports/clock.ts';
@@ -6,7 +7,9 @@ import { type DeadEnd, deadEndOf } from '../../../protocol/sites/dead-ends.ts';
 import type { Sites } from '../../../protocol/sites/sites.ts';
 import type { SiteObserver } from '../../http/witness.ts';
 import { counted } from '../../platform/terminal.ts';
+import type { Entrances } from '../rehearsal/entrances.ts';
 import { ChangeLog, type Charters, type RecordedChange } from './changes.ts';
+import { type ClosedEntrance, ClosedEntrances } from './closed-entrances.ts';
 
 /** A failure that begins within this time after a change is said to follow it, real ms. */
 const FOLLOWS_MS = 10_000;
@@ -20,6 +23,8 @@ export interface SiteFailure extends ObservedFailure {
   readonly site: string;
   /** Set if the site has lost this host. */
   readonly host?: string;
+  /** Set if clients fail in DNS or TLS. The status is then 0. */
+  readonly entrance?: ClosedEntrance;
   /** The change that it follows. */
   readonly change: string | undefined;
 }
@@ -29,12 +34,15 @@ export interface FailureParts {
   readonly edge: { readonly witness: Pick<SiteObserver, 'sites' | 'hosts'> };
   readonly operator: { readonly charters: Charters };
   readonly sites: Pick<Sites, 'ofHost'>;
+  readonly entrances: Entrances;
+  readonly certificates: { states(): readonly CertificateState[] };
 }
 
 /** Tells which sites fail for their clients at this PoP, since when, and since which change. */
 export class SiteFailures {
   readonly changes: ChangeLog;
   readonly #parts: FailureParts;
+  readonly #closed: ClosedEntrances;
   readonly #startedAt: number;
   readonly #deadEnds = new WeakMap<Site, DeadEnd | undefined>();
   #previous = new Map<string, SiteFailure>();
@@ -42,7 +50,10 @@ export class SiteFailures {
   constructor(parts: FailureParts) {
     this.#parts = parts;
     this.#startedAt = parts.clock.monotonic();
-    this.changes = new ChangeLog(parts.operator.charters, parts.clock);
+    const { charters } = parts.operator;
+    this.changes = new ChangeLog(charters, parts.clock);
+    this.#closed = new ClosedEntrances(parts.entrances, charters.current().sites, parts.clock);
+    charters.watch(({ sites }) => this.#closed.follow(sites));
   }
 
   /** Returns the failures, by site. One that lasts keeps its start and its change, also after a further change. */
@@ -54,11 +65,16 @@ export class SiteFailures {
       ...this.#removedHosts(),
       ...sites.flatMap((site) => this.#byResponses(site.id) ?? []),
       ...judged.flatMap((site) => this.#byRule(site) ?? []),
+      ...this.#byEntrance(),
     ];
     this.#previous = new Map(
       found.map((failure) => {
         const before = this.#previous.get(failure.site);
-        const lasts = before && before.status === failure.status && before.rule === failure.rule;
+        const lasts =
+          before &&
+          before.status === failure.status &&
+          before.rule === failure.rule &&
+          before.entrance?.how === failure.entrance?.how;
         return [failure.site, lasts ? { ...failure, since: before.since, change: before.change } : failure];
       }),
     );
@@ -83,6 +99,22 @@ export class SiteFailures {
     return Math.max(0, Math.round(clock.now() - clock.monotonic() + at));
   }
 
+  *#byEntrance(): Iterable<SiteFailure> {
+    const { clock, edge, certificates } = this.#parts;
+    const now = clock.monotonic();
+    const failed = new Set<string>(certificates.states().flatMap(({ site, fault }) => (fault ? site : [])));
+    const closed = this.#closed.list((site) => ({
+      changedAt: this.changes.lastOf(site)?.at,
+      goodAt: edge.witness.sites.get(site)?.goodAt ?? Number.NEGATIVE_INFINITY,
+      hasFailedOrder: failed.has(site),
+    }));
+    for (const [site, entrance] of closed) {
+      const last = this.changes.lastOf(site);
+      const change = last && now - last.at < REFUSED_MS ? last : undefined;
+      yield { site, status: 0, entrance, since: change?.at ?? now, change: change?.name };
+    }
+  }
+
   #byRule(site: Site): SiteFailure | undefined {
     if (!this.#deadEnds.has(site)) this.#deadEnds.set(site, deadEndOf(site));
     const deadEnd = this.#deadEnds.get(site);
@@ -95,7 +127,11 @@ export class SiteFailures {
   #byResponses(site: string): SiteFailure | undefined {
     const { clock, edge } = this.#parts;
     const evidence = edge.witness.sites.get(site);
-    const failure = evidence?.failure(this.changes.lastOf(site)?.at, clock.monotonic());
+    const failure = evidence?.failure(
+      this.changes.lastOf(site)?.at,
+      clock.monotonic(),
+      this.changes.movedAt.get(site),
+    );
     if (!evidence || !failure) return undefined;
     const follows = ({ at }: RecordedChange) =>
       failure.rule !== undefined || failure.since - at < FOLLOWS_MS || evidence.originGoodAt < at;
@@ -116,15 +152,16 @@ export class SiteFailures {
 }
 
 /** Says how a site fails. It has no time and no figure, so that PoPs share a row of the dashboard. */
-export function describeFailure({ site, status, rule, code, host, change }: SiteFailure): string {
-  let how = `${status} from its origin`;
+export function describeFailure({ site, status, rule, code, host, entrance, change }: SiteFailure): string {
+  let how = entrance?.how ?? `${status} from its origin`;
   if (host !== undefined) how = `${status} for the removed host ${host}`;
   else if (rule !== undefined) how = `${status < 400 ? 'a redirect loop' : status} from the rule ${rule}`;
   else if (code !== undefined) how = `${status} (${code})`;
   return `the site ${site} fails with ${how}${change === undefined ? '' : `, since ${change}`}`;
 }
 
-function remedyOf({ rule, code, host, change }: SiteFailure): string {
+function remedyOf({ rule, code, host, entrance, change }: SiteFailure): string {
+  if (entrance) return entrance.remedy;
   if (host !== undefined)
     return 'take the change back, or point the name elsewhere; this message ends an hour after the change';
   if (rule !== undefined) return 'correct the rule; to close a site on purpose, respond with 410';

@@ -9,6 +9,7 @@ import {
   INTERRUPT_CALL,
   PRELOAD_CALL,
   PREVIEW_CALL,
+  REHEARSE_CALL,
   TRY_CALL,
 } from '../../../protocol/admin/operator/change-calls.ts';
 import { revertedBy } from '../../../protocol/admin/operator/history.ts';
@@ -17,7 +18,7 @@ import { draftOf, type SignedCharter } from '../../../protocol/cluster/charter/d
 import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { Sites } from '../../../protocol/sites/sites.ts';
 import { type Difference, differencesOf } from '../../admin/canary/difference.ts';
-import { NO_PREVIEW, planOf } from '../../admin/canary/plan.ts';
+import { planOf } from '../../admin/canary/plan.ts';
 import { type Answer, type ClusterLink, NO_REPLY, type Replied, replied } from '../../p2p/operator/link.ts';
 import { renewDue } from '../../p2p/operator/renewal.ts';
 import type { FoundPop } from '../../p2p/operator/survey.ts';
@@ -100,7 +101,7 @@ export class ClusterTarget implements ApplyTarget {
     );
   }
 
-  async plan(requests: readonly SampledRequest[] | undefined) {
+  async plan(requests: readonly SampledRequest[] | undefined, fetches: boolean) {
     const found = await findBase(this.#link, this.#signer);
     const { active: base, standings } = found;
     const signed = await this.#sign(found);
@@ -115,18 +116,29 @@ export class ClusterTarget implements ApplyTarget {
 
     const current = standings.filter(({ reply }) => reply.hash === base.terms.hash);
     const pops = next === base ? [] : current.map(({ pop }) => pop);
-    const answers = await this.#link.callAll(PREVIEW_CALL, draftOf(next.encoded), pops);
+    const draft = draftOf(next.encoded);
+    const [answers, rehearsed] = await Promise.all([
+      this.#link.callAll(PREVIEW_CALL, draft, pops),
+      this.#link.callAll(REHEARSE_CALL, { draft, fetches }, pops),
+    ]);
     const previews = replied(answers);
     if (previews.length === 0 && answers[0]?.error) throw answers[0].error;
     this.#planned = { base, next, standings, previews };
     const effect = requests
       ? effectOf(new Sites(before), new Sites(after), requests)
       : sumOfEffects(previews.map(({ reply }) => reply.effect));
-    const plan = planOf(before, after, differences, {
-      ...NO_PREVIEW,
-      effect,
-      unreachable: unreachableIn(previews),
-    });
+    const traffic = previews.reduce((sum, { reply }) => sum + reply.traffic, 0);
+    const rehearsals = rehearsed.map((one) => ({
+      name: one.pop.name,
+      rehearsal: one.error ? undefined : one.reply,
+    }));
+    const plan = planOf(
+      before,
+      after,
+      differences,
+      { effect, traffic, unreachable: unreachableIn(previews) },
+      rehearsals,
+    );
     return { ...plan, version: base.terms.version };
   }
 

@@ -17,11 +17,11 @@ import type { ApplyTarget, Committed } from './target.ts';
 // changed.
 //
 // `presage apply charter.toml` takes a hold, which is a lock that expires unless it is extended. It then (1) compares
-// the file with the active configuration, (2) predicts the effect on recent requests, (3) runs a canary on one PoP, and
+// the file with the active configuration, (2) lets every PoP rehearse it, (3) runs a canary on one PoP, and
 // (4) commits the change and collects acknowledgments. admin/canary/canary.ts is the PoP's side.
 //
 // - A dry run takes no hold, and ends after step 2. A risk also ends a run there, unless `--force` is given.
-// - Only changes to sites get a canary. `--force` does not skip it; `--now` does, and ends that of another run.
+// - A canary runs on request, or if a doubt or a forced risk remains. `--now` skips it, and ends that of another run.
 // - A canary that is interrupted, restarts or stops replying has failed, and nothing is committed.
 // - A missing acknowledgment does not undo a commit. The outcome is then `incomplete`.
 
@@ -35,7 +35,9 @@ export interface ApplyRunOptions {
   readonly force: boolean;
   /** Undefined for no canary. */
   readonly canaryMs: number | undefined;
-  /** Whether to end the canary of another run, instead of waiting for it. */
+  /** Whether the operator has asked for a canary. */
+  readonly wantsCanary: boolean;
+  /** Whether to ask no origin, and to end the canary of another run instead of waiting for it. */
   readonly isUrgent: boolean;
   /** Longest wait for another run, ms. */
   readonly waitMs: number;
@@ -46,7 +48,7 @@ export interface ApplyRunOptions {
 
 export type CanaryRun = CanaryReport & { readonly pop: string };
 
-export interface RunResult extends Omit<ChangePlan, 'changesSites'>, Committed {
+export interface RunResult extends Omit<ChangePlan, 'changesSites' | 'needsCanary'>, Committed {
   readonly outcome: 'applied' | 'unchanged' | 'planned' | 'refused' | 'rolled-back' | 'incomplete';
   readonly previousVersion: number | null;
   readonly warnings: string[];
@@ -121,8 +123,10 @@ class Rollout implements Behavior<RolloutMessage> {
 
 function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyProgress): Steps<RunResult> {
   // 1 and 2: the difference, and its effect.
-  const { version, changesSites, ...plan } = yield* wait(target.plan(options.requests));
-  progress.planned({ ...plan, changesSites }, version);
+  const { version, changesSites, needsCanary, ...plan } = yield* wait(
+    target.plan(options.requests, !options.isUrgent),
+  );
+  progress.planned({ ...plan, changesSites, needsCanary }, version);
   const isUnchanged = plan.differences.length === 0;
   const result = {
     ...plan,
@@ -137,9 +141,11 @@ function* steps(target: ApplyTarget, options: ApplyRunOptions, progress: ApplyPr
   if (options.dryRun) return { outcome: isUnchanged ? 'unchanged' : 'planned', ...result, trial: null };
 
   // 3: the canary.
-  const { canaryMs } = options;
+  const { canaryMs, wantsCanary } = options;
   const trial =
-    changesSites && canaryMs !== undefined ? yield* runCanary(target, canaryMs, options, progress) : null;
+    changesSites && (needsCanary || wantsCanary) && canaryMs !== undefined
+      ? yield* runCanary(target, canaryMs, options, progress)
+      : null;
   if (trial) progress.tried(trial);
   if (trial?.state === 'failed') return { outcome: 'rolled-back', ...result, trial };
 

@@ -1,7 +1,8 @@
 import { constants } from 'node:fs';
 import { access, readFile, realpath, writeFile } from 'node:fs/promises';
 import type { SampledRequest } from '../../../protocol/admin/canary/sample.ts';
-import { coded, PresageError } from '../../../protocol/core/errors.ts';
+import { sumOfRehearsals } from '../../../protocol/admin/rehearsal/report.ts';
+import { coded, codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import { type RpcClient, rpcClient } from '../../admin/rpc/client.ts';
 import type { TomlFile } from '../../config/toml.ts';
 import type { ApplyTarget, Committed } from './target.ts';
@@ -32,11 +33,21 @@ export class StandaloneTarget implements ApplyTarget {
     await this.#client.call('apply.interrupt', { run: this.#run }).catch(() => undefined);
   }
 
-  async plan(requests: readonly SampledRequest[] | undefined) {
+  async plan(requests: readonly SampledRequest[] | undefined, fetches: boolean) {
     const listed = requests?.map((request) => ({ ...request, raw: [...request.raw] }));
+    const params = { content: this.#toml.table, requests: listed };
+    // The daemon may not have been restarted since an upgrade.
+    const unrehearsed = async (error: unknown) => {
+      if (codeOf(error) !== 'RPC_PARAMS') throw error;
+      return {
+        ...(await this.#client.call('apply.plan', params)),
+        rehearsal: sumOfRehearsals([]),
+        needsCanary: true,
+      };
+    };
     const [{ name }, { file, ...plan }] = await Promise.all([
       this.#client.call('status', {}),
-      this.#client.call('apply.plan', { content: this.#toml.table, requests: listed }),
+      this.#client.call('apply.plan', { ...params, fetches }).catch(unrehearsed),
     ]);
     this.#name = name;
     this.#isChanged = plan.differences.length > 0;

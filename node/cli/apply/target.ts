@@ -20,9 +20,10 @@ export interface ApplyTarget {
   hold(): Promise<void>;
   /** Ends the canary of another run. Never throws. */
   interrupt(): Promise<void>;
-  /** Compares the file with what is in effect. Without `requests`, the PoPs use their samples. */
+  /** Compares the file with what is in effect, and rehearses it. Without `requests`, the PoPs use their samples. */
   plan(
     requests: readonly SampledRequest[] | undefined,
+    fetches: boolean,
   ): Promise<ChangePlan & { readonly version: number | null }>;
   /** Starts the canary, and returns the name of its PoP. */
   try(durationMs: number): Promise<string>;

@@ -1,4 +1,5 @@
 import type { CanaryFigures, Effect } from '../../../protocol/admin/canary/reports.ts';
+import type { CacheEffect, Rehearsed } from '../../../protocol/admin/rehearsal/report.ts';
 import type { Difference } from '../../admin/canary/difference.ts';
 import type { ChangePlan } from '../../admin/canary/plan.ts';
 import type { Changes } from '../../admin/rpc/methods/changes.ts';
@@ -47,7 +48,9 @@ export function revisionLines({
 function effectLines({ requests, sites, shifts }: Effect): string[] {
   if (requests === 0) return ['There are no recent requests to predict an effect on.'];
   if (shifts.length === 0)
-    return [`Status, origin and use of the cache stay the same for ${counted(requests, 'recent request')}.`];
+    return [
+      `The rules give the same status, origin and cache key to ${counted(requests, 'recent request')}.`,
+    ];
   const lines = shifts.map(({ site, from, to, rule, requests: changed }) => {
     const all = counted(sites.find((one) => one.site === site)?.requests ?? 0, 'request');
     const by = rule === null ? '' : `, by the rule ${site}/${rule}`;
@@ -56,15 +59,36 @@ function effectLines({ requests, sites, shifts }: Effect): string[] {
   return ['Effect on recent requests:', ...indented(lines)];
 }
 
+function cacheLines({ site, stored, setAside, deleted, restored, isEstimate }: CacheEffect): string[] {
+  const about = (count: number) => `${isEstimate ? 'about ' : ''}${number(count)}`;
+  const part = (count: number) =>
+    `${about(count)} of ${counted(stored, 'stored response')} (${percent(count / stored)})`;
+  return [
+    ...(setAside > 0 ? [`sets aside ${part(setAside)}`] : []),
+    ...(deleted > 0 ? [`deletes ${part(deleted)}`] : []),
+    ...(restored > 0 ? [`brings back ${about(restored)} that an earlier change has set aside`] : []),
+  ].map((line) => `${site}: ${line}`);
+}
+
+function rehearsalLines({ pops, played, fetched, cache }: Rehearsed): string[] {
+  if (pops.length === 0) return [];
+  const changes = cache.flatMap(cacheLines);
+  const kept = cache.length > 0 ? ['The cache stays in use.'] : [];
+  return [
+    `Rehearsed ${counted(played, 'request')} at ${counted(pops.length, 'PoP')}, and sent ${number(fetched)} to origins.`,
+    ...(changes.length > 0 ? ['Effect on the cache:', ...indented(changes)] : kept),
+  ];
+}
+
 export function planLines(
-  { differences, effect, risks, changesSites }: ChangePlan,
+  { differences, effect, rehearsal, risks, changesSites }: ChangePlan,
   version: number | null,
 ): string[] {
   if (differences.length === 0) return [];
   return [
     `Difference from ${version === null ? 'the running configuration' : `version ${version}`}:`,
     ...indented(differences.map(differenceLine)),
-    ...(changesSites ? effectLines(effect) : []),
+    ...(changesSites ? [...effectLines(effect), ...rehearsalLines(rehearsal)] : []),
     ...(risks.length > 0 ? ['Risks:', ...indented(risks)] : []),
   ];
 }

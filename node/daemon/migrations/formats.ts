@@ -31,6 +31,7 @@ export const PARTS = {
   pops: 3,
   announcements: 1,
   newFiles: 1,
+  sitePeriods: 1,
   agreement: 2,
   operatorDocuments: 1,
   accuracy: 2,

@@ -21,6 +21,7 @@ export class ZoneList {
   readonly #config: Pick<Config, 'dns'>;
   readonly #charter: () => Pick<Charter, 'sites'>;
   #zones: readonly ZoneConfig[] = [];
+  #configured: readonly ZoneConfig[] = [];
   #apexes: readonly string[] = [];
   #problems: readonly Problem[] = [];
 
@@ -40,6 +41,11 @@ export class ZoneList {
     return this.#zones;
   }
 
+  /** The zones that do not depend on the charter. */
+  get configured(): readonly ZoneConfig[] {
+    return this.#configured;
+  }
+
   get apexes(): readonly string[] {
     return this.#apexes;
   }
@@ -54,8 +60,10 @@ export class ZoneList {
     const { zones, zoneFiles, dnssec } = this.#config.dns;
     const named = zones.map((name) => ({ name }));
     const files = zoneFiles === undefined ? undefined : await readZones(zoneFiles, this.#zones);
-    const all = zonesOfCharter(this.#charter(), [...named, ...(files?.zones ?? [])]);
+    const configured = [...named, ...(files?.zones ?? [])];
+    const all = zonesOfCharter(this.#charter(), configured);
     this.#zones = dnssec === undefined ? all : await readZoneKeys(dnssec, all);
+    this.#configured = configured;
     this.#problems = files?.problems ?? [];
     this.#apexes = this.#zones.map(({ name }) => name);
     return this.#zones;

@@ -4,6 +4,7 @@ import { actionOf, limiterOf, queryOf } from '../../../protocol/sites/actions.ts
 import { checkReadings } from '../../../protocol/sites/ambiguous-paths.ts';
 import { OwnAudience } from '../../../protocol/sites/audience.ts';
 import type { RuledRequest } from '../../../protocol/sites/conditions.ts';
+import { isPreflight } from '../../../protocol/sites/cors.ts';
 import { NO_RULES } from '../../../protocol/sites/effective-rules.ts';
 import { PURGE_METHODS } from '../http1/purge-methods.ts';
 import { type ClientSocket, type HttpRequest, hasBody, type OwnResponse } from '../messages/messages.ts';
@@ -31,6 +32,8 @@ export interface Refusal {
   readonly kind: 'refused';
   readonly client: Client;
   readonly error: PresageError;
+  /** Absent if the head is malformed. */
+  readonly request?: EdgeRequest | undefined;
 }
 
 /** The result of admission. A request about the PoP itself, such as a probe, is answered at once. */
@@ -89,10 +92,14 @@ export class Admission {
     if (response) return { kind: 'answered', response };
     const answer = PURGE_METHODS.has(head.method ?? '') && this.#deps.purger?.();
     if (answer) return { kind: 'purge', answer };
+    let request: EdgeRequest | undefined;
     try {
-      return this.#check(head, socket, sender, client);
+      const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
+      const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
+      request = new EdgeRequest(message, sender.isFront, this.#harmless, client.address);
+      return this.#check(head, socket, request, client);
     } catch (error) {
-      return { kind: 'refused', client, error: coded(error) };
+      return { kind: 'refused', client, error: coded(error), request };
     }
   }
 
@@ -107,10 +114,7 @@ export class Admission {
   }
 
   /** Throws `HTTP_*` if the request is refused. */
-  #check(head: Arrived, socket: ClientSocket, sender: Client, client: Client): Admitted {
-    const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
-    const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
-    const request = new EdgeRequest(message, sender.isFront, this.#harmless, client.address);
+  #check(head: Arrived, socket: ClientSocket, request: EdgeRequest, client: Client): Admitted {
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
@@ -132,7 +136,9 @@ export class Admission {
       signIn,
     };
     requireHttps(admitted);
-    if (resolved.site.private) admitPrivate(admitted, this.#audience, this.#deps.clock.now());
+    // A preflight has no credentials, and `cors` answers it without the origin.
+    if (resolved.site.private && !(resolved.effectiveRules.settings.cors && isPreflight(request)))
+      admitPrivate(admitted, this.#audience, this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.rates);
@@ -157,6 +163,7 @@ export const ruledRequest = ({
   method: request.method,
   query: queryOf(resolved.verbatim),
   address: client.address,
+  countryOf: client.countryOf,
   raw: request.raw,
 });
 

@@ -3,6 +3,7 @@ import { BlockList, isIP } from 'node:net';
 import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { RegionId } from '../../../protocol/core/ids.ts';
+import type { CountryOf } from '../../../protocol/sites/conditions.ts';
 import { addressText, isLocalhost, prefixOf, senderAddress } from '../../platform/address.ts';
 import type { ClientSocket, HttpRequest } from '../messages/messages.ts';
 import { forEachLine } from '../semantics/fields.ts';
@@ -19,6 +20,7 @@ export interface Client {
   /** For the origin, rules and the access log. Demand is counted without it. */
   readonly address: string;
   readonly region: RegionId;
+  readonly countryOf?: CountryOf | undefined;
   /** Hash of the client network, a /24 or /48. */
   readonly prefixHash: string;
   /** Whether `http.trusted` contains the address. */
@@ -29,6 +31,7 @@ export interface Client {
 
 /** Identifies clients: once per connection, or for each request of a trusted front. */
 export class Clients {
+  readonly countryOf: CountryOf | undefined;
   readonly #key: KeyObject;
   readonly #connected = new WeakMap<object, Client>();
   readonly #forwarded = new BoundedMap<string, Client>(FORWARDED_MAX);
@@ -43,7 +46,9 @@ export class Clients {
     regionOf: (address: string) => RegionId,
     trusted: readonly string[],
     key: Uint8Array = randomBytes(32),
+    countryOf?: CountryOf,
   ) {
+    this.countryOf = countryOf;
     this.#regionOf = regionOf;
     this.#key = createSecretKey(key);
     for (const { bytes, length } of trusted.map(parseNetwork)) {
@@ -114,6 +119,7 @@ export class Clients {
     return {
       address,
       region: this.#regionOf(address),
+      countryOf: this.countryOf,
       prefixHash: createHmac('sha256', this.#key).update(prefixOf(address)).digest('hex').slice(0, 16),
       isFront,
       isExempt: isFront || isLocalhost(senderAddress(address)),

@@ -1,6 +1,7 @@
 import type { TLSSocket } from 'node:tls';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { hasAddress } from '../../../protocol/cluster/charter/variables.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { isAnalyticsCookie } from '../../../protocol/sites/analytics-cookies.ts';
@@ -279,11 +280,16 @@ export class EdgeRequest {
     return clientHeadersOf(this.lines);
   }
 
+  /** The client's address; empty if it is unknown. */
+  get address(): string {
+    return this.#address && addressText(senderAddress(this.#address));
+  }
+
   /** Returns the client's address as the origin gets it, or nothing, depending on `clientAddress`. */
   statedAddress(isNeverShared = false): readonly string[] {
     const { clientAddress = true } = this.resolved?.effectiveRules.settings ?? {};
     const isStated = clientAddress === 'passed' ? isNeverShared || this.#isRestored : clientAddress;
-    return isStated && this.#address !== '' ? [addressText(senderAddress(this.#address))] : NO_LINES;
+    return isStated && this.#address !== '' ? [this.address] : NO_LINES;
   }
 
   /** Returns all values of a header, the actual scheme and address, and `FACTS`. `name` must be in lower case. */
@@ -299,12 +305,16 @@ export class EdgeRequest {
       case FACTS.spelling:
         return this.#spelling === this.resolved?.path ? [] : [this.#spelling];
       case FACTS.crossOrigin:
+        if (this.resolved?.effectiveRules.settings.cors) return NO_LINES;
         this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
         return this.#crossOrigin;
       case FACTS.presetCookies:
         return this.#presetCookies();
       default:
-        return this.#received(name);
+        // The origin may name such a header in Vary.
+        return hasAddress(this.resolved?.effectiveRules.settings.requestHeaders?.[name])
+          ? this.statedAddress()
+          : this.#received(name);
     }
   };
 

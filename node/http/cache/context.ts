@@ -196,6 +196,8 @@ export interface EdgeOptions {
   readonly staleIfErrorSeconds: number;
   /** Heuristic freshness for responses without an explicit lifetime; off by default. */
   readonly heuristic?: Heuristic;
+  /** The file with the countries of clients, besides the bundled one. */
+  readonly geoDatabase?: string | undefined;
   /** Idle timeout of client connections, real ms. */
   readonly clientTimeoutMs: number;
   /** Maximum wait for the response to another request, unless the URL is known to be shareable, real ms. */

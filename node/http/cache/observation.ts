@@ -3,7 +3,7 @@ import type { Key16, RegionId, ResourceKey, SiteId } from '../../../protocol/cor
 import type { Client } from '../admission/client.ts';
 import type { CountedRequest } from '../admission/request.ts';
 import type { RequestHead } from '../messages/messages.ts';
-import type { Content } from './reply.ts';
+import type { Content, Reply } from './reply.ts';
 import type { CacheResult, HitKind, Source } from './source.ts';
 
 /** A request that was served or refused, for metrics and the access log. */
@@ -73,6 +73,8 @@ export interface Served extends Pick<ServedRequest, 'status' | 'bytes' | 'size' 
   readonly sampled?: number | undefined;
   /** The rule that has kept the request from the cache, if `source` lacks it. */
   readonly rule?: string | undefined;
+  /** The headers of the reply. Absent for hits in memory, and in the reports of threads. */
+  readonly fields?: Reply['fields'];
   /** The response, if it came from the origin. */
   readonly content?: Content | undefined;
   /** See `ServedRequest.waitMs`. Absent if head and body were written together. */

@@ -8,6 +8,7 @@ import {
 } from '../../../protocol/core/replica.ts';
 import { fileOfHead, type SlicedFile, sliceOf } from '../../../protocol/core/slices.ts';
 import {
+  type Decided,
   deciderOf,
   type EffectiveRules,
   effectiveRulesOfKey,
@@ -36,27 +37,50 @@ export type SiteSettings = Pick<Site, 'shareCookies'> & RuledSite;
  */
 export function ruleOf(
   site: SiteSettings,
-  { settings, sources }: EffectiveRules,
+  { settings, sources, forResponse }: Decided & Partial<EffectiveRules>,
   key: string,
   heuristic: Heuristic | undefined,
   hasSidecar = false,
 ): PolicySettings {
   const sharesCookies = site.shareCookies === true;
-  const { ignore, staleIfError, maxLifetime } = settings;
-  if ((heuristic || settings.lifetime || ignore || staleIfError) && isSigned(key))
+  if (forResponse)
+    return {
+      ...ruleOf(site, { settings, sources }, key, heuristic, hasSidecar),
+      forResponse: ({ status, headers }) =>
+        ruleOf(site, forResponse(status, firstOf(headers, 'content-type')), key, heuristic, hasSidecar),
+    };
+  const { ignore, staleIfError, staleWhileRevalidate, maxLifetime } = settings;
+  if ((heuristic || settings.lifetime || ignore || staleIfError || staleWhileRevalidate) && isSigned(key))
     return { key, heuristic: undefined, sharesCookies, maxLifetime };
   const lifetime = hasSidecar && settings.lifetime ? { ...settings.lifetime, 200: 0 } : settings.lifetime;
   const ignoring = ignore && deciderOf({ sources }, 'ignore');
   const isPresetIgnoring = ignoring !== undefined && site.preset?.rules.includes(ignoring.written) === true;
-  return { key, heuristic, sharesCookies, lifetime, ignore, isPresetIgnoring, staleIfError, maxLifetime };
+  return {
+    key,
+    heuristic,
+    sharesCookies,
+    lifetime,
+    ignore,
+    isPresetIgnoring,
+    staleIfError,
+    staleWhileRevalidate,
+    maxLifetime,
+  };
 }
 
 /** Returns the name of the rule from which a response has its lifetime, if any. */
 export const lifetimeRuleOf = (
   effectiveRules: EffectiveRules,
   { isRuled }: CachePolicy,
-  status: number,
-): string | undefined => (isRuled ? deciderOf(effectiveRules, 'lifetime', String(status))?.name : undefined);
+  { status, headers }: Pick<Replica, 'status' | 'headers'>,
+): string | undefined =>
+  isRuled
+    ? deciderOf(
+        effectiveRules.forResponse?.(status, firstOf(headers, 'content-type')) ?? effectiveRules,
+        'lifetime',
+        String(status),
+      )?.name
+    : undefined;
 
 /** The parsed caching metadata of a replica, computed once. Times are demand ms. */
 export class StoredResponse {
@@ -124,7 +148,7 @@ export class StoredResponse {
     this.lifetimeMs = policy.lifetimeMs;
     this.limits = policy.limits;
     this.bornAt = bornAtOf(policy, headers, replica.receivedAt);
-    this.rule = lifetimeRuleOf(effectiveRules, policy, this.status);
+    this.rule = lifetimeRuleOf(effectiveRules, policy, this);
     this.clearance = firstOf(headers, CLEARED_FIELD);
     this.contentType = firstOf(headers, 'content-type');
     const languages = membersOf(linesOf(headers, 'content-language'));

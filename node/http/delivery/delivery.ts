@@ -23,6 +23,7 @@ import { type Fields, groupByName } from '../semantics/fields.ts';
 import { hasEvents } from '../semantics/media-types.ts';
 import { compressed } from './compression.ts';
 import type { Encodings } from './encodings.ts';
+import { withErrorPage } from './error-pages.ts';
 import { refusalReply } from './errors.ts';
 import { headOf, type PopNames, type Recipient } from './head.ts';
 import { narrowed } from './narrowing.ts';
@@ -88,7 +89,11 @@ export class Delivery {
   ): Promise<Sent | Unsent> {
     const { clock, clientTimeoutMs } = this.#deps;
     const skipped = response.resume?.(chosen.file && bodyIdOf(chosen.file, '')) ?? 0;
-    const reply = this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to);
+    const reply = withErrorPage(
+      this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
+      message,
+      to.request?.resolved,
+    );
     const { status, body, source, tunnel } = reply;
     const sent: Sending = { status, bytes: skipped, isComplete: false, headAt: undefined };
     const head = () => {
@@ -198,9 +203,11 @@ export class Delivery {
     error: PresageError,
     channel: ClientChannel,
     pendingLease?: PendingLease,
+    request?: Recipient['request'],
   ): Promise<Sent | undefined> {
     const sent = await this.send(refusalReply(error, this.#deps.pop, this.tlsPort), channel, {
       pendingLease,
+      request,
     });
     if (!('failure' in sent)) return sent;
     channel.response.destroy();

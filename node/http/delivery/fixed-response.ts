@@ -14,8 +14,20 @@ export function fixedReply({ path, verbatim }: Resolved, action: Responding): Re
   const fields: [string, string][] = location === undefined ? [] : [['location', location]];
   // Caches would otherwise repeat a 301 or 404 for requests that the conditions do not hold for.
   if (rule.tests.length > 0) fields.push(['cache-control', 'no-store']);
+  const { body: text } = rule.settings;
+  if (text !== undefined)
+    return ownReply(
+      { status, fields: [...fields, ['content-type', typeOf(text)]], text },
+      { kind: 'none', action },
+    );
   if (status < 400) return ownReply({ status, fields }, { kind: 'none', action });
   return errorReply(action, fields);
+}
+
+function typeOf(body: string): string {
+  if (/^\s*(?:\{\s*["}]|\[\s*["{\]])/.test(body)) return 'application/json';
+  if (body.startsWith('<?xml')) return 'application/xml';
+  return `text/${/^\s*</.test(body) ? 'html' : 'plain'}; charset=utf-8`;
 }
 
 /** Counts a request against the `rate` of a rule. Returns a reply only if that is exceeded. */

@@ -7,13 +7,14 @@ import { cacheStatusOf } from '../cache/source.ts';
 import { bodiless } from '../messages/messages.ts';
 import { markPrivate } from '../semantics/cache-control.ts';
 import { withChanges } from '../semantics/fields.ts';
+import { changesFor, withCors } from './ruled-fields.ts';
 
 /** The names under which this PoP appears in Via and Cache-Status. */
 export type PopNames = Pick<EdgeContext, 'via' | 'pop'>;
 
 /** The client of a reply, as far as it is known. A refused request has no resource. */
 export interface Recipient {
-  readonly request?: EdgeRequest;
+  readonly request?: EdgeRequest | undefined;
   readonly resolved?: Resolved;
   /** Set if a cache in front has sent the request. */
   readonly pendingLease?: PendingLease | undefined;
@@ -23,13 +24,21 @@ export interface Recipient {
 const FRAMING = new Set(['content-length', 'connection', 'transfer-encoding']);
 
 /** Returns the fields that a client gets, as `[name, value, …]`. Every head of the edge comes from here. */
-export function headOf(names: PopNames, reply: Reply, { resolved, pendingLease }: Recipient): string[] {
+export function headOf(
+  names: PopNames,
+  reply: Reply,
+  { request, resolved, pendingLease }: Recipient,
+): string[] {
   const { status, body, source, age, personal = [] } = reply;
   const isOwn = source.kind === 'none' || source.error !== undefined;
   // A header such as `Cache-Control: max-age` must not make an error of this PoP last.
-  const changes = source.error ? undefined : resolved?.effectiveRules.settings.responseHeaders;
+  const changes = source.error || !resolved ? undefined : changesFor(reply, resolved, request, names.pop);
   const isChanged = (name: string) => changes !== undefined && Object.hasOwn(changes, name);
-  const fields = changes ? withChanges(reply.fields, changes) : reply.fields;
+  const fields = withCors(
+    changes ? withChanges(reply.fields, changes) : reply.fields,
+    resolved ?? request?.resolved,
+    request,
+  );
   const head: string[] = [];
   let via = '';
   let cacheStatus = '';

@@ -1,5 +1,5 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
-import type { Resolved } from '../admission/request.ts';
+import type { ResolvedRequest } from '../admission/request.ts';
 import { bodyInMemory, NO_BODY } from '../cache/reply.ts';
 import { hitOn } from '../cache/source.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
@@ -9,6 +9,7 @@ import { type Coding, codedFields } from '../semantics/codings.ts';
 import { firstOf } from '../semantics/fields.ts';
 import { headOf, type PopNames } from './head.ts';
 import { withoutBody } from './narrowing.ts';
+import { hasOwnHead } from './ruled-fields.ts';
 
 /** Maximum total size of prepared responses, bytes, in addition to the memory cache of the store. */
 const BYTES_MAX = 16 * 1024 * 1024;
@@ -48,15 +49,17 @@ export class PreparedResponses {
 
   /** Returns the response, or a 304 without `body`. Throws if a stored header is invalid. */
   of(
-    resolved: Resolved,
+    requested: ResolvedRequest,
     stored: StoredResponse,
     now: number,
     body: Uint8Array | undefined,
     coding: Coding | 'identity' | undefined,
   ): PreparedResponse {
+    const { request, resolved } = requested;
+    const isOwn = hasOwnHead(requested);
     const cache = (body ? this.#whole : this.#short)[coding ?? 'only'];
     const age = ageOf(stored, now);
-    const known = cache.get(stored);
+    const known = isOwn ? undefined : cache.get(stored);
     if (known?.age === age && known.response && known.site === resolved.site) return known.response;
     const whole = {
       status: stored.replica.status,
@@ -66,9 +69,10 @@ export class PreparedResponses {
       age,
     };
     const reply = body ? whole : withoutBody(whole, 304);
-    const head = headOf(this.#names, reply, { resolved });
+    const head = headOf(this.#names, reply, { request, resolved });
     if (firstOf(stored.fields, 'date') === undefined) head.push('date', new Date().toUTCString());
     const response = new PreparedResponse(reply.status, head, body);
+    if (isOwn) return response;
     const isRepeated = known?.age === age;
     cache.set(stored, { age, site: resolved.site, response: isRepeated ? response : undefined });
     // A body from another cache stays in memory for as long as this refers to it.

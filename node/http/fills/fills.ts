@@ -446,7 +446,7 @@ export class Fills {
       variant,
       lifetimeMs,
       bornAt: bornAtOf(policy, headers, fetched.receivedAt),
-      rule: lifetimeRuleOf(resolved.effectiveRules, policy, status),
+      rule: lifetimeRuleOf(resolved.effectiveRules, policy, { status, headers }),
       isReusable: end !== 'doubtful' && isReusable(policy, variant, headers),
       end,
     });

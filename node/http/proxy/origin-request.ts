@@ -1,10 +1,11 @@
+import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
 import type { Exchange } from '../admission/exchange.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeContext } from '../cache/context.ts';
 import type { OriginRequest } from '../origins/origin.ts';
-import { endToEnd, type Fields, withChanges } from '../semantics/fields.ts';
+import { endToEnd, type Fields, firstOf, withChanges } from '../semantics/fields.ts';
 import { ADDRESS_FIELD, isDropped, NARROWING } from '../semantics/request-fields.ts';
-import { canonicalEncodings } from '../semantics/vary.ts';
+import { canonicalEncodings, SCHEME_FIELD } from '../semantics/vary.ts';
 
 /**
  * Returns the headers for an origin request. `whole` requests a complete, storable response: it omits conditions and
@@ -40,17 +41,22 @@ export function forwarded(
 
 /** Returns where a request for a resource goes, with `rewrite` and `requestHeaders` applied. */
 export function underRules(
-  { site, host, effectiveRules }: Resolved,
+  { site, host, name, effectiveRules }: Resolved,
   path: string,
   headers: Fields,
 ): Pick<OriginRequest, 'site' | 'host' | 'settings' | 'path' | 'headers'> {
   const { settings, rewritten } = effectiveRules;
+  const changes =
+    settings.requestHeaders &&
+    withVariables(settings.requestHeaders, 'requestHeaders', (variable) =>
+      variable === 'host' ? name : firstOf(headers, variable === 'scheme' ? SCHEME_FIELD : ADDRESS_FIELD),
+    );
   return {
     site,
     host,
     settings,
     path: rewritten === undefined ? path : rewritten + path.replace(/^[^?]*/, ''),
-    headers: settings.requestHeaders ? withChanges(headers, settings.requestHeaders) : headers,
+    headers: changes ? withChanges(headers, changes) : headers,
   };
 }
 

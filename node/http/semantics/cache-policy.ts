@@ -67,6 +67,9 @@ export interface PolicySettings {
   /** Whether `ignore` comes from a preset. */
   readonly isPresetIgnoring?: boolean;
   readonly staleIfError?: Settings['staleIfError'];
+  readonly staleWhileRevalidate?: Settings['staleWhileRevalidate'];
+  /** Set if the settings depend on the response. */
+  readonly forResponse?: ((response: ResponseHead) => PolicySettings) | undefined;
   readonly maxLifetime?: Settings['maxLifetime'];
   readonly heuristic: Heuristic | undefined;
   /** See `Site.shareCookies`. */
@@ -106,7 +109,8 @@ export interface StoringRequest {
  * Returns the cache policy of a response from any source (RFC 9111 §3, §4.2). `now`, Unix ms, replaces a missing Date.
  */
 export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now: number): CachePolicy {
-  const rule = given.isPresetIgnoring ? withinPresetLimits(given, response, now) : given;
+  const own = given.forResponse?.(response) ?? given;
+  const rule = own.isPresetIgnoring ? withinPresetLimits(own, response, now) : own;
   const { status, headers } = response;
   const control = cacheControlOf(headers);
   const { directives } = control;
@@ -142,7 +146,9 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
   if (isSession && !sharesSession) refusal ??= 'set-cookie';
   // A slice lives as long as the head of its file.
   if (!isKept && !isUsableStale && !sliceOf(rule.key ?? '')) refusal ??= 'freshness';
-  const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError);
+  // Without a lifetime, each use must be revalidated.
+  const graceMs = hasLifetime && !isFailure(status) ? rule.staleWhileRevalidate : undefined;
+  const limits = staleLimits(directives, ignoresLifetime, rule.staleIfError, graceMs);
   return {
     lifetimeMs: isNoCache ? 0 : lifetimeMs,
     isExplicit: explicit !== undefined,

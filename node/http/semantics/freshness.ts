@@ -75,12 +75,14 @@ export interface StaleLimits {
 /**
  * Reads the limits on serving a response stale. `must-revalidate`, `proxy-revalidate` and `no-cache` forbid it. So does
  * `s-maxage` (RFC 9111 §4.2.4), unless the response also has a directive of RFC 5861. A rule that `ignoresLifetime`
- * cancels `no-cache` and `stale-while-revalidate`. A rule's `ifErrorMs` replaces `stale-if-error`.
+ * cancels `no-cache` and `stale-while-revalidate`. A rule's `ifErrorMs` replaces `stale-if-error`, and its
+ * `whileRevalidateMs` the other directive.
  */
 export function staleLimits(
   directives: Directives,
   ignoresLifetime = false,
   ifErrorMs?: number,
+  whileRevalidateMs?: number,
 ): StaleLimits {
   const strict =
     directives.has('must-revalidate') ||
@@ -90,8 +92,9 @@ export function staleLimits(
     const seconds = strict ? undefined : directives.seconds(name);
     return typeof seconds === 'number' ? seconds : undefined;
   };
+  const stated = ignoresLifetime ? 0 : (granted('stale-while-revalidate') ?? 0);
   return {
-    whileRevalidate: ignoresLifetime ? 0 : (granted('stale-while-revalidate') ?? 0),
+    whileRevalidate: whileRevalidateMs === undefined || strict ? stated : whileRevalidateMs / 1000,
     ifError: ifErrorMs === undefined || strict ? granted('stale-if-error') : ifErrorMs / 1000,
     forbidden: strict || directives.has('s-maxage'),
   };

@@ -8,6 +8,7 @@ import { declareLimit } from '../../../protocol/core/ports/metrics.ts';
 import { COUNTED_PER_SECOND, Sampler } from '../../../protocol/demand/sampler.ts';
 import { systemClock as clock, demandClock } from '../../platform/clock.ts';
 import { collectGarbage } from '../../platform/garbage.ts';
+import { clientCountries } from '../../platform/geoip.ts';
 import { preparePageCache } from '../../platform/page-cache.ts';
 import { ThreadRecords, type ThreadReport } from '../../platform/thread-report.ts';
 import { type StorePlace, StoreView } from '../../storage/store-view.ts';
@@ -114,7 +115,12 @@ export class HttpWorker {
     const view = store && new StoreView(store, data.copyBytes / 2, data.connections.rows.length);
     setInterval(() => view?.blobs.closeIdle(), CLOSE_MS).unref();
     const context = hitContext(data, copies, view);
-    const clients = new Clients(() => NO_REGION, options.trusted, data.clientKey);
+    const clients = new Clients(
+      () => NO_REGION,
+      options.trusted,
+      data.clientKey,
+      clientCountries(options.geoDatabase, clock),
+    );
     const sampler = new Sampler(COUNTED_PER_SECOND / data.connections.rows.length, Math.random);
     const tap = new RequestTap(this.#tapped, clock, 1 / data.connections.rows.length);
     const requests = new RequestLog(data.keepsHeads, clock, sampler, tap);

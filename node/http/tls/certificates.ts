@@ -26,6 +26,7 @@ export interface KeyPair {
   readonly key: string;
   /** The DNS names for which to serve it. By default, all that the certificate has. */
   readonly names?: readonly string[];
+  readonly isAutomatic?: boolean;
 }
 
 /** The certificates of a TLS listener: the default one, and others that SNI can select. */
@@ -61,11 +62,12 @@ export class Certificates {
 /** Adds automatic certificates to those from files. A file takes precedence for its names, also as a wildcard. */
 export function withAutomatic(
   files: EdgeTls | undefined,
-  automatic: readonly Required<KeyPair>[],
+  automatic: readonly Required<Omit<KeyPair, 'isAutomatic'>>[],
 ): EdgeTls | undefined {
   const taken = new Set([files, ...(files?.others ?? [])].flatMap((pair) => pair?.names ?? []));
   const added = automatic.map((pair) => ({
     ...pair,
+    isAutomatic: true,
     names: pair.names.filter((name) => !taken.has(name) && !taken.has(wildcardOf(name))),
   }));
   const first = files ?? added[0];

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../cluster/charter/charter.ts';
 import type { Rule } from '../../cluster/charter/rule.ts';
+import { queryRulesOf } from '../../sites/keying.ts';
 import { routesOf } from '../../sites/origins.ts';
 import { Sites } from '../../sites/sites.ts';
 import { NO_SITE } from '../monitoring/response-counts.ts';
@@ -25,6 +26,14 @@ export function hasNewRoutes(old: Site | undefined, site: Site): boolean {
   return !old || !isDeepStrictEqual(routes(old), routes(site));
 }
 
+/** Returns rules that overrule `key.query` of a site with that of its `old` version. */
+function keepingKeys(old: Site, site: Site): Rule[] {
+  const rules = queryRulesOf(old);
+  return isDeepStrictEqual(rules, queryRulesOf(site))
+    ? []
+    : [...rules, { name: 'query', key: { query: ['*'] } }];
+}
+
 /**
  * Returns the sites with which a canary PoP serves clients. They differ from `after`, so that the canary leaves nothing
  * behind, even if the PoP is killed:
@@ -32,7 +41,7 @@ export function hasNewRoutes(old: Site | undefined, site: Site): boolean {
  * - Clients and their caches get `no-store` from a changed site.
  * - Rules that shape a response already change its config hash. A site with other origins gets its own hash, too. No
  *   other PoP and no other charter then uses what it stores, and the canary sees the new origin at once.
- * - What concerns other PoPs, purges or the disk stays as it is. A removed site only loses its hosts.
+ * - What concerns other PoPs, purges or the disk stays as it is, also the cache keys. A removed site only loses its hosts.
  *
  * @param id unique to this canary run; letters and digits
  */
@@ -48,7 +57,7 @@ export function canarySites(before: readonly Site[], after: readonly Site[], id:
       ...(isApart && { requestHeaders: { [`trial-${id}`]: false } }),
     };
     const { watch: _watch, verify: _verify, ...rest } = site;
-    const { secret, allow } = old ?? site;
+    const { secret, allow, normalise } = old ?? site;
     return {
       ...rest,
       ...(old?.watch && { watch: old.watch }),
@@ -56,7 +65,8 @@ export function canarySites(before: readonly Site[], after: readonly Site[], id:
       ...(isApart && { shield: 'off' }),
       secret,
       allow,
-      rules: [rule, ...(site.rules ?? [])],
+      normalise,
+      rules: [rule, ...(old ? keepingKeys(old, site) : []), ...(site.rules ?? [])],
     };
   });
   return [...tried, ...before.filter((site) => !next.ofId(site.id)).map((site) => ({ ...site, hosts: [] }))];

@@ -1,77 +1,20 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Site } from '../../cluster/charter/charter.ts';
 import { PresageError } from '../../core/errors.ts';
-import { actionOf, locationOf, queryOf } from '../../sites/actions.ts';
-import { deciderOf, effectiveRulesOf } from '../../sites/effective-rules.ts';
-import { canonicalHost, hostName, requestedTarget } from '../../sites/key.ts';
-import { keyingOf } from '../../sites/keying.ts';
-import { originsOf } from '../../sites/origins.ts';
 import type { Sites } from '../../sites/sites.ts';
 import { NO_SITE } from '../monitoring/response-counts.ts';
 import { type Effect, SHIFTS_MAX, type Shift } from './reports.ts';
 import type { SampledRequest } from './sample.ts';
+import { type ClientRequest, HOPS_MAX, redirected, type Treatment, treatmentOf } from './treatment.ts';
 
-/** Redirects after which a chain counts as a loop. Browsers follow 20. */
-const HOPS_MAX = 10;
 const FROM_ORIGIN = "the origin's response";
-
-/** What a charter does with a request. */
-interface Treatment {
-  readonly site: Site | undefined;
-  /** Set if the PoP responds itself. */
-  readonly status?: number;
-  readonly location?: string | undefined;
-  /** The rule that responds or bypasses, or else the one that chooses the origin. */
-  readonly rule?: string | undefined;
-  readonly isBypassed?: boolean;
-  readonly origins?: readonly string[];
-  /** Equal for two charters if they can use the same stored response. */
-  readonly stored?: readonly unknown[];
-}
-
-type ClientRequest = Pick<SampledRequest, 'method' | 'host' | 'target' | 'secure' | 'address' | 'raw'>;
-
-/** Throws `HTTP_*` for a malformed request. */
-function treatmentOf(sites: Sites, request: ClientRequest): Treatment {
-  const host = canonicalHost(request.host, request.secure ? 443 : 80);
-  const name = hostName(host);
-  const site = sites.ofHost(name);
-  if (!site) return { site, status: 421 };
-  if (site.httpsRedirect && !request.secure)
-    return { site, status: 301, location: `https://${name}${request.target}` };
-  const { key, path, verbatim } = requestedTarget(host, request.target, keyingOf(site));
-  const effectiveRules = effectiveRulesOf(site, name, path);
-  const query = queryOf(verbatim);
-  const action = actionOf(effectiveRules, { ...request, query });
-  if (action?.kind === 'respond') {
-    const { status, rule } = action;
-    return { site, status, rule: rule.name, location: locationOf(rule, path, query) };
-  }
-  const origins = originsOf(site, effectiveRules.settings);
-  if (action) return { site, origins, isBypassed: true, rule: action.rule.name };
-  return {
-    site,
-    origins,
-    rule: deciderOf(effectiveRules, 'origin')?.name,
-    stored: [site.secret, key, effectiveRules.configHash],
-  };
-}
 
 /** Whether the redirects of a charter, starting with `first`, never end. */
 function loops(sites: Sites, request: ClientRequest, first: Treatment): boolean {
   let [asked, { location }] = [request, first];
   for (let hops = 0; hops < HOPS_MAX; hops += 1) {
-    const base = `${asked.secure ? 'https' : 'http'}://${asked.host}${asked.target}`;
-    const url = location === undefined ? null : URL.parse(location, base);
-    // A site for all hosts does not mean that every host leads here.
-    if (!url || !(url.hostname === URL.parse(base)?.hostname || sites.ofHost(url.hostname, true)))
-      return false;
-    asked = {
-      ...asked,
-      host: url.host,
-      target: url.pathname + url.search,
-      secure: url.protocol === 'https:',
-    };
+    const following = redirected(sites, asked, location);
+    if (!following) return false;
+    asked = following;
     ({ location } = treatmentOf(sites, asked));
   }
   return true;

@@ -2,7 +2,7 @@ import { SITES_MAX } from '../../cluster/charter/features.ts';
 import type { RuleConditions } from '../../cluster/charter/rule.ts';
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { Sampler } from '../../demand/sampler.ts';
-import { pairOf } from '../../sites/conditions.ts';
+import { type CountryOf, pairOf } from '../../sites/conditions.ts';
 
 /** Requests per second that enter the sample, and the number that it keeps. */
 export const SAMPLED_PER_SECOND = 40;
@@ -24,6 +24,7 @@ export interface SampledRequest {
   readonly secure: boolean;
   /** Empty if it is unknown. */
   readonly address: string;
+  readonly countryOf?: CountryOf | undefined;
   /** Header lines, `[name, value, …]`. */
   readonly raw: readonly string[];
   /** Status from the origin or a store; 0 if it is unknown, or the PoP has responded itself. */
@@ -41,6 +42,7 @@ export interface SampledRequest {
 export class RequestSample {
   /** Set on a canary, whose responses do not reflect the charter in effect. */
   isPaused = false;
+  countryOf: CountryOf | undefined;
   readonly #sampler = new Sampler(SAMPLED_PER_SECOND, evenlySpread());
   /** JSON, which is compact and shares no memory with the request. */
   readonly #kept: string[] = [];
@@ -54,14 +56,7 @@ export class RequestSample {
 
   keep(request: SampledRequest): void {
     if (this.isPaused) return;
-    const { method, host, target, raw } = request;
-    this.#kept[this.#next] = JSON.stringify({
-      ...request,
-      method: method.slice(0, NAME_MAX),
-      host: host.slice(0, TARGET_MAX),
-      target: withoutValues(target.slice(0, TARGET_MAX)),
-      raw: redacted(raw),
-    });
+    this.#kept[this.#next] = JSON.stringify(withoutSecrets(request));
     this.#next = (this.#next + 1) % SAMPLE_MAX;
   }
 
@@ -76,9 +71,18 @@ export class RequestSample {
   }
 
   requests(): SampledRequest[] {
-    return this.#kept.map((text) => JSON.parse(text));
+    return this.#kept.map((text) => ({ ...JSON.parse(text), countryOf: this.countryOf }));
   }
 }
+
+/** Returns a request without the values that could be credentials. */
+export const withoutSecrets = (request: SampledRequest): SampledRequest => ({
+  ...request,
+  method: request.method.slice(0, NAME_MAX),
+  host: request.host.slice(0, TARGET_MAX),
+  target: withoutValues(request.target.slice(0, TARGET_MAX)),
+  raw: redacted(request.raw),
+});
 
 /** Returns a source of numbers from 0 to below 1 without a period: the multiples of the golden ratio. */
 function evenlySpread(): () => number {

@@ -1,5 +1,6 @@
 import { BoundedMap } from '../../core/bounded-map.ts';
 import { UNAVAILABLE } from '../../core/origin-statuses.ts';
+import { Lockout } from './lockout.ts';
 
 // A share of errors says little, because a scanner can raise it at will. A site fails only if there is a witness that one
 // client cannot be: several client networks, a change of the site, or an origin that answers nothing else.
@@ -7,6 +8,8 @@ import { UNAVAILABLE } from '../../core/origin-statuses.ts';
 /** Maximum number of remembered URLs of a site, and their maximum length. */
 const PAGES_MAX = 32;
 const PATH_LENGTH_MAX = 256;
+/** Maximum number of origins of a site that are told apart. */
+const ORIGINS_MAX = 8;
 /** Once `PAGES_MAX` is reached, one URL is replaced in this time, so that the popular ones stay. Real ms, as below. */
 const REPLACE_MS = 1_000;
 /** Number of client networks, URLs or responses that are no accident. */
@@ -84,11 +87,17 @@ export class SiteEvidence {
   readonly #pages = new Map<string, Page>();
   /** When each network has last got an error for a URL that has worked. */
   readonly #networks = new BoundedMap<string, number>(SEVERAL);
+  readonly #lockouts = new BoundedMap<string, Lockout>(ORIGINS_MAX);
   #outage: Outage | undefined;
   #ended: { readonly at: number; readonly status: number } | undefined;
   #replaceAt = 0;
   #goodAt = Number.NEGATIVE_INFINITY;
   #originGoodAt = Number.NEGATIVE_INFINITY;
+
+  /** When a client has last got a response below 400. */
+  get goodAt(): number {
+    return this.#goodAt;
+  }
 
   /** When the origin has last sent a response below 400. */
   get originGoodAt(): number {
@@ -131,10 +140,23 @@ export class SiteEvidence {
     this.#networks.set(network, now);
   }
 
+  /** Records a response that an origin has given to this PoP itself. */
+  answered(origin: string, status: number, path: string, network: string, now: number): void {
+    if (!this.#lockouts.has(origin)) this.#lockouts.set(origin, new Lockout());
+    const lockout = this.#lockouts.get(origin);
+    if (status < 400) lockout?.worked(now);
+    else
+      lockout?.failed(status, network, this.#pages.get(path)?.isPersonal === false ? path : undefined, now);
+  }
+
   /** Returns how the site fails, if it does. Errors from before its last change say nothing about it. */
-  failure(changedAt: number | undefined, now: number): ObservedFailure | undefined {
+  failure(changedAt: number | undefined, now: number, movedAt?: number): ObservedFailure | undefined {
     const from = Math.max(now - LASTS_MS, changedAt ?? Number.NEGATIVE_INFINITY);
-    return this.#originFailure(from, now) ?? this.#regression(from, changedAt);
+    return (
+      this.#originFailure(from, now) ??
+      this.#regression(from, changedAt) ??
+      [...this.#lockouts.values()].map((one) => one.failure(from, movedAt)).find(Boolean)
+    );
   }
 
   /** Number of failing URLs that can stand for the site. */

@@ -3,6 +3,7 @@ import { CHARTER_BYTES } from '../../cluster/charter/document.ts';
 import { type Codec, decode, encode, opaque } from '../../core/wire/codec.ts';
 import { bytes, popId, rows, text, uint } from '../../core/wire/schemas.ts';
 import { CANARY_MAX_MS, CANARY_REPORT, PREVIEW } from '../canary/reports.ts';
+import { REHEARSAL } from '../rehearsal/report.ts';
 import { NOTHING, operatorCall, PAYLOAD_BYTES, SURVEYED_POPS } from './calls.ts';
 import { historyReport } from './history.ts';
 
@@ -51,6 +52,14 @@ export const PREVIEW_CALL = operatorCall({
   role: 'charter',
   request: opaque(CHARTER_BYTES),
   reply: named('preview', PREVIEW),
+});
+
+/** Plays a draft beside the active charter. Unless it `fetches`, no origin is asked. */
+export const REHEARSE_CALL = operatorCall({
+  name: 'rehearse',
+  role: 'charter',
+  request: named('draft', v.object({ draft: charter, fetches: v.boolean() })),
+  reply: named('rehearsal', REHEARSAL),
 });
 
 /** Reserves a PoP for one run, or extends that, and reports on its canary. Fails with `CHANGE_BUSY`. */

@@ -8,10 +8,11 @@ import { ACME, nameList } from './acme.ts';
 import type { Charter, Site } from './charter.ts';
 import { secretName } from './origin-settings.ts';
 import { packPresets, unpackPresets } from './preset-encoding.ts';
-import { presetSchema, RULES_LENGTH_MAX, rulesSchema, shadowRulesSchema } from './rule.ts';
+import { presetSchema, RULES_LENGTH_MAX, type Rule, rulesSchema, shadowRulesSchema } from './rule.ts';
 import { SETTING_NAMES, type SettingName } from './rule-settings.ts';
 import { LARGE } from './size.ts';
 import { DELEGATED } from './terms.ts';
+import { VARIABLES } from './variables.ts';
 import { watchIntervalMs, watchList } from './watch.ts';
 
 /**
@@ -105,15 +106,14 @@ function rulesFeature(key: 'rules' | 'preset' | 'trial', schema: v.GenericSchema
   };
 }
 
-/** Marks that a rule has a setting, or a newer `value` of it, so that a release that cannot read this can name it. */
-const settingFeature = (setting: SettingName, value?: string): CharterFeature => ({
-  name: value === undefined ? `rules.${setting}` : `rules.${setting}.${value}`,
+/** Marks that a rule uses something, so that a release that cannot read this can name it. */
+const ruleFeature = (name: string, isUsedBy = (rule: Rule) => name in rule): CharterFeature => ({
+  name: `rules.${name}`,
   encode({ sites }) {
     const rules = sites.flatMap(({ rules, preset, trial }) =>
       [rules, preset?.rules, trial?.rules, trial?.preset?.rules].flatMap((list) => list ?? []),
     );
-    const isUsed = rules.some((rule) => setting in rule && (value === undefined || rule[setting] === value));
-    return isUsed ? encode(true) : undefined;
+    return rules.some(isUsedBy) ? encode(true) : undefined;
   },
   apply: (charter) => charter,
 });
@@ -154,11 +154,11 @@ const FEATURES: readonly CharterFeature[] = [
   siteFeature('certificateNames', nameList, (names) => (names.length > 0 ? names : undefined)),
   rulesFeature('rules', rulesSchema),
   rulesFeature('preset', presetSchema),
-  ...SETTING_NAMES.map((setting) => settingFeature(setting)),
+  ...SETTING_NAMES.map((setting) => ruleFeature(setting)),
   siteFeature('watch', watchList, (entries) => entries),
   siteFeature('watchInterval', watchIntervalMs, (ms) => ms),
   siteFlag('warm', true),
-  settingFeature('clientAddress', 'passed'),
+  ruleFeature('clientAddress.passed', ({ clientAddress }) => clientAddress === 'passed'),
   externalAccountFeature,
   rulesFeature('trial', shadowRulesSchema),
   siteFlag('spotChecks', true),
@@ -168,6 +168,12 @@ const FEATURES: readonly CharterFeature[] = [
     (value) => value,
   ),
   siteFeature('dnsPops', v.literal(2), (count) => (count === 1 ? undefined : count)),
+  ...['country', 'type', 'status', 'ignoreCase'].map((name) => ruleFeature(name)),
+  ruleFeature('variables', (rule) =>
+    Object.entries(VARIABLES).some(([setting, names]) =>
+      JSON.stringify(rule[setting as SettingName])?.match(names),
+    ),
+  ),
 ];
 
 /** Names of the features that this release can read. */

@@ -12,6 +12,8 @@ export interface Setting<T = unknown> {
   readonly isTable?: boolean;
   /** Whether a rule with a request condition may have it. Such a setting must not shape a stored response. */
   readonly isPerRequest?: boolean;
+  /** Whether a rule with a response condition may have it. Such a setting must not shape the request. */
+  readonly isPerResponse?: boolean;
   /** Another setting. If a rule other than the site itself decides that one, only this rule can set this one. */
   readonly belongsTo?: string;
   /** Returns the part of the value that shapes the origin's response, as plain data, or undefined if none does. */
@@ -21,6 +23,8 @@ export interface Setting<T = unknown> {
 /** Maximum number of entries in a list or table of a rule, and length of a text. */
 const ENTRIES_MAX = 256;
 const TEXT_MAX = 2048;
+/** Maximum length of a `body` or an error page. */
+export const PAGE_MAX = 64 * 1024;
 const DAY_MS = 86_400_000;
 /** Statuses that a lifetime without a table covers. */
 const USUAL_STATUSES = [200, 203, 204, 301, 308];
@@ -145,6 +149,41 @@ const rewrite = textLike(
   'a percent-encoded path without a query, such as "/v2/$1"',
 );
 
+const page = v.pipe(
+  v.string('expected text in quotes, or a file as in { file = "error.html" }'),
+  v.maxLength(PAGE_MAX, `expected at most ${PAGE_MAX} characters`),
+  v.check(
+    (text) => !/^[\w./-]+\.html?$/.test(text),
+    'this text would be sent as it is; for a file, write { file = "…" }',
+  ),
+);
+
+const errorPages = tableOf(
+  textLike(/^[45](?:\d\d|xx)$/, 'a status from 400 to 599, 4xx or 5xx'),
+  v.lazy((raw) => (raw === false ? v.literal(false) : page)),
+);
+
+const corsHeaders = v.exactOptional(listOf(textLike(/^(?:\*|[\w.-]+)$/, 'a header name, or "*"')));
+const cors = v.pipe(
+  v.strictObject({
+    origins: listOf(
+      textLike(
+        /^(?:\*|[a-z][a-z\d+.-]*:\/\/(?:\*\.)?[a-z\d._-]+(?::(?:\d+|\*))?)$/,
+        'an origin in lower case without a path, such as "https://*.example.net", or "*"',
+      ),
+    ),
+    methods: v.exactOptional(listOf(textLike(/^[A-Z-]+$/, 'a method in capitals, such as "PUT"'))),
+    headers: corsHeaders,
+    expose: corsHeaders,
+    credentials: v.exactOptional(v.boolean()),
+    maxAge: v.exactOptional(duration),
+  }),
+  v.check(
+    ({ origins: allowed, credentials }) => !(credentials && allowed.includes('*')),
+    'with `credentials`, "*" would let any website read personal pages; list the origins',
+  ),
+);
+
 /** `passed` states the address only in requests that pass by the cache. */
 export const clientAddress = v.union([v.boolean(), v.literal('passed')], 'expected true, false or "passed"');
 
@@ -161,7 +200,7 @@ const sorted = (list: readonly string[] = []) => (list.length > 0 ? list.toSorte
 
 /** All settings of rules. Append new ones. Each is also a feature of the charter. */
 export const SETTINGS = {
-  lifetime: setting<Readonly<Record<number, number>>>(lifetime, { isTable: true }),
+  lifetime: setting<Readonly<Record<number, number>>>(lifetime, { isTable: true, isPerResponse: true }),
   ignore: setting(listOf(v.picklist(['lifetime', 'no-store', 'set-cookie', 'reload'])), {
     configHash: (ignored) => sorted(ignored.filter((what) => what === 'no-store' || what === 'set-cookie')),
   }),
@@ -175,7 +214,7 @@ export const SETTINGS = {
     isTable: true,
     configHash: (changes) => sorted(Object.entries(changes).map((change) => JSON.stringify(change))),
   }),
-  responseHeaders: setting(responseHeaders, { isTable: true }),
+  responseHeaders: setting(responseHeaders, { isTable: true, isPerResponse: true }),
   respond: setting(respond, { isPerRequest: true }),
   location: setting(location, { isPerRequest: true, belongsTo: 'respond' }),
   rewrite: setting(rewrite),
@@ -192,11 +231,15 @@ export const SETTINGS = {
   follow: setting(listOf(followedHost), { configHash: sorted }),
   authorize: setting(v.literal('origin', 'expected "origin"'), { configHash: (by) => by }),
   harmlessHeaders: setting(harmlessHeaders, { configHash: sorted }),
-  staleIfError: setting(duration),
+  staleIfError: setting(duration, { isPerResponse: true }),
   rate: setting(rate, { isPerRequest: true }),
-  maxLifetime: setting(duration),
+  maxLifetime: setting(duration, { isPerResponse: true }),
   keepRemoved: setting(duration),
   stripCookies: setting(v.boolean()),
+  staleWhileRevalidate: setting(duration, { isPerResponse: true }),
+  body: setting(page, { isPerRequest: true, belongsTo: 'respond' }),
+  errorPages: setting(errorPages, { isTable: true }),
+  cors: setting(cors),
 };
 
 export type SettingName = keyof typeof SETTINGS;

@@ -17,15 +17,22 @@ export const URL_CONDITIONS = ['host', 'path'] as const;
 /**
  * Conditions that need a client's request. Replication and purges have none, so these cannot shape a stored response.
  */
-export const REQUEST_CONDITIONS = ['method', 'query', 'cookie', 'header', 'from'] as const;
+export const REQUEST_CONDITIONS = ['method', 'query', 'cookie', 'header', 'from', 'country'] as const;
+/** Conditions that need the response. They cannot shape its request. */
+export const RESPONSE_CONDITIONS = ['type', 'status'] as const;
+/** The country of an address that no database has. */
+export const NO_COUNTRY = 'XX';
 
-export const CONDITIONS = [...URL_CONDITIONS, ...REQUEST_CONDITIONS];
+export const CONDITIONS = [...URL_CONDITIONS, ...REQUEST_CONDITIONS, ...RESPONSE_CONDITIONS];
 
 export type RequestCondition = (typeof REQUEST_CONDITIONS)[number];
 
 /** Lists of patterns. A leading `!` makes an exception. */
 export type RuleConditions = {
-  readonly [K in (typeof URL_CONDITIONS)[number] | RequestCondition]?: readonly string[];
+  readonly [K in (typeof CONDITIONS)[number]]?: readonly string[];
+} & {
+  /** Whether `path` matches the letters A to Z in either case. */
+  readonly ignoreCase?: boolean;
 };
 
 /** A rule as the operator wrote it. Its name is `rule-3` if it had none, and `wordpress/admin` in a preset. */
@@ -72,6 +79,15 @@ const CONDITION_ENTRIES = {
   cookie: patterns(pair),
   header: patterns(pair),
   from: patterns(network),
+  country: patterns(textLike(/^!?[A-Z]{2}$/, 'a code of ISO 3166 in capitals, such as "GB"')),
+  type: patterns(textLike(/^!?[a-z*-]+\/[a-z\d.+*_-]+$/, 'a media type in lower case, such as "image/*"')),
+  status: patterns(
+    textLike(
+      /^!?(?!206|304)[2-5](?:\d\d|xx)$/,
+      'a status such as "404" or "2xx"; "200" includes 206 and 304',
+    ),
+  ),
+  ignoreCase: v.exactOptional(v.boolean()),
 };
 
 /** Returns the highest `$1` to `$9` in a text, or 0. */
@@ -92,6 +108,19 @@ export function conflictOf(
       `a rule with the condition \`${condition}\` may set only \`bypass\`, \`respond\` and \`rate\`, because a stored response must follow from host and path; move the setting to a rule of its own`,
     ];
   }
+  const late = RESPONSE_CONDITIONS.find((name) => name in rule);
+  const early = used.find((name) => !SETTINGS[name].isPerResponse);
+  if (late && early) {
+    const allowed = SETTING_NAMES.filter((name) => SETTINGS[name].isPerResponse).join(', ');
+    return [
+      early,
+      `a rule with the condition \`${late}\` may set only ${allowed}; move the setting to a rule of its own`,
+    ];
+  }
+  if (rule.ignoreCase && !rule.path)
+    return [undefined, '`ignoreCase` applies only to `path`, which the rule lacks'];
+  if (rule.body !== undefined && (!rule.respond || rule.respond === 204 || rule.respond === 205))
+    return ['body', 'expected `respond` in the same rule, with a status that has a body'];
   const redirects = REDIRECTS.includes(rule.respond || 0);
   if (redirects && rule.location === undefined) return ['respond', 'a redirect needs a `location`'];
   if (!redirects && rule.location !== undefined)

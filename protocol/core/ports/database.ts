@@ -26,6 +26,7 @@ export const TABLES = {
   releasePages: 51,
   releaseFindings: 52,
   markers: 55,
+  sitePeriods: 58,
   // Only the migration opens these.
   replicas: 1,
   tags: 6,
@@ -42,6 +43,7 @@ export const VITAL_TABLES: readonly TableName[] = [
   'pops',
   'operatorDocuments',
   'certificates',
+  'sitePeriods',
 ];
 
 /**

@@ -1,8 +1,9 @@
 import { PresageError } from '../../core/errors.ts';
-import type { PopId, SiteId } from '../../core/ids.ts';
+import { key16Of, type PopId, type SiteId } from '../../core/ids.ts';
 import { highest } from '../../core/ports/limits.ts';
 import type { Random } from '../../core/ports/random.ts';
 import type { PurgeFence, Replica, Validity } from '../../core/replica.ts';
+import type { SitePeriods } from '../../sites/periods.ts';
 import type { NoticeKind } from '../notices/notice.ts';
 import { BATCH_PURGES, type Progress, type PurgeBatch, seriesBehind, seriesOf } from './batch.ts';
 import { PurgeBudget } from './budget.ts';
@@ -88,6 +89,7 @@ export interface PurgeSetOptions {
   readonly self: PopId;
   /** Secret of a site of the charter. */
   readonly secretOf: (site: SiteId) => Uint8Array | undefined;
+  readonly periods?: SitePeriods;
   readonly maxPurgesPerIssuer?: number;
   /** Number of purges from batches that fit into memory. */
   readonly capacity?: number;
@@ -486,7 +488,15 @@ export class PurgeSet implements NoticeKind<Purge> {
   }
 
   handle(resource: Purgeable): PurgeHandle {
-    return handleOf(resource, this.hashesOf(resource.site), this.#options.self);
+    const { self, periods } = this.#options;
+    const site = this.hashesOf(resource.site);
+    const handle = handleOf(resource, site, self);
+    const keys = periods?.aliasesOf(resource);
+    if (!site || !keys?.length) return handle;
+    const aliases = keys.map((key) =>
+      handleOf({ ...resource, key, key16: key16Of(key, site.secret), tags: [] }, site, self),
+    );
+    return { ...handle, aliases };
   }
 
   /**
@@ -582,8 +592,13 @@ export class PurgeSet implements NoticeKind<Purge> {
     return matches;
   }
 
-  /** The scopes of a handle, and its prefixes of each length that was purged after `since`. */
   #scopesOf(handle: PurgeHandle, since: number): readonly string[] {
+    if (!handle.aliases) return this.#ownScopesOf(handle, since);
+    return [handle, ...handle.aliases].flatMap((one) => this.#ownScopesOf(one, since));
+  }
+
+  /** The scopes of a handle, and its prefixes of each length that was purged after `since`. */
+  #ownScopesOf(handle: PurgeHandle, since: number): readonly string[] {
     const site = handle.site && this.#sites.get(handle.site.site);
     if (!handle.site || !site || site.lastPrefix <= since) return handle.scopes;
     const scopes = [...handle.scopes];

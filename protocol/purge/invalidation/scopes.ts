@@ -22,7 +22,7 @@ export type PurgeScope =
   | { readonly kind: 'prefix'; readonly prefix: string };
 
 /** The properties of a resource that purges can match. */
-export interface Purgeable extends Pick<Replica, 'provenance'> {
+export interface Purgeable extends Pick<Replica, 'provenance'>, Partial<Pick<Replica, 'requestedAt'>> {
   readonly key: ResourceKey;
   readonly key16: Key16;
   readonly site: SiteId;
@@ -38,6 +38,8 @@ export interface PurgeHandle {
   readonly site: SiteScopes | undefined;
   /** The key16, also of the plain spelling, and the hash of each tag and of each PoP that fetched the response. */
   readonly scopes: readonly string[];
+  /** The same resource under the keys of `SitePeriods.aliasesOf`. */
+  readonly aliases?: readonly PurgeHandle[];
   /** Set for a slice. Hard purges of its file match it. Soft purges never do: revalidating the head is enough. */
   readonly slice?: { readonly file: Key16; readonly index: number };
 }

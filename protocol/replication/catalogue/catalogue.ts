@@ -168,23 +168,39 @@ export class Catalogue {
     // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
     if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentConfigHash(replica) ? 'stale' : 'gone';
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
+    if (held ? held.isSetAside : this.#options.trust.periods.isSetAside(replica)) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
     return 'valid';
   }
 
   /** See `ReplicaIndex.isTrusted`. */
   isTrusted(replica: Replica): boolean {
-    const { trust } = this.#options;
-    if (!(replica instanceof HeldReplica)) return trust.accepts(replica);
-    if (replica.trustGeneration !== trust.generation) {
-      replica.isTrusted = trust.accepts(replica);
-      replica.trustGeneration = trust.generation;
-    }
+    if (!(replica instanceof HeldReplica)) return this.#options.trust.accepts(replica);
+    this.#followCharter(replica);
     return replica.isTrusted;
+  }
+
+  /** Whether a replica is gone for good. One that only the rules exclude returns with the earlier rules. */
+  isPurged(replica: Replica): boolean {
+    return this.#purges.covers(replica.fence, replica) === 'gone';
+  }
+
+  #followCharter(held: HeldReplica): void {
+    const { trust } = this.#options;
+    if (held.trustGeneration === trust.generation) return;
+    held.trustGeneration = trust.generation;
+    held.isTrusted = trust.accepts(held);
+    held.isSetAside = trust.periods.isSetAside(held);
+    if (trust.periods.aliasesOf(held).length === (held.handle.aliases?.length ?? 0)) return;
+    // This finds the purges that are forgotten, and the next check all others.
+    this.#purged(held);
+    held.handle = this.#purges.handle(held);
+    held.checkedAt = -1;
   }
 
   /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
   #purged(held: HeldReplica): Validity {
+    this.#followCharter(held);
     const { ordinal } = this.#purges;
     if (held.checkedAt !== ordinal) {
       const since = Math.max(0, held.checkedAt);
@@ -267,7 +283,8 @@ export class Catalogue {
    * change without `replica` if it exceeds the storage budget.
    */
   adopt(replica: Replica, now: Moment): CatalogueChange | undefined {
-    if (!this.#options.trust.hasCurrentConfigHash(replica)) return undefined;
+    const { trust } = this.#options;
+    if (!trust.hasCurrentConfigHash(replica) || trust.periods.isSetAside(replica)) return undefined;
     const handle = this.#purges.handle(replica);
     if (this.#purges.covers(replica.fence, replica, handle) !== 'valid') return undefined;
     if (this.#options.clock.tooFarAhead(replica.version, now.real)) return undefined;
@@ -422,8 +439,8 @@ export class Catalogue {
     if (validity === 'gone' || (validity === 'stale' && !held.withdrawn)) this.onPurged(held);
     if (validity === 'gone') this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
-    else if ((validity === 'stale' || !this.isTrusted(held)) && !held.withdrawn) {
-      held.withdrawn = true;
+    else if (this.#isOffered(held) === held.withdrawn) {
+      held.withdrawn = !held.withdrawn;
       draft.addAnnouncement(held.id);
     }
   }
@@ -552,7 +569,7 @@ export class Catalogue {
   }
 
   #isOffered(held: HeldReplica): boolean {
-    return this.#purged(held) === 'valid' && this.isTrusted(held);
+    return this.#purged(held) === 'valid' && held.isTrusted && !held.isSetAside;
   }
 
   #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {

@@ -32,15 +32,16 @@ export class HeldReplica implements Replica {
   readonly rules: number;
 
   readonly id: VariantId;
-  readonly handle: PurgeHandle;
+  handle: PurgeHandle;
   /** Total length of key, variant, header fields and surrogate keys, which clients and origins can inflate. */
   readonly metadataBytes: number;
   /** Ordinal of the last purge that the replica was checked against. `purged` is the result. */
   checkedAt = -1;
   purged: Validity = 'valid';
-  /** Generation of `Trust` that the replica was checked against. `isTrusted` is the result. */
+  /** Generation of `Trust` that the replica was checked against. The next two are the result. */
   trustGeneration = -1;
   isTrusted = false;
+  isSetAside = false;
   /** Whether this PoP has announced that it does not offer the replica until it is revalidated. */
   withdrawn = false;
   /** Whether a newer version with other content is known. */

@@ -3,15 +3,18 @@ import type { Revocation } from '../../cluster/membership/revocation.ts';
 import type { PopId, SiteId } from '../../core/ids.ts';
 import type { NamedPop, Replica } from '../../core/replica.ts';
 import { effectiveRulesOfKey } from '../../sites/effective-rules.ts';
+import { SitePeriods } from '../../sites/periods.ts';
 
 /** Decides whether the PoPs that vouch for a replica suffice, under the current charter and revocations. */
 export class Trust {
   onUpdate: () => void = () => undefined;
+  readonly periods: SitePeriods;
   readonly #siteOf: (id: SiteId) => Site | undefined;
   #revokedSince: ReadonlyMap<PopId, number> = new Map();
   #generation = 0;
 
-  constructor(siteOf: (id: SiteId) => Site | undefined) {
+  constructor(siteOf: (id: SiteId) => Site | undefined, periods = new SitePeriods()) {
+    this.periods = periods;
     this.#siteOf = siteOf;
   }
 
@@ -20,7 +23,7 @@ export class Trust {
     return this.#generation;
   }
 
-  /** Call this after each change of the revocations or the charter. */
+  /** Call this after each change of the revocations, the charter or the periods. */
   update(revoked: readonly Revocation[]): void {
     this.#revokedSince = new Map(revoked.map(({ pop, since = 0 }) => [pop, since]));
     this.#generation += 1;

@@ -13,6 +13,7 @@ import {
   HISTORY_CALL,
   HOLD_CALL,
   PREVIEW_CALL,
+  REHEARSE_CALL,
   TRY_CALL,
 } from '../../../protocol/admin/operator/change-calls.ts';
 import {
@@ -21,6 +22,7 @@ import {
   OUTCOME,
   signOrder,
 } from '../../../protocol/admin/operator/orders.ts';
+import { sumOfRehearsals } from '../../../protocol/admin/rehearsal/report.ts';
 import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
 import { PresageError } from '../../../protocol/core/errors.ts';
@@ -109,6 +111,15 @@ export const operationTargets: readonly Target[] = [
       ],
     },
   ]),
+  codecTarget('change-rehearsal', REHEARSE_CALL.reply, [
+    {
+      played: 9,
+      fetched: 2,
+      findings: [{ site: 'www', url: 'https://www.example/', before: '200', after: '404' }],
+      doubts: ['no evidence'],
+      cache: [{ site: 'www', stored: 4, setAside: 1, deleted: 0, restored: 0, isEstimate: false }],
+    },
+  ]),
   codecTarget('change-commit', COMMIT_CALL.request, [{ run, charter: document }]),
   codecTarget('change-standing', COMMIT_CALL.reply, [
     { version: 2, hash, seen: 3, needsRestart: false, drained: [pop] },
@@ -130,7 +141,15 @@ export const operationTargets: readonly Target[] = [
     ({ effect }) => {
       const differences = [{ where: '', key: 'a', from: null, to: 'b' }];
       planLines(
-        { differences, effect: sumOfEffects([effect, effect]), risks: [], warnings: [], changesSites: true },
+        {
+          differences,
+          effect: sumOfEffects([effect, effect]),
+          risks: [],
+          warnings: [],
+          changesSites: true,
+          needsCanary: false,
+          rehearsal: sumOfRehearsals([]),
+        },
         1,
       );
     },

@@ -21,7 +21,7 @@ const tableOf = (settings: object) => ({
 });
 /** Both changes block a path that only the test asks for, which shows who serves them. */
 const GOOD = { rules: [{ path: ['/probe'], respond: 403 }] };
-/** The origin has nothing under this name, which no plan can know. */
+/** The origin has nothing under this name. */
 const BAD = { ...GOOD, originHost: 'wrong.example' };
 const REQUEST_GAP_MS = 200;
 
@@ -89,8 +89,42 @@ describe('presage apply', () => {
     expect(failing.size).toBe(0);
   });
 
-  it('rolls back a change that fails at the canary, and keeps none of its errors', async () => {
-    const result = await fleet.finish(apply.run(tableOf(BAD), canary).result);
+  it('refuses a change that fails in the rehearsal, and harms no client', async () => {
+    const { outcome, rehearsal } = await fleet.finish(apply.run(tableOf(BAD), canary).result);
+    expect([outcome, failing.size]).toEqual(['refused', 0]);
+    expect(rehearsal.findings).toMatchObject([
+      { url: `http://${STALE_HOST}/page`, before: '200', after: '404', pops: { length: 3 } },
+    ]);
+  });
+
+  it('finds the cache of all PoPs again after a wrong origin, but nothing that was purged', async () => {
+    const statuses = async (resource = fleet.logo) => {
+      const all = [];
+      for (const machine of fleet.machines) all.push((await fleet.get(machine, resource)).status);
+      return all;
+    };
+    await statuses();
+    await fleet.pass(5_000);
+    fleet.origin.down = true;
+    await fleet.finish(apply.run(tableOf(BAD), undefined, { force: true }).result);
+    expect(await statuses()).toEqual([502, 502, 502]);
+    const { store, sites, actors } = canary.pop.running!;
+    const bodies = store.purges.purgesFor(
+      sites.all[0]!.id,
+      { kind: 'prefix', prefix: fleet.page.key },
+      false,
+    );
+    const request = { kind: store.purges.name, bodies, wait: true };
+    await fleet.finish(actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 30_000));
+    expect((await fleet.finish(apply.run(tableOf(GOOD)).result)).outcome).toBe('applied');
+    expect([await statuses(), await statuses(fleet.page)]).toEqual([
+      [200, 200, 200],
+      [502, 502, 502],
+    ]);
+  });
+
+  it('rolls back a forced change that fails at the canary, and keeps none of its errors', async () => {
+    const result = await fleet.finish(apply.run(tableOf(BAD), canary, { force: true }).result);
     expect(result.outcome).toBe('rolled-back');
     expect(result.trial?.elapsedMs).toBeLessThan(CANARY_MS);
     expect([...failing].map(({ pop }) => pop.index)).toEqual([canary.pop.index]);

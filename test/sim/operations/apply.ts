@@ -112,6 +112,7 @@ export class SimulatedApply {
           dryRun: false,
           force,
           canaryMs: canary && CANARY_MS,
+          wantsCanary: true,
           isUrgent: !canary,
           waitMs: 60_000,
           requests: undefined,

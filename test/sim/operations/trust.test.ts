@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { PREVIEW_CALL } from '../../../protocol/admin/operator/change-calls.ts';
+import { PREVIEW_CALL, REHEARSE_CALL } from '../../../protocol/admin/operator/change-calls.ts';
 import { draftOf } from '../../../protocol/cluster/charter/document.ts';
 import { popIdOf } from '../../../protocol/cluster/membership/pop-key.ts';
 import { issueRevocations } from '../../../protocol/cluster/membership/revocation.ts';
@@ -63,6 +63,8 @@ describe('A PoP', () => {
     await expect(fleet.finish(link.call({ pop: a.pop.id }, PREVIEW_CALL, draft))).rejects.toThrow(
       'may not send',
     );
+    const rehearsal = link.call({ pop: a.pop.id }, REHEARSE_CALL, { draft, fetches: true });
+    await expect(fleet.finish(rehearsal)).rejects.toThrow('may not send');
   });
 
   it('that was down takes the charter of a key that has since expired from two witnesses', async () => {
@@ -100,15 +102,18 @@ describe('presage apply', () => {
     const signer = { ...charterKey('ci'), known: (await fleet.finish(apply.connect())).survey };
     const throughA = { signer, reaches: (machine: Machine) => machine === a };
     apply.liars.set(a, lies['knows no other PoP']);
-    expect(await block(['y'], throughA)).toMatchObject({ acknowledged: { length: 3 }, unverified: [] });
+    expect(await block(['x', 'y'], throughA)).toMatchObject({ acknowledged: { length: 3 }, unverified: [] });
     apply.liars.set(a, lies['acknowledges for everybody']);
     const forged = { reason: expect.stringContaining('forged') };
-    expect(await block(['z'], throughA)).toMatchObject({ outcome: 'incomplete', missing: [forged, forged] });
+    expect(await block(['x', 'y', 'z'], throughA)).toMatchObject({
+      outcome: 'incomplete',
+      missing: [forged, forged],
+    });
 
     apply.liars.set(a, lies['calls all others drained']);
     fleet.crash(c);
-    expect(await block(['z'])).toMatchObject({ outcome: 'incomplete' });
-    expect(await block(['z'])).toMatchObject({ outcome: 'incomplete', differences: [] });
+    expect(await block(['x', 'y', 'z'])).toMatchObject({ outcome: 'incomplete' });
+    expect(await block(['x', 'y', 'z'])).toMatchObject({ outcome: 'incomplete', differences: [] });
   });
 
   it('gives nothing to a revoked PoP that replies first', async () => {
@@ -131,9 +136,9 @@ describe('presage apply', () => {
 
     await expect(block(['x'])).rejects.toThrow(/by on-call.*\n.*rule leak/);
     expect(await block(['leak'])).toMatchObject({ outcome: 'unchanged' });
-    // CI has now seen the block, so it lifts it on purpose.
-    expect(await block([])).toMatchObject({ outcome: 'applied' });
-    await block(['second'], byHand);
+    // CI has now seen the block, so only the rehearsal objects to lifting it.
+    expect(await block([])).toMatchObject({ outcome: 'refused' });
+    await block(['leak', 'second'], byHand);
     await expect(block([])).rejects.toMatchObject({ code: 'CHANGE_REVERTS' });
     expect(await block([], { force: true })).toMatchObject({ outcome: 'applied' });
   });

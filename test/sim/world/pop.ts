@@ -225,6 +225,7 @@ export class SimulatedPop {
         },
         openDisk: async (name) => (name === 'witness' ? this.witness : this.disk).open(disk),
         origin: judged(origin.client(clock), clock),
+        openOrigin: () => origin.client(clock),
         countries: undefined,
         connect: async (known, operator) => {
           const made = network.join(index, this.certificate, life, {

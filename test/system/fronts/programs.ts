@@ -49,9 +49,10 @@ const INSTALL: Record<FrontKind, (place: Place, files: readonly ConfigFile[], wr
   varnish({ directory, port }, [file], write) {
     write('default.vcl', file?.content ?? '');
     const compiler = `-p 'cc_command=exec cc -O0 -fpic -shared -o %o %s'`;
+    const logger = /^# (varnishncsa .*)/m.exec(file?.content ?? '')?.[1];
     return [
       `varnishd -j none -F -n ${directory}/run -a 127.0.0.1:${port} -f ${directory}/default.vcl -p thread_pool_min=20 -p timeout_idle=600 ${compiler}`,
-      `${/^# (varnishncsa .*)/m.exec(file?.content ?? '')?.[1]} -n ${directory}/run -t off`,
+      ...(logger ? [`${logger} -n ${directory}/run -t off`] : []),
     ];
   },
   ats({ directory }, files, write) {

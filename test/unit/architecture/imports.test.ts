@@ -30,6 +30,7 @@ const FOLDERS = [
   'protocol/admin/monitoring',
   'protocol/admin/checks',
   'protocol/admin/canary',
+  'protocol/admin/rehearsal',
   'protocol/admin/operator',
   'forecasting/models',
   'forecasting/series',
@@ -95,6 +96,7 @@ const FOLDERS = [
   'node/dns/answers',
   'node/dns/server',
   'node/admin/telemetry',
+  'node/admin/rehearsal',
   'node/admin/canary',
   'node/admin/rpc/results',
   'node/admin/rpc/methods',
@@ -134,6 +136,7 @@ const TIMED_BY_CLOCK = [
   'node/http/cluster/',
   'node/http/prefetch/',
   'node/http/preload/',
+  'node/admin/rehearsal/',
 ];
 
 /** Files in pure folders that run threads. */

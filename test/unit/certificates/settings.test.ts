@@ -72,7 +72,7 @@ describe('withAutomatic', () => {
     const files = { ...pair('default', 'a.test'), others: [pair('wildcard', '*.b.test')] };
     expect(withAutomatic(files, [pair('auto', 'a.test', 'x.b.test', 'b.test')])).toEqual({
       ...files,
-      others: [...files.others, pair('auto', 'b.test')],
+      others: [...files.others, { ...pair('auto', 'b.test'), isAutomatic: true }],
     });
   });
 

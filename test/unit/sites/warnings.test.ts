@@ -107,7 +107,7 @@ describe('A rule that cannot mean what it says', () => {
       'respond = 301, location = "https://a.example/$request_uri"',
       'has $request_uri, which is sent as it is',
     ],
-    ['requestHeaders.X-Real-IP = "$remote_addr"', 'requestHeaders.X-Real-IP has $remote_addr'],
+    ['requestHeaders.X-Uri = "$request_uri"', 'requestHeaders.X-Uri has $request_uri'],
     ['path = ["!/*", "/public/*"]', '"/public/*" never matches'],
     ['host = ["shop.example"]', 'matches none of the `hosts`'],
     ['path = ["/a/**/b"]', '"/a/b", "/a/*/b"'],

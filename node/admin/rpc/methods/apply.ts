@@ -6,6 +6,7 @@ import {
   PREVIEW,
 } from '../../../../protocol/admin/canary/reports.ts';
 import { RUN_ID } from '../../../../protocol/admin/operator/change-calls.ts';
+import { REHEARSED } from '../../../../protocol/admin/rehearsal/report.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { Canary } from '../../canary/canary.ts';
 import type { SiteFile } from '../../canary/site-file.ts';
@@ -48,6 +49,7 @@ export const applyPlan = method({
   params: v.strictObject({
     content,
     requests: v.optional(list(request, "Requests to predict the effect on, instead of the PoP's sample")),
+    fetches: v.optional(boolean('Whether the rehearsal may ask origins [true]')),
   }),
   result: v.object({
     file: text("The daemon's configuration file"),
@@ -56,8 +58,13 @@ export const applyPlan = method({
     risks: list(text('Reason'), 'Why `presage apply` needs --force'),
     warnings: list(text('Warning'), 'What may be a mistake'),
     changesSites: boolean('Whether there is something to try'),
+    needsCanary: boolean('Whether only real clients can show the rest'),
+    rehearsal: v.pipe(
+      REHEARSED,
+      v.description('What the PoP has found by playing requests under both versions'),
+    ),
   }),
-  run: (params, daemon: Needs) => fileOf(daemon).plan(params.content, params.requests),
+  run: (params, daemon: Needs) => fileOf(daemon).plan(params.content, params.requests, params.fetches),
 });
 
 export const applyHold = method({

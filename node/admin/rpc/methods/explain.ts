@@ -12,6 +12,7 @@ import type { UtilityExplanation } from '../../../../protocol/placement/replica-
 import type { ReplicationKind } from '../../../../protocol/placement/replication-accounts.ts';
 import type { ReplicationRefusal } from '../../../../protocol/placement/utility.ts';
 import type { HeldReplica } from '../../../../protocol/replication/catalogue/held-replica.ts';
+import type { CountryOf } from '../../../../protocol/sites/conditions.ts';
 import { rulesOf } from '../../../../protocol/sites/effective-rules.ts';
 import type { Identity } from '../../../cluster/identity.ts';
 import type { EdgeCore } from '../../../http/edge.ts';
@@ -70,7 +71,7 @@ interface Needs extends Naming {
   readonly store: Pick<Store, 'replicas' | 'utility'>;
   readonly actors: Pick<Actors, 'forecaster' | 'replicator'>;
   readonly edge: {
-    readonly core: Pick<EdgeCore, 'seen'>;
+    readonly core: Pick<EdgeCore, 'seen' | 'clients'>;
     readonly fills: { readonly cacheability: Pick<Cacheability, 'whyUncacheable'> };
   };
   readonly releases: Pick<PreloadCommands, 'keeping'>;
@@ -112,7 +113,12 @@ export const explain = method({
     const [release] = keeping.sort((a, b) => b.until - a.until);
     const standing = held ? store.replicas.validity(held) : 'gone';
     const newFile = store.utility.families.explain(key16);
-    const rules = rulesFor(daemon, isKey16(wanted) ? key : wanted, request);
+    const rules = rulesFor(
+      daemon,
+      isKey16(wanted) ? key : wanted,
+      request,
+      daemon.edge.core.clients.countryOf,
+    );
     const uncacheable = daemon.edge.fills.cacheability.whyUncacheable(key16);
     const state = { isHeld: held !== undefined, isAlone: !identity.membership };
     // An uncacheable response has no utility, and is never replicated.
@@ -185,11 +191,12 @@ function rulesFor(
   { sites }: Naming,
   url: string | undefined,
   request: DescribedRequest,
+  countryOf: CountryOf | undefined,
 ): RulesFinding | undefined {
   if (url === undefined) return undefined;
   const { host, target } = splitUrl(url);
   const site = sites.ofHost(host);
-  return site && rulesOf(site).length > 0 ? explainRules(site, host, target, request) : undefined;
+  return site && rulesOf(site).length > 0 ? explainRules(site, host, target, request, countryOf) : undefined;
 }
 
 const rulesStep = ({ verdict, facts }: RulesFinding): Step => ({

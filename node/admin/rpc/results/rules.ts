@@ -20,6 +20,8 @@ import {
 import { canonicalTarget } from '../../../../protocol/sites/key.ts';
 import { keyingOf } from '../../../../protocol/sites/keying.ts';
 import { inlineToml } from '../../../cluster/toml-issues.ts';
+import { systemClock } from '../../../platform/clock.ts';
+import { clientCountries } from '../../../platform/geoip.ts';
 import { text } from './fields.ts';
 
 /** Parameters that describe a request for a URL. */
@@ -70,6 +72,7 @@ export function explainRules(
   host: string,
   target: string,
   described: DescribedRequest,
+  countryOf = clientCountries(undefined, systemClock),
 ): RulesFinding {
   const { path, verbatim, signed } = canonicalTarget(host, target, keyingOf(site));
   const effectiveRules = effectiveRulesOf(site, host, path);
@@ -77,6 +80,7 @@ export function explainRules(
     method: described.method?.toUpperCase() ?? 'GET',
     query: queryOf(verbatim),
     address: described.from ?? '',
+    countryOf,
     raw: (described.headers ?? []).flatMap((line) => {
       const colon = line.indexOf(':');
       return [line.slice(0, colon), line.slice(colon + 1).trim()];
@@ -85,12 +89,17 @@ export function explainRules(
   const action = actionOf(effectiveRules, request);
   const isRead = request.method === 'GET' || request.method === 'HEAD';
   const sources = effectiveRules.sources.filter(({ setting }) => {
-    if (action?.kind === 'respond') return setting === 'responseHeaders';
+    if (action?.kind === 'respond') return ['responseHeaders', 'errorPages', 'cors'].includes(setting);
     return (isRead && !action) || !['lifetime', 'ignore', 'key', 'compress'].includes(setting);
   });
   const limiter = action?.kind === 'respond' ? undefined : limiterOf(effectiveRules, request);
   const facts = { ...actionFacts(action, path, request), ...(limiter && rateFacts(limiter, request)) };
-  for (const source of sources) Object.assign(facts, settingFacts(source));
+  for (const source of sources) {
+    const { type = [], status = [] } = source.rule.written;
+    const responses = [...status, ...type].join(', ');
+    for (const [key, value] of Object.entries(settingFacts(source)))
+      facts[responses ? `${key} for ${responses}` : key] = value;
+  }
   if (effectiveRules.rewritten !== undefined && facts.rewrite)
     facts['path at the origin'] = effectiveRules.rewritten;
   const above = limiter ? '; answered with 429 above its rate' : '';
@@ -149,7 +158,10 @@ function whyApplied({ name, tests }: CompiledRule, request: RuledRequest): strin
 
 function settingFacts({ setting, entries, rule }: SettingSource): Record<string, string> {
   const written = rule.written[setting];
-  const shown = (value: unknown) => `${typeof value === 'string' ? value : inlineToml(value)} (${rule.name})`;
+  const brief = (value: string) =>
+    setting === 'errorPages' ? `a page of ${value.length} characters` : value;
+  const shown = (value: unknown) =>
+    `${typeof value === 'string' ? brief(value) : inlineToml(value)} (${rule.name})`;
   if (!entries) return { [setting]: shown(written) };
   if (typeof written !== 'object') {
     const isWhole = entries.length === Object.keys(rule.settings[setting] ?? {}).length;

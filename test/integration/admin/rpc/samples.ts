@@ -679,6 +679,8 @@ export const SAMPLES: { readonly [M in MethodName]: Result<M> } = {
     risks: [],
     warnings: [],
     changesSites: false,
+    needsCanary: false,
+    rehearsal: { pops: [], played: 0, fetched: 0, findings: [], doubts: [], cache: [] },
   },
   'apply.hold': { trial: null },
   'apply.try': { run: KEY16 },

@@ -1,0 +1,133 @@
+import type { Treatment } from '../../../protocol/admin/canary/treatment.ts';
+import type { Play } from '../../../protocol/admin/rehearsal/known-urls.ts';
+import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { atMost } from '../../../protocol/core/ports/waiting.ts';
+import { backgroundRequest, commonFields } from '../../http/fills/requests.ts';
+import { Cancellation } from '../../http/messages/cancellation.ts';
+import { attemptAt, routed } from '../../http/origins/attempt.ts';
+import type { OriginClient, OriginRequest } from '../../http/origins/origin.ts';
+import { underRules } from '../../http/proxy/origin-request.ts';
+import { clientHeadersOf, unpackHeaders } from '../../http/semantics/client-headers.ts';
+import { endToEnd, type Fields, linesOf } from '../../http/semantics/fields.ts';
+
+/** Limits of one rehearsal at one PoP: requests, and the time within which they begin, real ms. */
+const REQUESTS_MAX = 200;
+const BEGIN_MS = 8_000;
+/** Limits of one response. Of a longer body, the start and the length count. */
+export const RESPONSE_MS = 3_000;
+const BODY_BYTES = 256 * 1024;
+
+export interface Answer {
+  /** 502 or 504 if there is no response. `error` then has the reason. */
+  readonly status: number;
+  readonly error?: string;
+  readonly headers: Fields;
+  /** The body, one character for each byte. */
+  readonly text: string;
+  /** Size of a body of which `text` is only the start, if the origin states it. */
+  readonly length?: number | undefined;
+  readonly tookMs: number;
+}
+
+/** Returns the request that the origin would get, without cookies and credentials of the client. */
+export function originRequestOf(
+  { site, key }: Treatment,
+  { raw, secure }: Play,
+  via: string,
+): OriginRequest | undefined {
+  if (!site || !key) return undefined;
+  const sent = endToEnd(raw);
+  const repeated = unpackHeaders(clientHeadersOf((name) => linesOf(sent, name)));
+  const fields: Fields = [...commonFields(secure), ...repeated, ['accept-encoding', 'identity']];
+  const name = { key, key16: key16Of(key, site.secret) };
+  const { resolved, path, headers } = backgroundRequest(via, site, name, fields, { isAwaited: true });
+  return { ...underRules(resolved, path, headers), method: 'GET', fills: 'resource' };
+}
+
+/** Returns a text that is equal for requests that take the same way to the same origins, whatever their path. */
+export function wayOf(request: OriginRequest): string {
+  const { origins, settings } = routed(request);
+  const {
+    requestHeaders,
+    originTls,
+    originAuth,
+    originTimeout,
+    follow,
+    authorize,
+    clientAddress = true,
+  } = settings;
+  const hosts = origins.map((origin) =>
+    URL.canParse(origin) ? attemptAt(origin, routed(request)).host : '',
+  );
+  return JSON.stringify([
+    origins,
+    hosts,
+    requestHeaders,
+    originTls,
+    originAuth,
+    originTimeout,
+    follow,
+    authorize,
+    clientAddress,
+  ]);
+}
+
+/** Asks origins for one rehearsal, past the cache. */
+export class OriginAnswers {
+  /** Number of requests so far. */
+  sent = 0;
+  readonly #origin: OriginClient | undefined;
+  readonly #clock: Clock;
+  readonly #startedAt: number;
+  readonly #known = new Map<string, Promise<Answer | undefined>>();
+
+  /** Without a client, there are no answers. */
+  constructor(origin: OriginClient | undefined, clock: Clock) {
+    this.#origin = origin;
+    this.#clock = clock;
+    this.#startedAt = clock.monotonic();
+  }
+
+  /** Sends each request once for each `attempt`. Returns undefined beyond the limits. Never rejects. */
+  of(request: OriginRequest, attempt = 1): Promise<Answer | undefined> {
+    const name = JSON.stringify([wayOf(request), request.path, request.headers, attempt]);
+    const answer = this.#known.get(name) ?? this.#ask(request);
+    this.#known.set(name, answer);
+    return answer;
+  }
+
+  async #ask(request: OriginRequest): Promise<Answer | undefined> {
+    const startedAt = this.#clock.monotonic();
+    if (!this.#origin || this.sent >= REQUESTS_MAX || startedAt - this.#startedAt > BEGIN_MS)
+      return undefined;
+    this.sent += 1;
+    const signal = new Cancellation();
+    const failure = (error: string) => ({
+      status: error === 'ORIGIN_TIMEOUT' ? 504 : 502,
+      error,
+      headers: [],
+      text: '',
+    });
+    const reading = read(this.#origin, { ...request, signal }).catch((error: unknown) =>
+      failure(codeOf(error)),
+    );
+    const answer = await atMost(this.#clock, RESPONSE_MS, reading);
+    if (!answer) signal.abort(new PresageError('CANCELLED'));
+    return { ...(answer ?? failure('ORIGIN_TIMEOUT')), tookMs: this.#clock.monotonic() - startedAt };
+  }
+}
+
+async function read(origin: OriginClient, request: OriginRequest): Promise<Omit<Answer, 'tookMs'>> {
+  const { status, headers, length, body } = await origin.fetch(request);
+  request.signal?.addEventListener('abort', () => body.destroy());
+  let text = '';
+  for await (const piece of body) {
+    text += Buffer.from(piece).toString('latin1');
+    if (text.length <= BODY_BYTES) continue;
+    body.destroy();
+    return { status, headers, length, text: text.slice(0, BODY_BYTES) };
+  }
+  return { status, headers, text };
+}

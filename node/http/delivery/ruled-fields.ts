@@ -1,0 +1,56 @@
+import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
+import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
+import { allowedOrigin, corsFields } from '../../../protocol/sites/cors.ts';
+import type { EdgeRequest, Resolved, ResolvedRequest } from '../admission/request.ts';
+import type { Reply } from '../cache/reply.ts';
+import type { Source } from '../cache/source.ts';
+import { type Fields, firstOf } from '../semantics/fields.ts';
+
+/** Returns the word that nginx has for a source. A response from a peer has not cost the origin anything. */
+function cacheWordOf({ kind, why }: Source): string | undefined {
+  if (kind === 'none') return undefined;
+  if (why === 'bypass' || why === 'method') return 'BYPASS';
+  if (kind === 'miss' || kind === 'pass') return why === 'stale' ? 'EXPIRED' : 'MISS';
+  return kind === 'peer' ? 'HIT' : kind.toUpperCase();
+}
+
+/** Returns the `responseHeaders` for a reply, with their variables filled in. `pop` is in quotes. */
+export function changesFor(
+  { status, fields, source }: Reply,
+  { effectiveRules }: Resolved,
+  request: EdgeRequest | undefined,
+  pop: string,
+): Settings['responseHeaders'] {
+  // A 304 has no type of its own.
+  const rules = effectiveRules.forResponse?.(
+    status,
+    source.stored?.contentType ?? firstOf(fields, 'content-type'),
+  );
+  const { responseHeaders } = (rules ?? effectiveRules).settings;
+  return (
+    responseHeaders &&
+    withVariables(responseHeaders, 'responseHeaders', (name) => {
+      if (name === 'remote_addr') return request?.address;
+      return name === 'hostname' ? pop.replaceAll('"', '') : cacheWordOf(source);
+    })
+  );
+}
+
+/** Replaces what the origin says about CORS, if a rule has `cors`. */
+export function withCors(
+  fields: Fields,
+  resolved: Resolved | undefined,
+  request: EdgeRequest | undefined,
+): Fields {
+  const cors = resolved?.effectiveRules.settings.cors;
+  if (!cors) return fields;
+  const own = corsFields(cors, { method: request?.method ?? '', raw: request?.head.rawHeaders ?? [] });
+  return [...fields.filter(([name]) => !name.startsWith('access-control-')), ...own];
+}
+
+/** Whether the rules give a request another head than most requests for its response. */
+export function hasOwnHead({ request: { method, head }, resolved }: ResolvedRequest): boolean {
+  const { showsAddress, settings } = resolved.effectiveRules;
+  const origin = settings.cors && allowedOrigin(settings.cors, { method, raw: head.rawHeaders });
+  return showsAddress || (origin !== undefined && origin !== '*');
+}
