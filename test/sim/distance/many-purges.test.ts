@@ -227,11 +227,13 @@ describe.runIf(isLong)('Many purges', { timeout: 280_000 }, () => {
     await purge(NEAR, [SCOPES.tag('/a')]);
     for (let round = 0; round < 20; round += 1) await archive(round % 2, 50);
     await cluster.add(NEIGHBOR, 60_000);
-    for (const pop of POPS.toReversed()) {
+    for (const pop of POPS) {
       const { purges, archive, replicas } = cluster.running(pop).store;
       expect([...archive.progress.values()]).toEqual([500, 500]);
       expect(purges.size).toBeLessThan(purges.capacity);
       expect(replicas.usage().replicas).toBe(others.length);
+    }
+    for (const pop of POPS.toReversed()) {
       expect([hasForgotten(pop, '/a'), await read(pop, '/a')]).toEqual([true, 2]);
       for (const path of others) expect(await read(pop, path)).toBe(1);
     }

@@ -1,9 +1,9 @@
 import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import type { Result } from '../../../node/admin/rpc/methods/methods.ts';
-import { http, scratch, startDaemon } from '../daemon.ts';
-import { bodyOf, startOrigin } from '../origin.ts';
+import type { Result } from '../../node/admin/rpc/methods/methods.ts';
+import { http, scratch, startDaemon } from '../e2e/daemon.ts';
+import { bodyOf, startOrigin } from '../e2e/origin.ts';
 
 const pathsOf = (name: string, count: number, bytes: number): string[] =>
   Array.from({ length: count }, (_, at) => `/${bytes}/${name}-${at}.bin`);
@@ -49,6 +49,14 @@ describe('The store of a running PoP', () => {
     await missesOf(all);
     await expect.poll(() => missesOf(all)).toEqual([]);
     expect(folders.map((folder) => statSync(folder).mode & 0o777)).toEqual([0o700, 0o700]);
+  });
+
+  it('says when the number of files limits it, and not their size', async () => {
+    const { missesOf, status } = await start('--storage-objects', '1000');
+    const codes = async () => (await status()).problems.map(({ code }) => code);
+    expect(await codes()).not.toContain('TABLE_FULL');
+    await missesOf(pathsOf('many', 1_100, 100));
+    await expect.poll(codes).toContain('TABLE_FULL');
   });
 
   it('loses only the files of a disk that fails, and empties it when it comes back', async () => {
