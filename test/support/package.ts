@@ -11,7 +11,7 @@ export async function pack(directory: string): Promise<{ path: string; files: st
     cwd: ROOT,
   });
   const path = join(directory, stdout.trim());
-  const listed = await execute('tar', ['--list', '--file', path]);
+  const listed = await execute('tar', ['--list', '--file', path], { maxBuffer: 1 << 26 });
   return {
     path,
     files: listed.stdout

@@ -17,9 +17,13 @@ export const findProgram = (name: string): string | undefined =>
     .find(existsSync);
 
 /** Whether a test can run that needs `what`. In CI, it throws instead, so that no test is skipped unnoticed. */
-export function available(what: string, isThere: boolean): boolean {
+export function available(
+  what: string,
+  isThere: boolean,
+  hint = '.ci/install installs what the tests need',
+): boolean {
   if (isThere) return true;
-  const problem = `${what} is missing; .ci/install installs what the tests need`;
+  const problem = `${what} is missing; ${hint}`;
   if (process.env.CI) throw new Error(problem);
   console.warn(`skipped: ${problem}`);
   return false;

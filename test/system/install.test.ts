@@ -1,10 +1,18 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { appendFileSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { VERSION } from '../../node/platform/version.ts';
-import { http, scratch } from '../e2e/daemon.ts';
+import { http, scratch, startDaemon } from '../e2e/daemon.ts';
 import { presage } from '../support/command.ts';
 import { canCreateMachines, Machines } from '../support/machines.ts';
 import { execute, install, pack, ROOT } from '../support/package.ts';
@@ -20,6 +28,7 @@ const program = join(directory, 'global/bin/presage');
 const PATH = `${dirname(program)}:${dirname(process.execPath)}:${process.env.PATH}`;
 const example = (path: string) => join(directory, 'global/lib/node_modules/presage/node/examples', path);
 let files: string[];
+let packedPath: string;
 
 function folder(name: string): string {
   mkdirSync(join(directory, name), { recursive: true });
@@ -39,14 +48,65 @@ async function nodeOf(version: string): Promise<string> {
 beforeAll(async () => {
   const packed = await pack(folder('context'));
   files = packed.files;
+  packedPath = packed.path;
   await install(packed.path, folder('global'));
 });
 
+/** Expects each required dependency of an installed Presage in the version of the lock file. */
+function expectLocked(root: string): void {
+  const read = (...path: string[]) => JSON.parse(readFileSync(join(...path), 'utf8'));
+  const locked = Object.entries<{ version: string; dev?: true; optional?: true; devOptional?: true }>(
+    read(ROOT, 'package-lock.json').packages,
+  );
+  for (const [path, { version, dev, optional, devOptional }] of locked)
+    if (!dev && !optional && !devOptional)
+      expect(
+        read(existsSync(join(root, path)) ? root : join(root, '../..'), path, 'package.json').version,
+        path,
+      ).toBe(version);
+}
+
+/** Checks the types of the manual's programs in a project that has Presage, and runs the first against a PoP. */
+async function expectClient(cwd: string, dataDir: string): Promise<void> {
+  const page = readFileSync(join(ROOT, 'docs/reference/client.md'), 'utf8');
+  const programs = Array.from(page.matchAll(/```ts\n(.*?)```/gs), ([, code = '']) => code);
+  const mistakes = ["presage.call('purge', { tagg: 'a' })", "presage.call('prge', {})", 'missing[0].nmae'];
+  writeFileSync(
+    join(cwd, 'all.mts'),
+    [...programs, ...mistakes.map((code) => `// @ts-expect-error\n${code};`)].join('\n'),
+  );
+  const types = ['--types', 'node', '--typeRoots', join(ROOT, 'node_modules/@types')];
+  const flags = ['--noEmit', '--strict', '--module', 'nodenext', ...types, 'all.mts'];
+  expect(spawnSync(join(ROOT, 'node_modules/.bin/tsc'), flags, { cwd, encoding: 'utf8' })).toMatchObject({
+    status: 0,
+    stdout: '',
+  });
+  writeFileSync(join(cwd, 'purge.mts'), programs[0]!.replace('/var/lib/presage', dataDir));
+  expect((await execute(process.execPath, ['purge.mts'], { cwd })).stdout).toMatch(/^\S+ after \d+ ms\n$/);
+}
+
 describe('Package', () => {
-  it('contains only the program, its documentation and the examples', () => {
+  it('installs the versions that were tested', () =>
+    expectLocked(join(directory, 'global/lib/node_modules/presage')));
+
+  long.each(['file', 'git'])('gives a project a client with types, from %s', async (source) => {
+    const cwd = folder(`project-${source}`);
+    writeFileSync(join(cwd, 'package.json'), '{}');
+    await execute(
+      'npm',
+      ['install', '--prefer-offline', '--no-audit', source === 'git' ? `git+file://${ROOT}` : packedPath],
+      { cwd },
+    );
+    expectLocked(join(cwd, 'node_modules/presage'));
+    const daemon = await startDaemon(join(cwd, 'data'), ['--origin', `http://127.0.0.1:${await freePort()}`]);
+    onTestFinished(async () => void (await daemon.stop('SIGKILL')));
+    await expectClient(cwd, daemon.dataDir);
+  });
+
+  it('contains only the program with its dependencies, its documentation and the examples', () => {
     const needed =
-      /^(dist\/.*\.(js|json|html|css|svg|txt|toml)|docs\/.*|node\/examples\/.*|[A-Z]+(\.md)?|package\.json)$/;
-    expect(files.filter((file) => !needed.test(file) || file.includes('test/'))).toEqual([]);
+      /^(node_modules\/.*|dist\/.*\.(js|d\.ts|json|html|css|svg|txt|toml)|docs\/.*|node\/examples\/.*|[A-Z]+(\.md)?|package\.json)$/;
+    expect(files.filter((file) => !needed.test(file) || /^(?!node_modules).*test\//.test(file))).toEqual([]);
   });
 
   it.each(['22.19.0', process.versions.node])('runs a PoP on Node %s', async (version) => {
@@ -67,6 +127,7 @@ describe('Package', () => {
       stdout: expect.stringContaining(VERSION),
       stderr: '',
     });
+    if (node === process.execPath) await expectClient(folder('global/lib'), join(options.cwd, '.presage'));
     daemon.kill();
     expect(await once(daemon, 'exit')).toEqual([0, null]);
   });
@@ -77,6 +138,7 @@ describe('Package', () => {
       await install(`git+file://${ROOT}`, folder('git'));
       const { stdout } = await execute(process.execPath, [join(folder('git'), 'bin/presage'), 'config']);
       expect(stdout).toContain('http.listen');
+      expectLocked(join(folder('git'), 'lib/node_modules/presage'));
     },
     SLOW.timeout,
   );

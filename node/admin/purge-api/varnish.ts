@@ -141,9 +141,10 @@ function pathsOfTarget(request: RemoteRequest, path: string): Paths {
 function pathsOfPattern(pattern: string): Paths {
   if (ANYTHING.test(pattern)) return { path: '/', isPrefix: true };
   const start = pattern.replace(/^\^|(?:\.\*|\(\.\*\))\$?$/g, '');
-  const path = literalOf(start.replace(/\$$/, ''));
+  const isAnchored = /(?<!\\)\$$/.test(start);
+  const path = literalOf(isAnchored ? start.slice(0, -1) : start);
   if (!path.startsWith('/')) throw unsupported(pattern);
-  return { path, isPrefix: !start.endsWith('$') };
+  return { path, isPrefix: !isAnchored };
 }
 
 function literalOf(pattern: string): string {

@@ -1,10 +1,10 @@
 import type { Thread } from '../../../forecasting/workers/thread.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
+import type { DaemonEvent } from '../../client/events.ts';
 import { bytes } from '../../platform/terminal.ts';
 import { type ClientResult, DemoClients } from './cluster/clients.ts';
 import { DemoCluster } from './cluster/cluster.ts';
 import { DecisionLog } from './cluster/decision-log.ts';
-import type { FeedEvent } from './cluster/event-feed.ts';
 import { ORIGIN_PACE, type Origin, startOrigin } from './cluster/origin.ts';
 import { demandTime, play } from './cluster/player.ts';
 import type { DemoPop } from './cluster/pop.ts';
@@ -182,7 +182,7 @@ export class DemoRun {
     this.#wrong.push(`${path} from ${pop}: status ${status}, version ${version ?? 'unknown'}`);
   }
 
-  #onEvent(pop: DemoPop, event: FeedEvent): void {
+  #onEvent(pop: DemoPop, event: DaemonEvent): void {
     if (event.type === 'decision') this.#decisions.add(pop.name, event.data);
     if (event.type !== 'mirror') return;
     const { key, source, at } = event.data;

@@ -1,5 +1,6 @@
 import type { Writable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { encryptsDuringWrite } from './eager-tls.ts';
 import { EXTRA_BYTES, WRITE_BYTES, writeBytesOf } from './write-lengths.ts';
 
 /** Maximum total size of the unused buffers of a thread, bytes. */
@@ -37,11 +38,27 @@ const BUFFERS = new WriteBuffers();
 /** TLS encrypts during `write`, so its connections can share one buffer, which stays in the processor's cache. */
 const SHARED = Buffer.allocUnsafeSlow(WRITE_BYTES.long + EXTRA_BYTES);
 
+let isProven: boolean | undefined;
+
+/** If Node ever encrypted later, clients would get each other's bytes. So each thread tests it before it relies on it. */
+function mayShare(): boolean {
+  if (isProven === undefined) {
+    isProven = false;
+    void encryptsDuringWrite([SIZE_MIN, SHARED.length]).then((holds) => {
+      isProven = holds;
+    });
+  }
+  return isProven;
+}
+
 /** Whether a socket is done with the bytes of a write when the call returns. */
 const encryptsAtOnce = (
   socket: Writable & { readonly _writableState?: { readonly writing: boolean } },
 ): boolean =>
-  socket._writableState?.writing === false && socket.writableCorked === 0 && socket instanceof TLSSocket;
+  socket._writableState?.writing === false &&
+  socket.writableCorked === 0 &&
+  socket instanceof TLSSocket &&
+  mayShare();
 
 /** Whether a TLS connection takes this many bytes in one write. `keepWritesShort` splits longer ones. */
 export const fitsOneWrite = (socket: Writable, size: number): boolean =>

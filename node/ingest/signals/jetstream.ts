@@ -198,8 +198,10 @@ export class JetstreamConnector implements Connector {
     socket.addEventListener('message', ({ data }) => {
       if (this.#socket === socket) this.#receive(data);
     });
-    // The close event that follows handles the failure.
-    socket.addEventListener('error', () => undefined);
+    // On Node 22, no close event follows a refused connection.
+    socket.addEventListener('error', () => {
+      if (this.#socket === socket) this.#reconnectLater('the connection has failed');
+    });
     socket.addEventListener('close', ({ code }) => {
       if (this.#socket === socket) this.#reconnectLater(`closed with ${code}`);
     });

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { freePort } from '../../support/ports.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { startCluster } from '../cluster.ts';
 import { type Daemon, scratch, until } from '../daemon.ts';
 import { startOrigin } from '../origin.ts';
@@ -18,7 +19,7 @@ async function front(host: string, port: number): Promise<Server> {
   return server;
 }
 
-describe('DNS health checks', () => {
+describe.runIf(hasLoopbackNetwork())('DNS health checks', () => {
   it('routes clients away from a PoP until its front proxy is up', async () => {
     const origin = await startOrigin();
     onTestFinished(() => origin.close());

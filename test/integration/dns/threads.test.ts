@@ -9,6 +9,7 @@ import { ASSUMED_CAPACITY } from '../../../protocol/routing/load-meter.ts';
 import { type RoutingPop, RoutingTable } from '../../../protocol/routing/table.ts';
 import { labelOfKey16 } from '../../../protocol/sites/label.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { onLinux } from '../../support/system.ts';
 import { charter, heldInBoston, query, shop, zones } from '../../unit/dns/world.ts';
 
 const pop = (name: string, at: number, n: number, state: RoutingPop['state'] = 'up'): RoutingPop => ({
@@ -23,7 +24,7 @@ const pop = (name: string, at: number, n: number, state: RoutingPop['state'] = '
 const tableOf = (...pops: RoutingPop[]) =>
   RoutingTable.build({ charter, pops, holders: () => undefined, demand: new Map() });
 
-describe('DnsThreads', () => {
+describe.runIf(onLinux('SO_REUSEPORT'))('DnsThreads', () => {
   const metrics = new CountingMetrics();
   const sites = [{ id: shop, hosts: ['www.cdn.example'] }];
   const held = new Map([[heldInBoston, ['id-boston' as never]]]);

@@ -8,6 +8,7 @@ import { MemoryMonitor } from '../../../node/platform/memory.ts';
 import { key16Of, type RegionId, type ResourceKey } from '../../../protocol/core/ids.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { CountingMetrics, StepClock } from '../../support/step-clock.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
@@ -89,7 +90,7 @@ const variantsOf = (path: string) => under.index.get(ticketOf(path).key16).lengt
 const fetchWithoutClient = (path: string) =>
   under.edge.replication.copy(under.site, ticketOf(path), { source: 'client', pace: async () => undefined });
 
-describe('Abandoned requests', () => {
+describe.runIf(hasLoopbackNetwork())('Abandoned requests', () => {
   it.each([
     ['resets', head('/slow'), 1, 'resetAndDestroy'],
     ['closes', head('/slow'), 1, 'destroy'],
@@ -136,7 +137,7 @@ describe('Abandoned requests', () => {
   });
 });
 
-describe('Origin queue', () => {
+describe.runIf(hasLoopbackNetwork())('Origin queue', () => {
   it('serves another network while one has filled its share', async () => {
     await begin({ originOptions: { connections: 4, queue: 4 } });
     await occupy(4);
@@ -164,7 +165,7 @@ describe('Origin queue', () => {
   });
 });
 
-describe('Quotas', () => {
+describe.runIf(hasLoopbackNetwork())('Quotas', () => {
   it('limits the requests in flight of one network until they end', async () => {
     await begin({ options: { quotas: { ...QUOTAS, requests: 2 } } });
     const sockets = await occupy(2);
@@ -189,7 +190,7 @@ describe('Quotas', () => {
   });
 });
 
-describe('Memory', () => {
+describe.runIf(hasLoopbackNetwork())('Memory', () => {
   it('sheds the requests of the busiest network when memory is short', async () => {
     const memory = new MemoryMonitor(MIB, { clock: new StepClock(), metrics: new CountingMetrics() });
     await begin({ deps: { memory } });
@@ -238,7 +239,7 @@ describe('Memory', () => {
   });
 });
 
-describe('Unread downloads', () => {
+describe.runIf(hasLoopbackNetwork())('Unread downloads', () => {
   const SIZE = 12 * MIB;
 
   it.each([
@@ -257,7 +258,7 @@ describe('Unread downloads', () => {
   });
 });
 
-describe('Range amplification', () => {
+describe.runIf(hasLoopbackNetwork())('Range amplification', () => {
   it('fetches only the first range of a file that cannot be sliced, and the whole for a second one', async () => {
     await begin();
     const byte = (at: number) => get('/large', HOSTILE, { range: `bytes=${at}-${at}` });
@@ -279,7 +280,7 @@ describe('Range amplification', () => {
   });
 });
 
-describe('Schemes and fronts', () => {
+describe.runIf(hasLoopbackNetwork())('Schemes and fronts', () => {
   const https = { 'x-forwarded-proto': 'https' };
 
   it('does not share a redirect between http and https', async () => {

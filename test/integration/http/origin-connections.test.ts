@@ -17,6 +17,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { realClock, startEdge } from '../../support/edge-under-test.ts';
 import { selfSigned } from '../../support/self-signed.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
 import { startOrigin } from './origin.ts';
 
@@ -231,7 +232,7 @@ describe('An origin that resets a connection', () => {
 });
 
 describe('The first of two addresses', () => {
-  it.each([
+  it.runIf(hasLoopbackNetwork()).each([
     ['fails', (socket: Socket) => socket.end('no TLS here')],
     ['hangs', () => undefined],
   ])('loses if it %s in the TLS handshake', async (_what, answer) => {
@@ -246,7 +247,7 @@ describe('The first of two addresses', () => {
     expect(await clientOf(`https://origin.test:${port}`)({ method: 'POST', settings })).toBe('ok');
   });
 
-  it('comes last after it has closed a connection without a byte', async () => {
+  it.runIf(hasLoopbackNetwork())('comes last after it has closed a connection without a byte', async () => {
     const port = await listen(serverFor({}, 'ok'));
     await listen(
       rawServer((socket) => socket.end()),
@@ -276,7 +277,7 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
     expect(await clientOf(`http://127.0.0.1:${port}`, { connectTimeoutMs: 20 })(kind)).toBe('ORIGIN_TIMEOUT');
   });
 
-  it('may change while requests keep the connections busy', async () => {
+  it.runIf(hasLoopbackNetwork())('may change while requests keep the connections busy', async () => {
     const port = await listen(serverFor(kind, 'old'));
     await listen(serverFor(kind, 'new'), '127.0.0.2', port);
     network.addresses = ['127.0.0.1'];
@@ -286,25 +287,28 @@ describe.each(KINDS)('The address of the origin for %s', (_, kind) => {
     await expect.poll(() => request(kind), { interval: 5, timeout: 10_000 }).toBe('new');
   });
 
-  it.runIf(kind === KINDS[0][1])('keeps its connection until DNS names another address', async () => {
-    let connections = 0;
-    const port = await listen(serverFor(kind, 'old').on('connection', () => connections++));
-    await listen(serverFor(kind, 'new'), '127.0.0.2', port);
-    network.addresses = ['127.0.0.1'];
-    const request = clientOf(`http://origin.test:${port}`);
-    const now = performance.now.bind(performance);
-    let skippedMs = 0;
-    onTestFinished(vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs).mockRestore);
-    const later = () => {
-      skippedMs += 1_000;
-      return request(kind);
-    };
-    while (skippedMs < 150_000) await later();
-    expect(connections).toBe(1);
-    network.addresses = ['127.0.0.2', '127.0.0.1'];
-    while (skippedMs < 185_000) await later();
-    expect(await later()).toBe('new');
-  });
+  it.runIf(kind === KINDS[0][1] && hasLoopbackNetwork())(
+    'keeps its connection until DNS names another address',
+    async () => {
+      let connections = 0;
+      const port = await listen(serverFor(kind, 'old').on('connection', () => connections++));
+      await listen(serverFor(kind, 'new'), '127.0.0.2', port);
+      network.addresses = ['127.0.0.1'];
+      const request = clientOf(`http://origin.test:${port}`);
+      const now = performance.now.bind(performance);
+      let skippedMs = 0;
+      onTestFinished(vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs).mockRestore);
+      const later = () => {
+        skippedMs += 1_000;
+        return request(kind);
+      };
+      while (skippedMs < 150_000) await later();
+      expect(connections).toBe(1);
+      network.addresses = ['127.0.0.2', '127.0.0.1'];
+      while (skippedMs < 185_000) await later();
+      expect(await later()).toBe('new');
+    },
+  );
 
   it.each(['127.0.0.1', '[::1]', 'localhost'])(
     'may be %s with TLS, if its certificate is trusted',

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, it } from 'vitest';
 import { EDGE_DEFAULTS } from '../../../node/http/cache/context.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { type OriginUnderTest, startOrigin } from './origin.ts';
 
 let origin: OriginUnderTest;
@@ -45,7 +46,7 @@ afterEach(async () => {
   await origin.close();
 });
 
-describe.each([0, 1])('Pipelined requests with %i threads', (threads) => {
+describe.runIf(hasLoopbackNetwork()).each([0, 1])('Pipelined requests with %i threads', (threads) => {
   it('reach the origin together and once, and are answered in order', async () => {
     const paths = pathsOf(12);
     await send(paths, { threads });
@@ -77,7 +78,7 @@ describe.each([0, 1])('Pipelined requests with %i threads', (threads) => {
   });
 });
 
-describe('A queued response', () => {
+describe.runIf(hasLoopbackNetwork())('A queued response', () => {
   it('does not cut an earlier one when it breaks off', async () => {
     await send(pathsOf(2));
     await eventually(() => waiting.size).toBe(2);

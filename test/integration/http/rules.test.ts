@@ -7,6 +7,7 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { type Handler, type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
 type Headers = Record<string, string>;
@@ -301,7 +302,7 @@ describe('Requests under rules', () => {
     ]);
   });
 
-  it.each([0, 1])(
+  it.runIf(hasLoopbackNetwork()).each([0, 1])(
     'are judged by their own address although their heads are equal (%i threads)',
     async (threads) => {
       await begin(`${MINUTE}\nrules = [{ from = ["127.0.0.2"], respond = 403 }]`, sends(), { threads });

@@ -9,6 +9,7 @@ import { signatureQuery } from '../../../protocol/sites/signed-url.ts';
 import { mintToken } from '../../../protocol/sites/token.ts';
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 
 const TEXT = 'only for members';
 const FILM = Buffer.alloc(9 * MIB, TEXT);
@@ -40,7 +41,7 @@ async function get(path: string, slice: number, more: Record<string, string> = {
 const stored = (count: number) =>
   expect.poll(() => under.index.replicas.size, { timeout: 30_000 }).toBe(count);
 
-describe('Slices of a private site', () => {
+describe.runIf(hasLoopbackNetwork())('Slices of a private site', () => {
   const site = { private: true, accessKeys: [KEY] };
   const inSeconds = (seconds: number) => Math.floor(Date.now() / 1000) + seconds;
   const signed = (seconds: number) =>
@@ -73,7 +74,7 @@ describe('Slices of a private site', () => {
   });
 });
 
-describe('Slices of a URL with a token for the origin', () => {
+describe.runIf(hasLoopbackNetwork())('Slices of a URL with a token for the origin', () => {
   it('keeps them from other tokens and from shared demand', async () => {
     const demand: Demand[] = [];
     await begin({ deps: { observeSlice: (seen) => demand.push(seen) } }, '/film?token=a');
@@ -84,7 +85,7 @@ describe('Slices of a URL with a token for the origin', () => {
   });
 });
 
-describe('Slices under quotas', () => {
+describe.runIf(hasLoopbackNetwork())('Slices under quotas', () => {
   /** Starts an edge at which no time passes, so quotas never recover. Returns the delays, which end immediately. */
   async function beginLimited(quotas: Partial<typeof EDGE_DEFAULTS.quotas>): Promise<number[]> {
     const delays: number[] = [];

@@ -2,9 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { connect, createServer, type TLSSocket } from 'node:tls';
+import { connect, createServer, TLSSocket } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { keepWritesShort } from '../../../node/http/listeners/short-writes.ts';
+import { encryptsDuringWrite } from '../../../node/http/messages/eager-tls.ts';
 import { WRITE_BYTES, writeBytesOf } from '../../../node/http/messages/write-lengths.ts';
 import { ONE } from './certificates.ts';
 
@@ -48,5 +49,21 @@ describe('A TLS connection', () => {
     expect(writeBytesOf(socket)).toBe(WRITE_BYTES.long);
     socket.end();
     await once(client, 'close');
+  });
+});
+
+describe('The test of whether TLS encrypts during a write', () => {
+  it('holds on this Node', async () => expect(await encryptsDuringWrite([10, WRITE_BYTES.long])).toBe(true));
+
+  it('fails on one that encrypts later', async () => {
+    const { _write } = TLSSocket.prototype;
+    const late = vi.spyOn(TLSSocket.prototype, '_write').mockImplementation(function (
+      this: TLSSocket,
+      ...args
+    ) {
+      setImmediate(() => _write.apply(this, args));
+    });
+    onTestFinished(() => late.mockRestore());
+    expect(await encryptsDuringWrite([10, WRITE_BYTES.long])).toBe(false);
   });
 });

@@ -4,6 +4,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 import { ONE } from './certificates.ts';
 import { rawExchange } from './origin.ts';
 
@@ -226,7 +227,7 @@ describe('Upgrades', () => {
     expect(seen.join()).not.toMatch(/upgrade/i);
   });
 
-  it('limits the number of tunnels', async () => {
+  it.runIf(hasLoopbackNetwork())('limits the number of tunnels', async () => {
     const { port } = await start([ACCEPTED], { options: { maxConnections: 2 } });
     const from = (localAddress: string) =>
       send(connect({ port, host: '127.0.0.1', localAddress }), HANDSHAKE);

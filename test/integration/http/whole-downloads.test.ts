@@ -7,6 +7,7 @@ import { arrived } from '../../../protocol/core/replica.ts';
 import { fileOfHead, HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, realClock, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
+import { hasLoopbackNetwork } from '../../support/system.ts';
 
 const FILM = randomBytes(12 * MIB + 123);
 /** Localhost has no quotas. */
@@ -57,26 +58,29 @@ const RANGES = [
   ['-500', FILM.subarray(-500)],
 ] as const;
 
-describe.each(RANGES)('A one-time link, requested with the range %s', (range, expected) => {
-  it('reaches the origin once and unchanged if it is private', async () => {
-    await begin();
-    origin.fields = { 'cache-control': 'private' };
-    spendLink();
-    await expectBody(open(range), expected);
-    expect(origin.requests.map((headers) => headers.range)).toEqual([range && `bytes=${range}`]);
-  });
+describe.runIf(hasLoopbackNetwork()).each(RANGES)(
+  'A one-time link, requested with the range %s',
+  (range, expected) => {
+    it('reaches the origin once and unchanged if it is private', async () => {
+      await begin();
+      origin.fields = { 'cache-control': 'private' };
+      spendLink();
+      await expectBody(open(range), expected);
+      expect(origin.requests.map((headers) => headers.range)).toEqual([range && `bytes=${range}`]);
+    });
 
-  it.each([undefined, 'max-age=60'])('survives a pause with Cache-Control: %s', async (control) => {
-    await begin();
-    origin.fields = { 'cache-control': control };
-    spendLink();
-    const response = open(range);
-    await response.then(pause);
-    await expectBody(response, expected);
-  });
-});
+    it.each([undefined, 'max-age=60'])('survives a pause with Cache-Control: %s', async (control) => {
+      await begin();
+      origin.fields = { 'cache-control': control };
+      spendLink();
+      const response = open(range);
+      await response.then(pause);
+      await expectBody(response, expected);
+    });
+  },
+);
 
-describe('The response to a client’s own request', () => {
+describe.runIf(hasLoopbackNetwork())('The response to a client’s own request', () => {
   it('follows its If-Range', async () => {
     await begin();
     origin.fields = { 'cache-control': 'private' };
@@ -128,7 +132,7 @@ describe('The response to a client’s own request', () => {
   });
 });
 
-describe('A download of a partly stored file', () => {
+describe.runIf(hasLoopbackNetwork())('A download of a partly stored file', () => {
   it.each([undefined, '0-', '9-'])(
     'with the range %s completes from servers with their own ETags',
     async (range) => {
@@ -222,25 +226,34 @@ async function beginWithPeer(hasSlice: boolean): Promise<void> {
   under.index.replicas.clear();
 }
 
-it('A long range gets the new file if a peer has only the head of the old one', async () => {
-  await beginWithPeer(false);
-  const next = origin.put('/film', randomBytes(FILM.length));
-  await expectBody(open(`100-${5 * MIB}`), next.subarray(100, 5 * MIB + 1));
-});
+it.runIf(hasLoopbackNetwork())(
+  'A long range gets the new file if a peer has only the head of the old one',
+  async () => {
+    await beginWithPeer(false);
+    const next = origin.put('/film', randomBytes(FILM.length));
+    await expectBody(open(`100-${5 * MIB}`), next.subarray(100, 5 * MIB + 1));
+  },
+);
 
-it('A PoP keeps no head for its peers once a slice has shown that the file is deleted', async () => {
-  await begin();
-  await storeStart();
-  origin.refuse = () => [404];
-  const { statusCode, body } = await open();
-  await body.dump();
-  expect(statusCode).toBe(404);
-  await expect.poll(() => [...under.index.replicas.values()].flat().filter(fileOfHead)).toEqual([]);
-});
+it.runIf(hasLoopbackNetwork())(
+  'A PoP keeps no head for its peers once a slice has shown that the file is deleted',
+  async () => {
+    await begin();
+    await storeStart();
+    origin.refuse = () => [404];
+    const { statusCode, body } = await open();
+    await body.dump();
+    expect(statusCode).toBe(404);
+    await expect.poll(() => [...under.index.replicas.values()].flat().filter(fileOfHead)).toEqual([]);
+  },
+);
 
-it('A download gets the new file if a peer has only the start of the old one', async () => {
-  await beginWithPeer(true);
-  under.demand.push(60_000);
-  const next = origin.put('/film', randomBytes(FILM.length));
-  await expectBody(open(), next);
-});
+it.runIf(hasLoopbackNetwork())(
+  'A download gets the new file if a peer has only the start of the old one',
+  async () => {
+    await beginWithPeer(true);
+    under.demand.push(60_000);
+    const next = origin.put('/film', randomBytes(FILM.length));
+    await expectBody(open(), next);
+  },
+);

@@ -8,6 +8,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { openLevel } from '../../../node/storage/level.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
 import { CountingMetrics, silentLog } from '../../support/step-clock.ts';
+import { onLinux } from '../../support/system.ts';
 
 const spec = recordTable(
   'learned',
@@ -164,34 +165,37 @@ describe('LevelDB database', () => {
     expect(readFileSync(join(directory, 'CURRENT'), 'utf8')).toMatch(/^MANIFEST/);
   });
 
-  it('allows only reads while the disk is full, and recovers when space is freed', async () => {
-    // A file size limit simulates the full disk, because it needs neither a mount nor privileges.
-    const child = fork(new URL('./level-filler.ts', import.meta.url), [directory], {
-      execPath: '/bin/sh',
-      execArgv: ['-c', 'ulimit -S -f 512; exec "$0" "$@"', process.execPath],
-    });
-    const reports: Record<string, unknown>[] = [];
-    child.on('message', (report: Record<string, unknown>) => {
-      reports.push(report);
-      if (reports.length > 1) return;
-      execFileSync('prlimit', ['--pid', String(child.pid), '--fsize=unlimited']);
-      child.send('there is room');
-    });
-    expect(await new Promise((resolve) => child.on('close', resolve))).toBe(0);
-    expect(reports).toMatchObject([{ code: 'STORE_FULL', readable: true }, { readable: true }]);
-    expect(reports[1]?.lines).toEqual([
-      'the database cannot be written; reads continue',
-      'the database can be written again',
-    ]);
-    const stored = Number(reports[0]?.stored);
-    const database = await open();
-    const blocks = database.table({
-      name: 'learned',
-      encode: (b: Uint8Array) => b,
-      decode: (b) => b,
-    });
-    for (let id = 0; id < stored; id += 1) expect((await blocks.get(`k${id}`))?.[0]).toBe(id % 251);
-    expect(await blocks.get('again')).toHaveLength(4096);
-    await database.close();
-  });
+  it.runIf(onLinux('prlimit'))(
+    'allows only reads while the disk is full, and recovers when space is freed',
+    async () => {
+      // A file size limit simulates the full disk, because it needs neither a mount nor privileges.
+      const child = fork(new URL('./level-filler.ts', import.meta.url), [directory], {
+        execPath: '/bin/sh',
+        execArgv: ['-c', 'ulimit -S -f 512; exec "$0" "$@"', process.execPath],
+      });
+      const reports: Record<string, unknown>[] = [];
+      child.on('message', (report: Record<string, unknown>) => {
+        reports.push(report);
+        if (reports.length > 1) return;
+        execFileSync('prlimit', ['--pid', String(child.pid), '--fsize=unlimited']);
+        child.send('there is room');
+      });
+      expect(await new Promise((resolve) => child.on('close', resolve))).toBe(0);
+      expect(reports).toMatchObject([{ code: 'STORE_FULL', readable: true }, { readable: true }]);
+      expect(reports[1]?.lines).toEqual([
+        'the database cannot be written; reads continue',
+        'the database can be written again',
+      ]);
+      const stored = Number(reports[0]?.stored);
+      const database = await open();
+      const blocks = database.table({
+        name: 'learned',
+        encode: (b: Uint8Array) => b,
+        decode: (b) => b,
+      });
+      for (let id = 0; id < stored; id += 1) expect((await blocks.get(`k${id}`))?.[0]).toBe(id % 251);
+      expect(await blocks.get('again')).toHaveLength(4096);
+      await database.close();
+    },
+  );
 });

@@ -14,7 +14,14 @@ let directory: string;
 // Set up a fresh copy of the repository, and an npm that installs below `directory`.
 beforeAll(() => {
   directory = scratch((fn) => cleanups.push(fn));
-  const copied = ['package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json', '.ci/prepare'];
+  const copied = [
+    'package.json',
+    'package-lock.json',
+    'tsconfig.json',
+    'tsconfig.build.json',
+    '.ci/prepare',
+    '.ci/declare',
+  ];
   for (const name of [...copied, 'protocol', 'forecasting', 'actors', 'node', 'docs'])
     cpSync(join(root, name), join(directory, 'presage', name), { recursive: true });
   symlinkSync(join(root, 'node_modules'), join(directory, 'presage/node_modules'));

@@ -107,6 +107,7 @@ const FOLDERS = [
   'node/admin/monitor',
   'node/daemon/migrations',
   'node/daemon',
+  'node/client',
   'node/cli/apply',
   'node/cli/doctor',
   'node/cli/simulation',

@@ -6,8 +6,8 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { DaemonEvent } from '../../../client/events.ts';
 import { LOOPBACK, placeAt, places, popAddress } from '../load/places.ts';
-import type { FeedEvent } from './event-feed.ts';
 import { layOut } from './layout.ts';
 import type { DemandTime } from './player.ts';
 import { DemoPop, type PopOptions } from './pop.ts';
@@ -91,7 +91,7 @@ export class DemoCluster {
   }
 }
 
-type EventHandler = (pop: DemoPop, event: FeedEvent) => void;
+type EventHandler = (pop: DemoPop, event: DaemonEvent) => void;
 const rejectOn = (signal: AbortSignal): Promise<never> =>
   new Promise((_, reject) => {
     const cancelled = () => reject(new PresageError('CANCELLED'));

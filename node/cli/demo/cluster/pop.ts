@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { type RpcClient, rpcClient } from '../../../admin/rpc/client.ts';
 import { dashboardLink } from '../../../admin/rpc/dashboard-link.ts';
+import { type DaemonEvent, followEvents } from '../../../client/events.ts';
 import { DemoDaemon } from './daemon.ts';
-import { EventFeed, type FeedEvent } from './event-feed.ts';
 
 export interface PopOptions {
   readonly name: string;
@@ -45,23 +45,22 @@ export class DemoPop {
   readonly options: PopOptions;
   readonly #daemon: DemoDaemon;
   readonly #rpc: RpcClient;
-  readonly #feed: EventFeed;
+  readonly #dataDir: string;
+  readonly #onEvent: (pop: DemoPop, event: DaemonEvent) => void;
+  #following: AbortController | undefined;
 
   constructor(
     options: PopOptions,
     dependencies: {
       readonly crashed: (reason: string) => void;
-      readonly onEvent: (pop: DemoPop, event: FeedEvent) => void;
+      readonly onEvent: (pop: DemoPop, event: DaemonEvent) => void;
     },
   ) {
     this.options = options;
-    const dataDir = join(options.directory, 'data');
+    this.#dataDir = join(options.directory, 'data');
     this.#daemon = new DemoDaemon(options, { crashed: dependencies.crashed });
-    this.#rpc = rpcClient(dataDir);
-    this.#feed = new EventFeed(
-      { socket: join(dataDir, 'rpc.sock'), types: ['mirror', 'decision'] },
-      { onEvent: (event) => dependencies.onEvent(this, event) },
-    );
+    this.#rpc = rpcClient(this.#dataDir);
+    this.#onEvent = dependencies.onEvent;
   }
 
   get name(): string {
@@ -75,11 +74,17 @@ export class DemoPop {
   /** Starts the daemon; resolves when it is ready. */
   async start(): Promise<void> {
     await this.#daemon.start();
-    this.#feed.open();
+    this.#following = new AbortController();
+    const options = { types: ['mirror', 'decision'], recent: true, signal: this.#following.signal } as const;
+    void this.#forward(await followEvents({ dataDir: this.#dataDir }, options));
+  }
+
+  async #forward(events: AsyncIterable<DaemonEvent>): Promise<void> {
+    for await (const event of events) this.#onEvent(this, event);
   }
 
   async kill(): Promise<void> {
-    this.#feed.close();
+    this.#following?.abort();
     await this.#daemon.kill();
   }
 
@@ -90,7 +95,7 @@ export class DemoPop {
 
   /** Shuts the daemon down. Returns its exit code, or `null` if it had to be killed. */
   async stop(): Promise<number | null> {
-    this.#feed.close();
+    this.#following?.abort();
     return this.#daemon.stop();
   }
 

@@ -251,9 +251,10 @@ describe('JetstreamConnector', () => {
     expect(errors).toContain('INPUT_MALFORMED');
   });
 
-  it('waits longer each time for a server that accepts and closes', async () => {
+  it.each(['accepts and closes', 'refuses'])('waits longer each time for a server that %s', async (what) => {
     const server = await webSocketServer((client) => setTimeout(client.cut, 10));
-    closing.push(() => server.close());
+    if (what === 'refuses') await server.close();
+    else closing.push(() => server.close());
     const waits: number[] = [];
     const after = (ms: number, run: () => void) => {
       if (ms === 1e6) return () => undefined;

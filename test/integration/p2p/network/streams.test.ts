@@ -14,6 +14,7 @@ import { PIECE_BYTES } from '../../../../protocol/core/ports/blobs.ts';
 import { encode } from '../../../../protocol/core/wire/codec.ts';
 import { collectGarbage } from '../../../support/collect-garbage.ts';
 import { RAW_PROTOCOLS, RAW_TOPICS } from '../../../support/raw-messages.ts';
+import { hasLoopbackNetwork } from '../../../support/system.ts';
 import {
   certify,
   createOperator,
@@ -117,7 +118,7 @@ describe('Network with a malicious client', () => {
     expect(later.map(({ connection }) => connection.status)).toEqual(['open', 'open']);
   });
 
-  it('admits a member while silent connections flood the peer port', async () => {
+  it.runIf(hasLoopbackNetwork())('admits a member while silent connections flood the peer port', async () => {
     const operator = createOperator();
     const victim = await startPop(operator);
     const port = Number(victim.addresses()[0]?.split('/')[4]);

@@ -1,0 +1,138 @@
+import { type IncomingMessage, request } from 'node:http';
+import type { RequestOptions } from 'node:https';
+import { urlToHttpOptions } from 'node:url';
+import { isErrorCode, PresageError } from '../../../protocol/core/errors.ts';
+import { socketPath } from './socket.ts';
+
+/** Larger responses are a defect of the daemon. */
+const RESPONSE_BYTES_MAX = 256 << 20;
+
+/** The data directory with the daemon's socket; or `rpc.listen`, with the content of `rpc.token` or `rpc.read.token`. */
+export type DaemonAddress = { readonly dataDir: string } | { readonly url: string; readonly token: string };
+
+export interface RpcEndpoint {
+  /** For messages. */
+  readonly name: string;
+  readonly options: RequestOptions;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+export interface RpcRequest {
+  readonly method?: string;
+  readonly path: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string;
+  /** Longest silence, real ms. */
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** An error as the daemon sends it. */
+export interface SentError {
+  readonly code: string;
+  readonly message: string;
+  readonly remedy: string;
+}
+
+/** Throws `CONFIG_INVALID`. */
+export function endpointOf(daemon: DaemonAddress): RpcEndpoint {
+  if ('dataDir' in daemon)
+    return {
+      name: `the daemon in ${daemon.dataDir}`,
+      options: { socketPath: socketPath(daemon.dataDir) },
+      headers: { host: 'localhost' },
+    };
+  const url = URL.parse(daemon.url);
+  if (!url || !/^https?:$/.test(url.protocol))
+    throw new PresageError(
+      'CONFIG_INVALID',
+      `url = ${daemon.url}: expected http:// or https://, a host and a port`,
+    );
+  if (!/^[!-~]+\s*$/.test(daemon.token ?? ''))
+    throw new PresageError('CONFIG_INVALID', 'token: it is missing, or is no token');
+  return {
+    name: `the daemon at ${url.origin}`,
+    options: urlToHttpOptions(url),
+    headers: { authorization: `Bearer ${daemon.token.trim()}` },
+  };
+}
+
+/** Returns a successful response. Throws the error of the daemon, `RPC_UNREACHABLE`, `ASK_TIMEOUT` or `CANCELLED`. */
+export async function open(endpoint: RpcEndpoint, sent: RpcRequest): Promise<IncomingMessage> {
+  const response = await responseTo(endpoint, sent);
+  const { statusCode = 0 } = response;
+  if (statusCode < 300) return response;
+  const {
+    code = 'RPC_UNREACHABLE',
+    message = `${endpoint.name} responds with status ${statusCode}`,
+    ...rest
+  } = parseAnswer<SentError>(await textOf(response, endpoint));
+  throw errorOf({ ...rest, code, message });
+}
+
+/** Returns the body of a successful response. Throws like `open`. */
+export const send = async (endpoint: RpcEndpoint, sent: RpcRequest): Promise<string> =>
+  textOf(await open(endpoint, sent), endpoint);
+
+/** Returns the body of a response with any status. */
+export const fetchText = async (endpoint: RpcEndpoint, sent: RpcRequest): Promise<string> =>
+  textOf(await responseTo(endpoint, sent), endpoint);
+
+/** Returns no fields for a text that is no JSON. */
+export function parseAnswer<T>(text: string): Partial<T> {
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+export const errorOf = ({ code = '', message, remedy }: Partial<SentError>): PresageError =>
+  new PresageError(isErrorCode(code) ? code : 'INTERNAL', message, { remedy });
+
+async function responseTo(
+  endpoint: RpcEndpoint,
+  { body, timeoutMs, headers, ...rest }: RpcRequest,
+): Promise<IncomingMessage> {
+  // Commands start faster without TLS.
+  const begin = endpoint.options.protocol === 'https:' ? (await import('node:https')).request : request;
+  return new Promise((resolve, reject) => {
+    const call = begin(
+      { ...endpoint.options, ...rest, headers: { ...endpoint.headers, ...headers } },
+      resolve,
+    );
+    call.setTimeout(timeoutMs, () =>
+      call.destroy(new PresageError('ASK_TIMEOUT', `the daemon did not respond within ${timeoutMs} ms`)),
+    );
+    call.on('error', (error) => reject(transportError(error, endpoint)));
+    call.end(body);
+  });
+}
+
+async function textOf(response: IncomingMessage, endpoint: RpcEndpoint): Promise<string> {
+  const parts: Buffer[] = [];
+  let length = 0;
+  try {
+    for await (const part of response) {
+      length += part.length;
+      if (length > RESPONSE_BYTES_MAX) throw new PresageError('RPC_TOO_LARGE', 'the response is too large');
+      parts.push(part);
+    }
+  } catch (error) {
+    throw transportError(error as Error, endpoint);
+  }
+  return Buffer.concat(parts).toString('utf8');
+}
+
+function transportError(error: Error, { name }: RpcEndpoint): PresageError {
+  if (error instanceof PresageError) return error;
+  const { code } = error as NodeJS.ErrnoException;
+  if (error.name === 'AbortError') return new PresageError('CANCELLED', undefined, {}, error);
+  const why =
+    code === 'ENOENT' || code === 'ECONNREFUSED'
+      ? 'it is not running'
+      : code === 'EACCES'
+        ? 'the socket belongs to another user'
+        : error.message;
+  return new PresageError('RPC_UNREACHABLE', `cannot connect to ${name}: ${why}`, {}, error);
+}
