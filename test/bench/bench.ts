@@ -65,6 +65,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   refresh: () => import('./refresh.ts'),
   size: () => import('./size/size.ts'),
   slices: () => import('./slices/slices.ts'),
+  top: () => import('./top.ts'),
   upload: () => import('./upload.ts'),
   threads: () => import('./threads/threads.ts'),
   store: () => import('./store.ts'),

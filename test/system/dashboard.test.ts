@@ -220,6 +220,8 @@ describe.runIf(installed('chromium'))('Dashboard', () => {
     await shows('.purges', '1 of 2, not pop1');
     await shows('.problems', 'Purges wait for it');
     expect(await page.title()).toBe('pop1 is lost. Its clients now reach pop0. – Presage');
+    await openView(page, '#/changes');
+    await shows('h1', 'is in effect');
     for (const address of ['#/purges', '#/pop/pop1', '#/']) {
       await openView(page, address);
       await expectAccessible(page);

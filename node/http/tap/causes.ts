@@ -3,7 +3,7 @@ import { ERRORS } from '../../../protocol/core/errors.ts';
 import { type Forwarded, isFromStore, type Source } from '../cache/source.ts';
 
 const FORWARDED: Readonly<Record<Forwarded, string>> = {
-  'uri-miss': 'not stored yet',
+  'uri-miss': 'first fetch',
   'vary-miss': 'another variant is stored',
   stale: 'expired',
   request: 'the client asked for a reload',

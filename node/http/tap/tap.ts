@@ -92,7 +92,7 @@ export class RequestTap {
   #offer(request: Tapped, orders: readonly TailOrder[], now: number): void {
     for (const order of orders) {
       if (!selects(order, request)) continue;
-      if (this.#allowanceOf(order.id, now).take(now))
+      if (!order.isFull && this.#allowanceOf(order.id, now).take(now))
         this.#sink.show(order.id, this.#describe(request, networkOf(request.address)));
       else this.#sink.skip(order.id, 1);
     }

@@ -16,6 +16,8 @@ export interface TailOrder {
   readonly filter: RequestFilter;
   /** The sites whose URLs the reader may know; undefined for all. */
   readonly shown: ReadonlySet<string> | undefined;
+  /** Set while further requests would only be counted, so that nobody describes them. */
+  isFull?: boolean;
 }
 
 interface Tail {
@@ -44,7 +46,7 @@ export class Tails {
       const remedy = `End one of them. It is forgotten after ${TAIL_LEASE_MS / 1000} s.`;
       throw new PresageError('PEER_BUSY', `${TAILS_MAX} tails follow this PoP already`, { remedy });
     }
-    this.#tails.set(order.id, { order, until: now + TAIL_LEASE_MS, requests: [], skipped: 0 });
+    this.#tails.set(order.id, { order: { ...order }, until: now + TAIL_LEASE_MS, requests: [], skipped: 0 });
     this.#review(now);
     // The charter may have changed since they were kept.
     const requests = tail?.requests.filter(({ site }) => order.shown?.has(site) ?? true) ?? [];
@@ -53,7 +55,7 @@ export class Tails {
 
   add(id: string, request: SeenRequest): void {
     const tail = this.#tails.get(id);
-    if (tail && tail.requests.length < TAIL_ROWS_MAX) tail.requests.push(request);
+    if (tail && !tail.order.isFull) tail.order.isFull = tail.requests.push(request) >= TAIL_ROWS_MAX;
     else this.skip(id, 1);
   }
 

@@ -4,6 +4,7 @@ import { request } from 'undici';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Memory } from '../../../node/platform/memory.ts';
 import { type EdgeSetting, startEdge } from '../../support/edge-under-test.ts';
+import { onLinux } from '../../support/system.ts';
 import { type Handler, startOrigin } from './origin.ts';
 
 const page = (bytes: number, word = 'one') =>
@@ -150,7 +151,7 @@ describe('Compression', () => {
     await cut;
   });
 
-  it('follows a purge, also in a thread', async () => {
+  it.runIf(onLinux('SO_REUSEPORT'))('follows a purge, also in a thread', async () => {
     const large = page(600_000);
     const { under, get, store, origin } = await start(giving({}, large), { threads: 1 });
     await store();

@@ -71,6 +71,17 @@ describe('Sliced files', () => {
     expect(origin.repeatedBytes).toBe(MIB - 5);
   });
 
+  it('serves the 256 ranges of a zchunk download from the store', async () => {
+    await begin();
+    await get();
+    await stored(10);
+    const asked = origin.requests.length;
+    const starts = Array.from({ length: 256 }, (_, index) => 36_000 * index);
+    const { status, cache, body } = await get(starts.map((start) => `${start}-${start + 99}`).join());
+    expect([status, cache, origin.requests.length]).toEqual([206, expect.stringContaining('hit'), asked]);
+    expect(starts.every((start) => body.includes(FILM.subarray(start, start + 100)))).toBe(true);
+  });
+
   it.runIf(process.platform === 'linux')('fetches little for a player that stops reading', async () => {
     await begin();
     await expectRange(0, HEAD_BYTES);

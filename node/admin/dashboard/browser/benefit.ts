@@ -56,7 +56,7 @@ const COMPARISONS: readonly Comparison[] = [
     title: 'Origin egress',
     actual: ({ originBytes }) => 8 * originBytes,
     without: ({ plainOriginBytes }) => 8 * plainOriginBytes,
-    labels: ['with', 'with separate caches'],
+    labels: ['shared', 'if separate'],
     better: Math.min,
     format: bitRate,
   },

@@ -6,6 +6,7 @@ import { Client } from 'undici';
 import { expect } from 'vitest';
 import { forEachLine, groupByName } from '../../../../node/http/semantics/fields.ts';
 import type { EdgeSetting, EdgeUnderTest } from '../../../support/edge-under-test.ts';
+import { onLinux } from '../../../support/system.ts';
 
 export type Fields = Readonly<Record<string, string | string[]>>;
 
@@ -115,6 +116,6 @@ export const ROADS: readonly Road[] = [
   { name: 'the fast parser and memory', open: (under) => http1(under, 'fast') },
   { name: "Node's parser", open: (under) => http1(under, 'node') },
   { name: 'HTTP/2', open: http2 },
-  { name: 'a thread', setting: { threads: 1 }, open: thread },
+  ...(onLinux('SO_REUSEPORT') ? [{ name: 'a thread', setting: { threads: 1 }, open: thread }] : []),
   { name: 'the disk', setting: { blobs: { memoryBytes: 0 } }, open: disk },
 ];
