@@ -57,6 +57,7 @@ const BENCHES: Record<string, () => Promise<BenchModule>> = {
   utility: () => import('./utility.ts'),
   predict: () => import('./predict.ts'),
   prefetch: () => import('./prefetch.ts'),
+  premiere: () => import('./premiere/premiere.ts'),
   redirects: () => import('./redirects.ts'),
   release: () => import('./release.ts'),
   restart: () => import('./restart.ts'),

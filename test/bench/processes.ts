@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { readdir, readFile } from 'node:fs/promises';
+import { cpus } from 'node:os';
 
 /** Clock ticks per second on Linux (`getconf CLK_TCK`). */
 const CLOCK_TICKS = 100;
@@ -30,6 +31,17 @@ export async function runSeconds(pid: number | undefined): Promise<number> {
         10,
       );
   return nanoseconds / 1e9;
+}
+
+/** Returns a function that tells how busy the processors have been since this call. */
+export function watchProcessors(): () => { busy: number; own: number } {
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length;
+  const before = { idleMs: idleMs(), usage: process.cpuUsage(), at: performance.now() };
+  return () => {
+    const elapsedMs = performance.now() - before.at;
+    const { user, system } = process.cpuUsage(before.usage);
+    return { busy: 1 - (idleMs() - before.idleMs) / elapsedMs, own: (user + system) / 1000 / elapsedMs };
+  };
 }
 
 /** Moves all threads of a process to one core. */

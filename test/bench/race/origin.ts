@@ -10,7 +10,7 @@ import { ORIGIN, THINK_MS } from './worlds.ts';
 
 const WEEK_S = 604_800;
 /** The default of nginx. */
-const KEEP_ALIVE_MS = 75_000;
+export const KEEP_ALIVE_MS = 75_000;
 
 /** A request that reached the origin. */
 export interface Fetch {
@@ -46,11 +46,10 @@ export async function startOrigin(
   return fetches;
 }
 
-/** Responds like a static web server, and returns the size of the body. */
 function respond(
   path: string,
   file: File | undefined,
-  { method, headers }: IncomingMessage,
+  request: IncomingMessage,
   response: ServerResponse,
 ): number {
   if (!file) {
@@ -59,19 +58,34 @@ function respond(
   }
   const version = versionOf(path, file, Date.now());
   const etag = `"${hash32(file.text ?? path)}-${version}"`;
+  const { type = 'application/octet-stream', lifetimeS = WEEK_S } = file;
+  const cacheControl = `public, max-age=${lifetimeS}`;
+  return sendFile({ body: bodyOf(path, file, version), type, etag, cacheControl }, request, response);
+}
+
+/** Responds like a static web server, and returns the size of the body. */
+export function sendFile(
+  {
+    body: whole,
+    type,
+    etag,
+    cacheControl,
+  }: { body: Buffer; type: string; etag: string; cacheControl: string },
+  { method, headers }: IncomingMessage,
+  response: ServerResponse,
+): number {
   // With its own Connection field, Node sends no Keep-Alive hint, and neither does nginx.
   response.setHeader('connection', 'keep-alive');
-  response.setHeader('etag', etag).setHeader('cache-control', `public, max-age=${file.lifetimeS ?? WEEK_S}`);
+  response.setHeader('etag', etag).setHeader('cache-control', cacheControl);
   if (headers['if-none-match'] === etag) {
     response.writeHead(304).end();
     return 0;
   }
-  const whole = bodyOf(path, file, version);
   const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
   const body = first ? whole.subarray(Number(first), last ? Number(last) + 1 : undefined) : whole;
   if (first)
     response.setHeader('content-range', `bytes ${first}-${Number(first) + body.length - 1}/${whole.length}`);
-  response.setHeader('content-type', file.type ?? 'application/octet-stream');
+  response.setHeader('content-type', type);
   response
     .writeHead(first ? 206 : 200, { 'accept-ranges': 'bytes', 'content-length': body.length })
     .end(body);

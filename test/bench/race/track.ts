@@ -1,10 +1,10 @@
 // The first process of the namespaces that `runPlan` creates. It is the router, the origin and all clients.
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { cpus, setPriority } from 'node:os';
+import { setPriority } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { cpuSeconds, say } from '../processes.ts';
+import { cpuSeconds, say, watchProcessors } from '../processes.ts';
 import { Clients } from './client.ts';
 import type { Server } from './contenders/contender.ts';
 import { startNginx } from './contenders/nginx.ts';
@@ -14,7 +14,7 @@ import { bodyOf, type Request } from './loads/load.ts';
 import { Network } from './network/network.ts';
 import { addressOf, type ContenderName, portOf } from './network/ports.ts';
 import { type Fetch, startOrigin } from './origin.ts';
-import type { Conditions, Lane, Outcome, Plan, Sample } from './plan.ts';
+import type { Lane, Outcome, Plan, Sample } from './plan.ts';
 import { ALL_POPS } from './worlds.ts';
 
 /** Stores are in memory, so that the contenders do not wait for each other's writes to one disk. */
@@ -112,17 +112,6 @@ async function callsOf({ servers }: Contender, before: Lane['calls'] = {}): Prom
   for (const [protocol, count] of counts)
     calls[protocol] = (calls[protocol] ?? -(before[protocol] ?? 0)) + count;
   return calls;
-}
-
-/** Returns a function that tells how busy the processors have been since this call. */
-function watchProcessors(): () => Pick<Conditions, 'busy' | 'own'> {
-  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0) / cpus().length;
-  const before = { idleMs: idleMs(), usage: process.cpuUsage(), at: performance.now() };
-  return () => {
-    const elapsedMs = performance.now() - before.at;
-    const { user, system } = process.cpuUsage(before.usage);
-    return { busy: 1 - (idleMs() - before.idleMs) / elapsedMs, own: (user + system) / 1000 / elapsedMs };
-  };
 }
 
 async function keepDetails(out: string, { name, servers }: Contender): Promise<void> {

@@ -3,6 +3,9 @@ import { places, roundTripMs } from '../../../node/cli/demo/load/places.ts';
 export const POPS = 5;
 /** Sites 0 to 4 are the PoPs, and the next one is the origin. */
 export const ORIGIN = POPS;
+/** Site of the clients that have addresses of their own. For distances, those of each further region count as the next site. */
+export const CLIENTS = ORIGIN + 1;
+const LAST_MILE_MS = 10;
 export const ALL_POPS: readonly number[] = Array.from({ length: POPS }, (_, pop) => pop);
 /** Time that the origin takes for each response, ms. */
 export const THINK_MS = 30;
@@ -16,6 +19,8 @@ export interface World {
   readonly origin: readonly number[];
   /** Rate that all paths from the origin share. */
   readonly uplinkMbit?: number | undefined;
+  /** The same for each PoP. */
+  readonly linksMbit?: readonly number[];
   /** Chance that a path loses a TCP segment. */
   readonly loss?: number | undefined;
 }
@@ -46,7 +51,9 @@ export const WORLDS = {
 } satisfies Record<string, World>;
 
 /** Returns the round trip between two sites, ms. */
-export function roundTripOf({ between, origin }: World, from: number, to: number): number {
+export function roundTripOf(world: World, from: number, to: number): number {
+  const { between, origin } = world;
+  if (Math.max(from, to) >= CLIENTS) return LAST_MILE_MS + roundTripOf(world, from % CLIENTS, to % CLIENTS);
   if (from === ORIGIN || to === ORIGIN) return origin[Math.min(from, to)] ?? 0;
   return between[from]?.[to] ?? 0;
 }

@@ -1,12 +1,11 @@
 import { spawn } from 'node:child_process';
-import { hash } from 'node:crypto';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
 import { until } from '../../e2e/daemon.ts';
 import { freePort } from '../../support/ports.ts';
 import { stop } from '../http-servers.ts';
-import { pathOf, pathsOfTag, send, startOrigin } from './site.ts';
+import { fillNginx, nginxFileOf } from './prefill.ts';
+import { pathOf, pathsOfTag, send, startOrigin, stockOf } from './site.ts';
 import type { Caches } from './traffic.ts';
 
 const BLOCK_BYTES = 4_096;
@@ -44,9 +43,7 @@ http {
 export async function startNginx(directory: string, files: number) {
   const [origin, port] = [await startOrigin(), await freePort()];
   const url = `http://127.0.0.1:${port}`;
-  const fileOf = (path: string, name = hash('md5', path)) => join(directory, 'cache', name.slice(-2), name);
-  for (let folder = 0; folder < 256; folder += 1)
-    mkdirSync(join(directory, 'cache', folder.toString(16).padStart(2, '0')), { recursive: true });
+  mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, 'nginx.conf'), configOf(directory, port, origin.url, files));
   const start = async () => {
     const child = spawn('nginx', ['-p', directory, '-c', 'nginx.conf', '-e', 'nginx.log'], {
@@ -57,7 +54,7 @@ export async function startNginx(directory: string, files: number) {
     return { process: child, url };
   };
   await stop(await start());
-  multiply(fileOf, files);
+  fillNginx(directory, stockOf(0, files));
   const startedAt = performance.now();
   const served = await start();
   const caches: Caches = {
@@ -66,22 +63,9 @@ export async function startNginx(directory: string, files: number) {
     // The free nginx has no purges, so operators delete its files.
     purge: async (target) => {
       for (const path of 'tag' in target ? pathsOfTag(target.tag) : [target.path])
-        rmSync(fileOf(path), { force: true });
+        rmSync(nginxFileOf(directory, path), { force: true });
     },
   };
   const isLoaded = () => readFileSync(join(directory, 'nginx.log'), 'utf8').includes('http file cache:');
   return { ...caches, served, startMs: Math.round(performance.now() - startedAt), isLoaded };
-}
-
-/** Writes the files with even numbers after the pattern of the first. Its header has the checksum of its key. */
-function multiply(fileOf: (path: string) => string, files: number): void {
-  const entry = readFileSync(fileOf(pathOf(0)));
-  const checksumAt = entry.indexOf(new Uint8Array(Uint32Array.of(crc32(pathOf(0))).buffer));
-  const places = [entry.indexOf(pathOf(0)), entry.lastIndexOf(pathOf(0))];
-  for (let file = 1; file < files; file += 1) {
-    const path = pathOf(2 * file);
-    entry.writeUInt32LE(crc32(path), checksumAt);
-    for (const at of places) entry.write(path, at);
-    writeFileSync(fileOf(path), entry);
-  }
 }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { Agent, createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
+import type { Stock } from './prefill.ts';
 
 export const HOST = 'files.example';
 const ORIGIN_MS = 50;
@@ -22,6 +23,14 @@ export function bodyOf(path: string, version: number): Buffer {
   body.write(`${path} ${version} `);
   return body;
 }
+
+/** Every second file, from `first` on. */
+export const stockOf = (first: number, files: number): Stock => ({
+  files,
+  pathOf: (at) => pathOf(first + 2 * at),
+  bodyOf: (path) => bodyOf(path, 1),
+  tagOf,
+});
 
 /** A distant origin. A `PUT` makes a new version of a file. */
 export async function startOrigin() {

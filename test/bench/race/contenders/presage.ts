@@ -5,7 +5,7 @@ import { awaitReady, type Daemon, http, until } from '../../../e2e/daemon.ts';
 import { clientNetwork, HOST } from '../loads/load.ts';
 import { addressOf, gatewayOf, portOf, type Service } from '../network/ports.ts';
 import type { Plan } from '../plan.ts';
-import { ORIGIN, POPS, roundTripOf } from '../worlds.ts';
+import { ORIGIN, POPS, roundTripOf, type World } from '../worlds.ts';
 import type { Server, Stage } from './contender.ts';
 
 export const PRESAGE = resolve(import.meta.dirname, '../../../../node/presage.ts');
@@ -18,16 +18,23 @@ const metricsOf = async (pop: number) =>
   (await http({ url: `http://${endpointOf(pop, 'metrics')}/metrics` })).text;
 const p2pOf = (pop: number) => `/ip4/${addressOf(pop)}/tcp/${portOf('presage', 'p2p')}`;
 
-function charterOf(plan: Plan): string {
-  const { pops } = plan.world;
+/** Returns the lines of a charter that describe a world. */
+export function mapOf(world: World): string[] {
+  const { pops } = world;
   const distancesOf = (from: number) =>
-    pops.map((name, to) => `${name} = ${roundTripOf(plan.world, from, to) || LOCAL_MS}`).join(', ');
+    pops.map((name, to) => `${name} = ${roundTripOf(world, from, to) || LOCAL_MS}`).join(', ');
   return [
-    'version = 1',
     `regions = ${JSON.stringify(pops)}`,
-    `epoch = "${plan.epochS}s"`,
     `networks = [${pops.map((name, pop) => `{ cidr = "${clientNetwork(pop)}", region = "${name}" }`)}]`,
     ...pops.map((name, pop) => `distances.${name} = { ${distancesOf(pop)} }`),
+  ];
+}
+
+function charterOf(plan: Plan): string {
+  return [
+    'version = 1',
+    `epoch = "${plan.epochS}s"`,
+    ...mapOf(plan.world),
     '[[sites]]',
     'id = "www"',
     `hosts = ["${HOST}"]`,
@@ -103,7 +110,7 @@ export async function startPresage({ plan, network, directory }: Stage): Promise
   }));
 }
 
-async function isMeshed(daemon: Daemon): Promise<boolean> {
+export async function isMeshed(daemon: Daemon): Promise<boolean> {
   const { peers } = await daemon.rpc<{ peers: { connected: number } }>('status');
   return peers.connected === POPS - 1;
 }

@@ -3,7 +3,7 @@ import { readSync, writeSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { workerData } from 'node:worker_threads';
 import koffi from 'koffi';
-import { BYTES_PER_MS, ORIGIN, roundTripOf, type World } from '../worlds.ts';
+import { BYTES_PER_MS, CLIENTS, ORIGIN, POPS, roundTripOf, type World } from '../worlds.ts';
 import { IP_AT, survivors, TCP_AT } from './loss.ts';
 import { CONTENDERS, FIRST_PORT, PORTS, SERVICES } from './ports.ts';
 
@@ -33,8 +33,8 @@ interface Link {
   freeAt: number;
 }
 
-const SITES = ORIGIN + 1;
-/** The origin's uplink drops a packet that would wait longer, ms. */
+const SITES = CLIENTS + POPS;
+/** An uplink drops a packet that would wait longer, ms. */
 const QUEUE_MS = 100;
 const IP_BYTES = TCP_AT - IP_AT;
 const SYN = 0x02;
@@ -56,8 +56,9 @@ const links = Array.from(
     freeAt: 0,
   }),
 );
-/** Like `Link.freeAt`, for the uplink of each contender's origin. */
-const uplinks = new Float64Array(CONTENDERS.length);
+const busyLinks = new Set<Link>();
+/** Like `Link.freeAt`, for the uplink of each contender's sites. */
+const uplinks = new Float64Array(CONTENDERS.length * SITES);
 /** Connections on which the client sent the last data. */
 const asking = new Set<number>();
 
@@ -76,40 +77,49 @@ function count(service: number, from: number, to: number, length: number): void 
   else if (asking.delete((target * SITES + to) * SITES + from)) add(counters.exchanges, service);
 }
 
+/** Returns the site of the address at an offset of the packet; see `addressOf` and `clientNetwork`. */
+const siteAt = (at: number): number =>
+  ip[at + 1]! < 128 ? ip[at + 2]! : CLIENTS + ((ip[at + 1]! - 128) >> 4);
+
 function receive(): void {
   const length = readSync(tun, buffer);
-  const from = ip.readUInt8(14);
-  const to = ip.readUInt8(18);
+  const from = siteAt(12);
+  const to = siteAt(16);
   const service = Math.min(tcp.readUInt16BE(0), tcp.readUInt16BE(2)) - FIRST_PORT;
   const isKnown = service >= 0 && service < PORTS;
   const contender = isKnown ? Math.floor(service / SERVICES.length) : 0;
   const link = links[(contender * SITES + from) * SITES + to];
-  const isTcp = ip[0] === 0x45 && ip[9] === 6;
-  if (!isTcp || !link || from >= SITES || to >= SITES) return;
+  const isTcpOrUdp = ip[0] === 0x45 && (ip[9] === 6 || ip[9] === 17);
+  if (!isTcpOrUdp || !link || from >= SITES || to >= SITES) return;
   let leavesAt = performance.now();
-  if (from === ORIGIN && world.uplinkMbit) {
-    if (uplinks[contender]! > leavesAt + QUEUE_MS) return;
-    leavesAt = Math.max(leavesAt, uplinks[contender]!) + length / (125 * world.uplinkMbit);
-    uplinks[contender] = leavesAt;
+  const uplinkMbit = from === ORIGIN ? world.uplinkMbit : world.linksMbit?.[from];
+  if (uplinkMbit) {
+    const uplink = contender * SITES + from;
+    if (uplinks[uplink]! > leavesAt + QUEUE_MS) return;
+    leavesAt = Math.max(leavesAt, uplinks[uplink]!) + length / (125 * uplinkMbit);
+    uplinks[uplink] = leavesAt;
   }
   if (isKnown) count(service, from, to, length - IP_AT);
   link.freeAt = Math.max(link.freeAt, leavesAt) + length / BYTES_PER_MS;
   const whole = Buffer.from(buffer.subarray(0, length));
   for (const packet of world.loss ? survivors(whole, world.loss) : [whole])
     link.queue.push({ due: link.freeAt + link.delayMs, packet });
+  busyLinks.add(link);
 }
 
 /** Sends the packets that are due, and returns the time until the next one is, ms. */
 function send(): number {
   const now = performance.now();
   let next = now + IDLE_MS;
-  for (const { queue } of links) {
+  for (const link of busyLinks) {
+    const { queue } = link;
     for (let first = queue[0]; first && first.due <= now; first = queue[0]) {
       queue.shift();
       writeSync(tun, first.packet);
       add(counters.lateness, Math.min(counters.lateness.length - 1, Math.floor(now - first.due)));
     }
-    next = Math.min(next, queue[0]?.due ?? next);
+    if (queue[0]) next = Math.min(next, queue[0].due);
+    else busyLinks.delete(link);
   }
   return Math.max(0, next - performance.now());
 }

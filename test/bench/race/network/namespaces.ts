@@ -16,21 +16,29 @@ export function systemCall(prototype: string): (...args: unknown[]) => void {
 const unshare = systemCall('int unshare(int)');
 const setns = systemCall('int setns(int, int)');
 const openCurrent = (): number => openSync('/proc/thread-self/ns/net', 'r');
+/** The namespace in which this thread usually is. */
+let home: number | undefined;
 
 /** A network namespace without a name. It ends with this process and the programs that were started in it. */
 export class Namespace {
-  readonly #outer = openCurrent();
   readonly #inner: number;
 
   constructor() {
+    home ??= openCurrent();
     unshare(CLONE_NEWNET);
     this.#inner = openCurrent();
-    setns(this.#outer, CLONE_NEWNET);
+    setns(home, CLONE_NEWNET);
   }
 
   /** The file by which `ip` finds the namespace. */
   get path(): string {
     return `/proc/${process.pid}/fd/${this.#inner}`;
+  }
+
+  /** Moves this thread into the namespace for good. */
+  enter(): void {
+    home = this.#inner;
+    setns(home, CLONE_NEWNET);
   }
 
   /** Calls a synchronous function. The sockets and processes that it creates stay in the namespace. */
@@ -39,7 +47,7 @@ export class Namespace {
     try {
       return work();
     } finally {
-      setns(this.#outer, CLONE_NEWNET);
+      setns(home, CLONE_NEWNET);
     }
   }
 }

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { openSync, writeFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import { ORIGIN, type World } from '../worlds.ts';
+import { CLIENTS, ORIGIN, type World } from '../worlds.ts';
 import type { Counters, DelayLineTask } from './delay-line.ts';
 import { Namespace, systemCall } from './namespaces.ts';
 import {
@@ -70,7 +70,7 @@ function createSite(site: number): Namespace {
       'link set dev lo up',
       'link set dev eth0 up',
       `address add ${addressOf(site)}/24 dev eth0`,
-      `route add 10.46.0.0/16 via ${gatewayOf(site)} congctl bbr`,
+      `route add 10.0.0.0/8 via ${gatewayOf(site)} congctl bbr`,
     );
   });
   return namespace;
@@ -105,6 +105,19 @@ export class Network {
   /** Calls a synchronous function, whose sockets and processes then belong to a site. */
   at<T>(site: number, work: () => T): T {
     return this.#sites[site]!.within(work);
+  }
+
+  /** Lets this thread send from any `clientAddress`, and across the distances of that region. */
+  becomeClients(): void {
+    const site = createSite(CLIENTS);
+    ip(`route add 10.128.0.0/9 via ${addressOf(CLIENTS)}`);
+    site.enter();
+    ip('route add local 10.128.0.0/9 dev lo');
+  }
+
+  /** Takes a site off the network, so that it does not even refuse connections. */
+  unplug(site: number): void {
+    this.at(site, () => ip('route replace blackhole 10.0.0.0/8'));
   }
 
   /** Returns the file by which `nsenter` enters a site. */

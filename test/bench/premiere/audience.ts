@@ -1,0 +1,106 @@
+// The readers and viewers. All chance is drawn before the start, so that each contender gets the same audience.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Random, seededRandom } from '../../../protocol/core/ports/random.ts';
+import { arrivals, below, zipfRank } from '../race/loads/load.ts';
+import { ALL_POPS, POPS } from '../race/worlds.ts';
+import { Browser, type Scene, type Visitor } from './browser.ts';
+import {
+  CLIP,
+  END_MS,
+  LIVE,
+  PURGES_PER_SECOND,
+  SEGMENTS,
+  SIGNED_IN,
+  startOf,
+  VISITS_PER_SECOND,
+  WITH_COOKIES,
+} from './program.ts';
+import {
+  ARTICLES,
+  articleOf,
+  CLIP_PATH,
+  PLAYLIST,
+  partsOf,
+  type Site,
+  THUMBNAILS,
+  thumbnailOf,
+} from './site.ts';
+
+/** Time from the last byte of a page to the requests for its parts. */
+const PARSE_MS = 50;
+const ZIPF = 0.9;
+
+const anyArticle = (random: Random) => articleOf(zipfRank(random, ARTICLES, ZIPF));
+const anyThumbnail = (random: Random) => thumbnailOf(zipfRank(random, THUMBNAILS, ZIPF));
+
+export const reach = ({ now }: Pick<Scene, 'now'>, time: number): Promise<void> =>
+  sleep(Math.max(0, time - now()));
+
+/** Loads a page and its parts, and recommendations that its HTML does not name. */
+async function read(browser: Browser, page: string, thumbnails: readonly string[]): Promise<void> {
+  if (!(await browser.get(page))) return;
+  await sleep(PARSE_MS);
+  await Promise.all([...partsOf(page), ...thumbnails].map((path) => browser.get(path)));
+}
+
+/** Reloads the playlist as RFC 8216 says, and skips segments whose time has passed. Returns how many were late. */
+async function watch(scene: Scene, browser: Browser): Promise<number> {
+  let [playlist, reloadAt, late] = ['', 0, 0];
+  for (const { at, path } of SEGMENTS) {
+    const isInTime = () => scene.now() < at + LIVE.behindMs;
+    while (isInTime() && !playlist.includes(path)) {
+      await reach(scene, reloadAt);
+      const began = scene.now();
+      playlist = String(await browser.get(PLAYLIST));
+      reloadAt = began + LIVE.segmentMs / (playlist.includes(path) ? 1 : 2);
+    }
+    if (!(isInTime() && (await browser.get(path)) && isInTime())) late += 1;
+  }
+  return late;
+}
+
+/** Returns the number of late segments of each viewer. */
+export async function playAudience(scene: Scene, seed: number): Promise<number[]> {
+  const random = seededRandom(seed);
+  let clients = 0;
+  const visit = async <T>(at: number, region: number, site: Site, act: (browser: Browser) => Promise<T>) => {
+    const [client, kind] = [++clients, random.float()];
+    const user = kind < SIGNED_IN ? `user${client}` : undefined;
+    const visitor: Visitor = { region, client, hasCookies: kind < WITH_COOKIES, user };
+    await reach(scene, at);
+    const browser = new Browser(scene, site, visitor);
+    return act(browser).finally(() => browser.close());
+  };
+  const readers = arrivals(random, VISITS_PER_SECOND, END_MS / 1000).map((at) => {
+    const [page, thumbnails] = [anyArticle(random), [1, 2, 3].map(() => anyThumbnail(random))];
+    return visit(at, below(random, POPS), 'www', (browser) => read(browser, page, thumbnails));
+  });
+  const fans = ALL_POPS.flatMap((step) =>
+    CLIP.viewersMs.map((afterMs) =>
+      visit(
+        startOf('clip') + 500 + step * CLIP.regionMs + afterMs,
+        (seed + step) % POPS,
+        'video',
+        (browser) => browser.get(CLIP_PATH),
+      ),
+    ),
+  );
+  const viewers = ALL_POPS.flatMap((region) =>
+    Array.from({ length: region === LIVE.region ? LIVE.viewers : LIVE.elsewhere }, () =>
+      visit(startOf('live') + LIVE.segmentMs * random.float(), region, 'live', (browser) =>
+        watch(scene, browser),
+      ),
+    ),
+  );
+  await Promise.all([...readers, ...fans]);
+  return Promise.all(viewers);
+}
+
+/** Editors change files as often as readers want them. Every tenth is an article. */
+export function editsOf(seed: number): { readonly at: number; readonly path: string }[] {
+  const random = seededRandom(seed + 1_000);
+  return arrivals(random, PURGES_PER_SECOND, END_MS / 1000).map((at, turn) => ({
+    at,
+    path: turn % 10 === 0 ? anyArticle(random) : anyThumbnail(random),
+  }));
+}

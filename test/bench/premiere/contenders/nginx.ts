@@ -1,0 +1,104 @@
+import { spawn } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { stop } from '../../http-servers.ts';
+import { addressOf } from '../../race/network/ports.ts';
+import { ALL_POPS, ORIGIN } from '../../race/worlds.ts';
+import { fillNginx, nginxFileOf } from '../../size/prefill.ts';
+import { ORIGIN_ADDRESS } from '../origin.ts';
+import { RULE, stockOf } from '../site.ts';
+import { type Cdn, type Stage, storePattern } from './cdn.ts';
+import { startGdnsd } from './gdnsd.ts';
+
+/** The shield is a sixth machine, beside the origin. */
+const CACHES = [...ALL_POPS, ORIGIN];
+const BLOCK_BYTES = 4_096;
+/** nginx does not tell when a reload has taken effect. */
+const RELOAD_MS = 1_000;
+const PROXY =
+  'proxy_pass http://next; proxy_set_header Connection ""; add_header Cache-Status "nginx; $upstream_cache_status";';
+
+const configOf = (site: number, rule = '') => `
+daemon off;
+user root;
+pid pid;
+error_log log warn;
+events { worker_connections 4096; }
+http {
+  access_log off;
+  sendfile on;
+  tcp_nopush on;
+  keepalive_requests 1000000;
+  keepalive_timeout 1h;
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`).join(' ')}
+  proxy_cache_path cache levels=2 keys_zone=cache:32m max_size=${stockOf(site).files * BLOCK_BYTES} inactive=7d
+    use_temp_path=off loader_files=100000 loader_threshold=1s loader_sleep=1ms;
+  upstream next {
+    server ${site === ORIGIN ? ORIGIN_ADDRESS : addressOf(ORIGIN)};
+    keepalive 64;
+    keepalive_requests 1000000;
+    keepalive_timeout ${site === ORIGIN ? '60s' : '30m'};
+  }
+  server {
+    listen 80;
+    proxy_http_version 1.1;
+    proxy_buffers 16 64k;
+    proxy_hide_header Cache-Status;
+    proxy_cache cache;
+    proxy_cache_key $uri$slice_range;
+    proxy_cache_lock on;
+    proxy_cache_revalidate on;
+    proxy_cache_use_stale updating;
+    proxy_cache_background_update on;
+    location = /health { return 200; }
+    location / { ${PROXY} }
+    location /articles/ { ${PROXY} proxy_cache_bypass $cookie_session; proxy_no_cache $cookie_session; }
+    location /clips/ { ${PROXY} slice 1m; proxy_set_header Range $slice_range; }
+    # A viewer must not get an old playlist only because nobody has asked since.
+    location /stream/ { ${PROXY} proxy_cache_background_update off; }
+    ${rule}
+  }
+}`;
+
+export async function startNginx(stage: Stage): Promise<Cdn> {
+  const homeOf = (site: number) => join(stage.directory, `nginx-${site}`);
+  const configure = (site: number, rule?: string) =>
+    writeFileSync(join(homeOf(site), 'nginx.conf'), configOf(site, rule));
+  const start = async (site: number) => {
+    const words = ['-p', homeOf(site), '-c', 'nginx.conf', '-e', 'log'];
+    const child = stage.network.at(site, () => spawn('nginx', words, { stdio: 'inherit' }));
+    await storePattern(site);
+    return { process: child, url: `http://${addressOf(site)}` };
+  };
+  for (const site of CACHES) {
+    mkdirSync(homeOf(site));
+    configure(site);
+  }
+  for (const server of await Promise.all(CACHES.map(start))) await stop(server);
+  for (const site of CACHES) fillNginx(homeOf(site), stockOf(site));
+  const servers = await Promise.all(CACHES.map(start));
+  return {
+    processes: servers.map((server, site) => [
+      server.process,
+      ...(site === ORIGIN ? [] : [startGdnsd(stage, site)]),
+    ]),
+    // The free nginx has no purges, so operators delete its files, at the shield first.
+    async purge(path) {
+      for (const site of CACHES.toReversed()) rmSync(nginxFileOf(homeOf(site), path), { force: true });
+    },
+    announce: async () => undefined,
+    changeRule() {
+      for (const pop of ALL_POPS) {
+        configure(pop, `location ${RULE.folder} { ${PROXY} add_header ${RULE.name} ${RULE.value}; }`);
+        servers[pop]!.process.kill('SIGHUP');
+      }
+      return sleep(RELOAD_MS);
+    },
+    stored: async (pop) =>
+      readdirSync(join(homeOf(pop), 'cache'), { recursive: true, withFileTypes: true }).filter((one) =>
+        one.isFile(),
+      ).length,
+    details: async (pop) => ({ log: readFileSync(join(homeOf(pop), 'log'), 'utf8') }),
+  };
+}

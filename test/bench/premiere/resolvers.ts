@@ -1,0 +1,60 @@
+import { spawn } from 'node:child_process';
+import { Resolver } from 'node:dns/promises';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../../e2e/daemon.ts';
+import { clientAddress } from '../race/loads/load.ts';
+import { addressOf } from '../race/network/ports.ts';
+import { ALL_POPS } from '../race/worlds.ts';
+import { SITES, type Site, zoneOf } from './site.ts';
+
+/** Each name of a zone has its own entry in the cache of unbound, so it stands for the resolver of one provider. */
+const PROVIDERS = 10;
+export const TTL_S = 30;
+/** A provider has more customers than are played. Their lookups let unbound renew an entry just before it expires. */
+const OTHERS_MS = 2_500;
+
+export const namesOf = (site: Site): string[] =>
+  Array.from({ length: PROVIDERS }, (_, provider) => `p${provider}.${zoneOf(site)}`);
+
+export type LookUp = (site: Site, client: number) => Promise<string>;
+
+const configOf = (address: string) => `server:
+  interface: ${address}
+  outgoing-interface: ${address}
+  access-control: 10.0.0.0/8 allow
+  prefetch: yes
+  do-ip6: no
+  local-zone: "test." nodefault
+  module-config: "iterator"
+  username: ""
+  chroot: ""
+  pidfile: ""
+  use-syslog: no
+${SITES.map((site) => `stub-zone:\n  name: "${zoneOf(site)}"\n${ALL_POPS.map((pop) => `  stub-addr: ${addressOf(pop)}\n`).join('')}`).join('')}`;
+
+/** Starts the unbound of a region. All PoPs are its name servers. */
+export async function startResolver(region: number, directory: string): Promise<LookUp> {
+  const [address, file] = [clientAddress(region, 0), join(directory, `unbound-${region}.conf`)];
+  writeFileSync(file, configOf(address));
+  spawn('unbound', ['-d', '-c', file], { stdio: 'ignore' });
+  const resolve = async (name: string) => {
+    // A Resolver has a cache of its own.
+    const resolver = new Resolver({ timeout: 5_000, tries: 1 });
+    resolver.setServers([address]);
+    return (await resolver.resolve4(name))[0]!;
+  };
+  await until(
+    `region ${region} is sent to its PoP`,
+    async () => (await resolve(zoneOf('www'))) === addressOf(region),
+  );
+  const lookUp: LookUp = (site, client) => resolve(namesOf(site)[client % PROVIDERS]!);
+  for (let provider = 0; provider < PROVIDERS; provider += 1) {
+    const lookUpAll = () => Promise.allSettled(SITES.map((site) => lookUp(site, provider)));
+    void sleep((1000 * TTL_S * provider) / PROVIDERS + 100 * region).then(() =>
+      setInterval(lookUpAll, OTHERS_MS),
+    );
+  }
+  return lookUp;
+}

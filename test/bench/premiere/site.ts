@@ -1,0 +1,51 @@
+// A publisher with articles, an archive of thumbnails, clips and a live stream.
+import { bodyOf as noiseOf, sizeOf } from '../race/loads/load.ts';
+import type { Stock } from '../size/prefill.ts';
+import { CLIP, LIVE } from './program.ts';
+
+export const SITES = ['www', 'video', 'live'] as const;
+export type Site = (typeof SITES)[number];
+export const hostOf = (site: Site): string => `${site}.example.net`;
+export const zoneOf = (site: Site): string => `${site}.cdn.test`;
+
+export const ARTICLES = 300;
+export const CLIP_PATH = '/clips/trailer.mp4';
+export const PLAYLIST = '/stream/index.m3u8';
+/** The header that the changed rule adds to images. */
+export const RULE = { folder: '/images/', name: 'x-robots-tag', value: 'noindex' };
+
+/** Each store starts with the most popular thumbnails, and with as many others that only it has. */
+const STORED = 130_000;
+const STRIPES = 7;
+export const THUMBNAILS = (STORED / 2) * (1 + STRIPES);
+const [THUMBNAIL_BYTES, PAGE_BYTES] = [3_000, 20_000];
+
+export const articleOf = (rank: number): string => `/articles/${rank}`;
+export const thumbnailOf = (rank: number): string => `/archive/${String(rank).padStart(7, '0')}.jpg`;
+export const isPage = (path: string): boolean => path.startsWith('/articles/');
+export const isThumbnail = (path: string): boolean => path.startsWith('/archive/');
+
+export const stockOf = (store: number): Stock => ({
+  files: STORED,
+  pathOf: (at) => thumbnailOf(at < STORED / 2 ? STORED / 2 + at * STRIPES + store : at - STORED / 2),
+  bodyOf: (path) => bodyOf(path, 1),
+});
+
+export const partsOf = (page: string): string[] => [
+  '/assets/site.woff2',
+  '/assets/logo.png',
+  ...[1, 2, 3].map((image) => `${RULE.folder}${page.split('/')[2]}-${image}.jpg`),
+];
+
+/** A page has the name of a signed-in `user`. */
+export function bodyOf(path: string, version: number, user = ''): Buffer {
+  if (isPage(path)) {
+    const [font, ...images] = partsOf(path);
+    const tags = images.map((image) => `<img src="${image}">`).join('');
+    const html = `<!doctype html><link rel="preload" as="font" href="${font}"><h1>${version} ${user}</h1>${tags}`;
+    return Buffer.from(html.padEnd(PAGE_BYTES, 'text '));
+  }
+  if (isThumbnail(path)) return noiseOf(path, { size: THUMBNAIL_BYTES }, version);
+  if (path === CLIP_PATH) return noiseOf(path, { size: CLIP.bytes }, version);
+  return noiseOf(path, { size: path.endsWith('.ts') ? LIVE.segmentBytes : sizeOf(path, 30_000, 1) }, version);
+}
