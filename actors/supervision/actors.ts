@@ -100,9 +100,9 @@ function announcerOf({ replicator, router }: ActorReferences, parts: PopParts, {
   });
 }
 
-/** Returns the mean traffic in the first hour of an event. Its bytes are known once a PoP has the file. */
+/** Returns the mean traffic in the first hour of an event. Without a bandwidth, its bytes are known once a PoP has the file. */
 function announcedFlows(
-  { key16, expect, region }: Announcement,
+  { key16, expect, region, bandwidth }: Announcement,
   { charter, resources, storage }: PopParts,
   speed: number,
 ): Flow[] {
@@ -112,5 +112,6 @@ function announcedFlows(
   const [replica] = storage.replicas.get(key16) ?? [];
   const size = replica ? (fileOfHead(replica) ?? replica).size : (storage.replicas.sizeAtHolders(key16) ?? 0);
   const requests = (expect * speed) / 3_600 / regions.length;
-  return regions.map((one) => ({ site, region: one, requests, bytes: requests * size }));
+  const bytes = bandwidth === undefined ? requests * size : bandwidth / regions.length;
+  return regions.map((one) => ({ site, region: one, requests, bytes }));
 }

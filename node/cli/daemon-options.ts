@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import type { Call, MethodName, Result } from '../admin/rpc/methods/methods.ts';
 import { loadConfig } from '../config/config.ts';
-import { parseDuration } from '../config/units.ts';
+import { parseDuration, parseRate, unitWarning } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
 
@@ -62,6 +62,17 @@ export function duration(text: string): number {
     return parseDuration(text);
   } catch {
     throw new InvalidArgumentError('expected a duration with its unit, such as 30s or 2h');
+  }
+}
+
+/** Parses a rate such as `250MB/s` into bytes per second. `Mb/s` is refused, because people mean bits by it. */
+export function rate(text: string): number {
+  const refusal = new InvalidArgumentError('expected bytes per second, such as 250MB/s for 2 Gbit/s');
+  if (unitWarning(text)) throw refusal;
+  try {
+    return parseRate(text);
+  } catch {
+    throw refusal;
   }
 }
 

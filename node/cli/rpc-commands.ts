@@ -11,7 +11,17 @@ import { type JsonSchema, jsonSchema } from '../admin/rpc/openrpc.ts';
 import { printDuration } from '../config/units.ts';
 import type { CommandIo } from '../platform/terminal.ts';
 import { jsonText } from '../platform/terminal.ts';
-import { ask, duration, durationIn, integer, number, repeated, time, withDaemon } from './daemon-options.ts';
+import {
+  ask,
+  duration,
+  durationIn,
+  integer,
+  number,
+  rate,
+  repeated,
+  time,
+  withDaemon,
+} from './daemon-options.ts';
 import { follow } from './follow.ts';
 
 const VIEWS: { readonly [M in MethodName]: MethodView<Call<M>, Result<M>> } = METHODS;
@@ -29,6 +39,7 @@ const GROUPS: Readonly<Record<string, string>> = {
 const SYNTAXES: Readonly<Record<string, { readonly help: string; parse(text: string): number }>> = {
   '<TIME>': { help: ', ISO 8601, or from now: +2h', parse: time },
   '<DURATION>': { help: '', parse: duration },
+  '<RATE>': { help: ', or with a unit: 250MB/s', parse: rate },
   '<MS>': { help: ', or with a unit: 5s', parse: durationIn(1) },
   '<SECONDS>': { help: ', or with a unit: 10m', parse: durationIn(1_000) },
 };

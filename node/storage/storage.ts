@@ -93,14 +93,23 @@ export const NEW_FILES: TableSpec<StoredListing> = recordTable(
 export const ANNOUNCEMENTS: TableSpec<OwnAnnouncement> = recordTable(
   'announcements',
   v.pipe(
-    v.strictTuple([v.instance(Uint8Array), v.string(), v.string()]),
-    v.transform(([bytes, key, site]): OwnAnnouncement => {
+    v.strictTuple([v.instance(Uint8Array), v.string(), v.string(), v.optional(v.number())]),
+    v.transform(([bytes, key, site, bandwidth]): OwnAnnouncement => {
       const [announcement] = ANNOUNCEMENT_TOPIC.message.decode(bytes);
       if (!announcement) throw new PresageError('STORE_CORRUPT', 'announcements: an empty row');
-      return { announcement, name: { key: key as ResourceKey, site: site as SiteId } };
+      return {
+        announcement: { ...announcement, bandwidth },
+        name: { key: key as ResourceKey, site: site as SiteId },
+      };
     }),
   ),
-  ({ announcement, name }) => [ANNOUNCEMENT_TOPIC.message.encode([announcement]), name.key, name.site],
+  // Earlier releases read the rows without a bandwidth, and drop the others.
+  ({ announcement, name }) => [
+    ANNOUNCEMENT_TOPIC.message.encode([announcement]),
+    name.key,
+    name.site,
+    ...(announcement.bandwidth === undefined ? [] : [announcement.bandwidth]),
+  ],
 );
 
 /** The persistent state of this PoP. It is opened before its users and closed after them. */

@@ -13,6 +13,8 @@ export interface Announcement {
   readonly expect: number;
   /** The region that the demand comes from; undefined for all. */
   readonly region: RegionId | undefined;
+  /** Bytes per second of all its clients. Other PoPs learn it from the routing report, not from this topic. */
+  readonly bandwidth?: number | undefined;
 }
 
 /** Maximum number of announcements in one message, and of active ones of one PoP. */

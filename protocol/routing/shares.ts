@@ -6,6 +6,7 @@ import { loadOf, NO_TRAFFIC, scaled, type TrafficRate, totalOf } from '../demand
 //
 // Europe sends 2,000 requests a second. Frankfurt, its nearest PoP, can serve 1,000 and is filled to three quarters, so its
 // share is 37.5 %. The rest goes to the second nearest PoP, as far as that has room beside its own clients, and so on.
+// The largest flows move first: the readers of a small site stay where they are while a live stream overflows.
 
 /** Part of its capacity to which a PoP is filled. Clients follow a change only after the TTL, so it needs a reserve. */
 export const FILL = 0.75;
@@ -42,18 +43,31 @@ export function divide(
     )) {
       if (pop === undefined) continue;
       const room = rooms[pop]!;
-      const wanted = totalOf(asking.map(({ demand, left }) => scaled(demand, left)));
-      const granted = 1 / Math.max(1, loadOf(wanted, room));
-      for (const division of asking) assign(division, pop, granted * division.left);
-      rooms[pop] =
-        granted < 1
-          ? NO_TRAFFIC
-          : { requests: room.requests - wanted.requests, bytes: room.bytes - wanted.bytes };
+      const wishes = asking.map(({ demand, left }) => scaled(demand, left));
+      const wanted = totalOf(wishes);
+      const granted = loadOf(wanted, room) > 1 ? rationed(wishes, room) : undefined;
+      for (const [at, division] of asking.entries())
+        assign(division, pop, (granted?.[at] ?? 1) * division.left);
+      rooms[pop] = granted
+        ? NO_TRAFFIC
+        : { requests: room.requests - wanted.requests, bytes: room.bytes - wanted.bytes };
     }
     open = open.filter(({ left }) => left > NEGLIGIBLE);
   }
   for (const division of open) overfill(division, capacities);
   return all.map(({ shares }) => shares);
+}
+
+/** Returns the part of each wish that fits, if the largest ones are cut to one level (max-min fairness). */
+function rationed(wishes: readonly TrafficRate[], room: TrafficRate): number[] {
+  const loads = wishes.map((wish) => loadOf(wish, room));
+  const partsAt = (level: number) => loads.map((load) => (load > level ? level / load : 1));
+  let level = 0;
+  for (let step = 1 / 2; step > NEGLIGIBLE; step /= 2) {
+    const total = totalOf(partsAt(level + step).map((part, at) => scaled(wishes[at]!, part)));
+    if (loadOf(total, room) <= 1) level += step;
+  }
+  return partsAt(level);
 }
 
 function assign(division: Division, pop: number, share: number): void {

@@ -52,6 +52,8 @@ export class Steering {
   /** The upcoming shares of the flows that have demand. */
   upcoming: readonly FlowShares[] = [];
   #measured: Flows = new Map();
+  /** For each announced flow, its least measurement since then. A later one may include the event itself. */
+  #beforeEvents: Flows = new Map();
   /** The expected demand for which the PoPs are warm. */
   #prepared: Flows = new Map();
   /** When each PoP last had a share of a flow. */
@@ -76,8 +78,11 @@ export class Steering {
 
   /** Finds the upcoming shares and their handovers, and lets the expected demand count for which PoPs are warm. */
   look(cluster: RoutedCluster, { forecast, announced, leaving, isWarm }: Prospects, now: number): void {
-    const withEvents = mergeFlows([...this.#measured.values(), ...announced]);
-    const demand = mergeFlows([...withEvents.values(), ...forecast], Math.max);
+    const present = announced.map((flow) => this.#measured.get(flowKey(flow)) ?? scaled(flow, 0));
+    const earlier = announced.flatMap((flow) => this.#beforeEvents.get(flowKey(flow)) ?? []);
+    this.#beforeEvents = mergeFlows([...present, ...earlier], Math.min);
+    const withEvents = mergeFlows([...this.#beforeEvents.values(), ...announced]);
+    const demand = mergeFlows([...this.#measured.values(), ...withEvents.values(), ...forecast], Math.max);
     const pops = cluster.pops.map((pop) =>
       pop.state === 'up' && leaving.has(pop.id) ? { ...pop, state: 'drain' as const } : pop,
     );

@@ -38,3 +38,21 @@ it('overfills no PoP while another has room', () => {
     }),
   );
 });
+
+it('moves no client of a small site because of a large one', () => {
+  fc.assert(
+    fc.property(rate(0, 300), rate(1_000, 100_000), (small, large) => {
+      const all = [small, large].map((demand) => ({
+        demand,
+        pops: Uint16Array.of(0, 1),
+        isDisplaced: false,
+      }));
+      const [kept, moved] = divide(
+        all,
+        [1_000, 1e6].map((most) => ({ requests: most, bytes: most })),
+      );
+      expect([...kept!]).toEqual([[0, 1]]);
+      expect(moved!.get(1)).toBeGreaterThan(0);
+    }),
+  );
+});

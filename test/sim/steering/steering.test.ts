@@ -1,7 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { IS_LONG } from '../../support/programs.ts';
 import { playSteering, swingOf } from './run.ts';
-import { CAPACITY, regionOf, SITE, SteeredCluster, type SteeringOptions, WARMING_MS } from './world.ts';
+import {
+  CAPACITY,
+  RESPONSE_BYTES,
+  regionOf,
+  SITE,
+  SteeredCluster,
+  type SteeringOptions,
+  WARMING_MS,
+} from './world.ts';
 
 async function start(options: Partial<SteeringOptions> = {}) {
   const cluster = await SteeredCluster.start({ seed: 1, regions: [0, 1, 2], ...options });
@@ -44,6 +52,17 @@ describe('Shares', () => {
       expect(cluster.shareOf(0, 0)).toBeCloseTo(0.37, 1);
     },
   );
+
+  it('count an announced event once when its clients arrive', async () => {
+    const cluster = await start({ limit: 'link' });
+    const flows = [{ site: SITE, region: regionOf(0), requests: 0, bytes: 0.9 * CAPACITY * RESPONSE_BYTES }];
+    await cluster.pass(30);
+    cluster.pops[2]!.router?.tell({ type: 'announced', flows });
+    await cluster.pass(60);
+    cluster.demand[0] = 0.3 + 0.9;
+    await cluster.pass(120);
+    expect(cluster.shareOf(0, 0)).toBeCloseTo(0.75 / 1.2, 1);
+  });
 
   it('do not move for demand that a PoP invents in another region', async () => {
     const cluster = await start();

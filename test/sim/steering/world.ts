@@ -24,7 +24,7 @@ export const SITE = 'www' as SiteId;
 export const CAPACITY = 1_000;
 export const WARMING_MS = 20_000;
 const RESOLVERS = 150;
-const RESPONSE_BYTES = 100_000;
+export const RESPONSE_BYTES = 100_000;
 
 /** `cut-off` PoPs serve clients, but reach no peer. */
 export type Fault = 'killed' | 'hanging' | 'port' | 'origin' | 'cut-off';
