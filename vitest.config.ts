@@ -14,14 +14,29 @@ class SlowFirst extends BaseSequencer {
   }
 }
 
+/** Integration tests that replace modules or globals, or that count the memory or the open files of their process. */
+const ISOLATED = [
+  'http/{extents,extents-without-libc,flood,origin-connections,soak,tls-writes,tolerance,tls/acme-client}',
+  'p2p/network/{releases,streams,wire}',
+  'storage/page-cache',
+].map((files) => `test/integration/${files}.test.ts`);
+
 /** One project per kind of test. The timeouts allow for a small, busy machine: only a hanging test reaches them. */
-const project = (name: string, testTimeout: number, isolate = true) => ({
+const project = (
+  name: string,
+  testTimeout: number,
+  isolate = true,
+  files: { include?: string[]; exclude?: string[] } = {},
+) => ({
   test: {
     name,
     include: [`test/${name}/**/*.test.ts`],
+    ...files,
     testTimeout,
     isolate,
-    setupFiles: ['unit', 'property', 'integration'].includes(name) ? ['test/support/property-seed.ts'] : [],
+    setupFiles: ['unit', 'property', 'integration', 'isolated'].includes(name)
+      ? ['test/support/property-seed.ts']
+      : [],
     hookTimeout: testTimeout,
     expect: { poll: { timeout: 20_000 } },
     pool: 'forks' as const,
@@ -37,9 +52,11 @@ export default defineConfig({
       // These files share processes, which saves importing the product again for each.
       project('unit', 30_000, false),
       project('property', 120_000, false),
-      project('contract', 90_000),
+      project('contract', 90_000, false),
+      project('integration', 180_000, false, { exclude: ISOLATED }),
+      // These get a process each.
+      project('isolated', 180_000, true, { include: ISOLATED }),
       project('sim', 240_000),
-      project('integration', 180_000),
       project('e2e', 300_000),
       project('compat', 180_000),
       project('system', 600_000),

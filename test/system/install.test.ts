@@ -17,11 +17,13 @@ import { presage } from '../support/command.ts';
 import { canCreateMachines, Machines } from '../support/machines.ts';
 import { execute, install, pack, ROOT } from '../support/package.ts';
 import { freePort } from '../support/ports.ts';
-import { available, installed } from '../support/programs.ts';
+import { available, IS_LONG, installed } from '../support/programs.ts';
 
 const PYTHON = '/usr/bin/python3';
 /** Tests that install from git, build the image or run the commands of containers take a minute: `npm run test:containers`. */
 const long = it.runIf(process.env.TEST_CONTAINERS);
+/** Packing all dependencies takes minutes. In `.ci/run`, the test of the tutorials builds and installs Presage. */
+const packaged = describe.runIf(IS_LONG || process.env.TEST_CONTAINERS);
 const SLOW = { timeout: 240_000, interval: 1000 };
 const directory = scratch(afterAll);
 const program = join(directory, 'global/bin/presage');
@@ -85,7 +87,7 @@ async function expectClient(cwd: string, dataDir: string): Promise<void> {
   expect((await execute(process.execPath, ['purge.mts'], { cwd })).stdout).toMatch(/^\S+ after \d+ ms\n$/);
 }
 
-describe('Package', () => {
+packaged('Package', () => {
   it('installs the versions that were tested', () =>
     expectLocked(join(directory, 'global/lib/node_modules/presage')));
 
@@ -151,7 +153,7 @@ describe('Package', () => {
   });
 });
 
-describe('systemd unit', () => {
+packaged('systemd unit', () => {
   it('passes systemd-analyze, with an exposure of at most 2.2', async (context) => {
     needs(context, 'systemd-analyze', '--version');
     const unit = join(folder('systemd'), 'presage.service');
@@ -169,7 +171,7 @@ describe('systemd unit', () => {
   });
 });
 
-describe('Dockerfile', () => {
+packaged('Dockerfile', () => {
   long('builds an image whose user can run Presage and write to its volume', async (context) => {
     needs(context, 'buildah', '--version');
     context.skip(!available('the right to create namespaces', canCreateMachines()));
@@ -233,7 +235,7 @@ async function containers(context: TestContext, names: readonly string[]) {
   };
 }
 
-describe('Compose file', () => {
+packaged('Compose file', () => {
   async function readServices(context: TestContext) {
     needs(context, 'docker-compose', '--version');
     const { stdout: input } = await execute('docker-compose', [
@@ -295,7 +297,7 @@ case $1 in
 esac
 `;
 
-describe('Kubernetes manifest', () => {
+packaged('Kubernetes manifest', () => {
   async function readManifest(context: TestContext) {
     needs(context, PYTHON, '-c', 'import kubernetes');
     const { stdout } = await execute(PYTHON, [
@@ -351,7 +353,7 @@ describe('Kubernetes manifest', () => {
   );
 });
 
-describe('Ansible playbook', () => {
+packaged('Ansible playbook', () => {
   long(
     'builds three PoPs, changes nothing on its second run, and applies a new charter',
     async (context) => {

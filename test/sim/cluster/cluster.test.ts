@@ -11,7 +11,7 @@ import { Scenario } from './scenario.ts';
 
 const again = (seed: number) => `npm run sim -- --seeds 1 --from ${seed} --verbose`;
 
-/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. */
+/** Seeds that once exposed a bug in the daemon, the simulated world or a checker. Their histories have changed since, so `.ci/run` prefers fresh ones. */
 const PINNED = [1, 4, 11, 31, 112, 120, 237, 239, 243, 909, 1000, 1055, 1252, 1548, 2300, 7000081, 20000102];
 /** Seeds that once exposed a bug with a given number of PoPs. */
 const PINNED_SIZES = [
@@ -26,7 +26,7 @@ const NOTICED_WITHIN = 20;
 const RATED_SEEDS = 4;
 
 describe('Simulated cluster', () => {
-  it.each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
+  it.runIf(IS_LONG).each(PINNED)('keeps all invariants for seed %i, which once failed', async (seed) => {
     expect((await new Scenario({ seed }).run()).broken, again(seed)).toBeUndefined();
   });
 
@@ -68,7 +68,7 @@ describe('Simulated cluster', () => {
     expect(other).toEqual(one);
   });
 
-  it.each([1, 2, 3, 4, 5, 7, 10])(
+  it.each(IS_LONG ? [1, 2, 3, 4, 5, 7, 10] : [1, 2, 3, 4, 7])(
     'decides, plans, mirrors and purges with %i PoPs and no faults',
     async (pops) => {
       const { broken, heights, counts } = await new Scenario({

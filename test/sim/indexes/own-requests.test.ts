@@ -230,7 +230,7 @@ describe("The manual's table of own requests", () => {
     index: () => world.pass(60),
   };
   /** These need hundreds of hits, an old store or an operator. The tests of their features cause them. */
-  const OTHERS = ['control', 'shadow', 'confirmation', 'hint', 'named file'];
+  const OTHERS = ['control', 'shadow', 'confirmation', 'hint', 'named file', 'rehearsal'];
   const manual = readFileSync(new URL('../../../docs/reference/origin-requests.md', import.meta.url), 'utf8');
   const rows = [
     ...manual

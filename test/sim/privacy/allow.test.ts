@@ -8,6 +8,7 @@ import { loadConfig } from '../../../node/config/config.ts';
 import { LogDemand } from '../../../node/http/demand.ts';
 import { PROTOCOLS, TOPICS } from '../../../node/p2p/network/protocols.ts';
 import { CHECKS_PROTOCOL } from '../../../protocol/admin/checks/messages.ts';
+import { TAIL_PROTOCOL, TOP_PROTOCOL } from '../../../protocol/admin/monitoring/request-messages.ts';
 import { CERTIFICATE_KEY_PROTOCOL } from '../../../protocol/certificates/messages.ts';
 import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
@@ -183,6 +184,18 @@ const question = <Request, Reply>(
       .then(reveals, () => false),
 });
 
+const TAIL = question(TAIL_PROTOCOL, () => ({
+  id: 'all',
+  filter: {
+    site: null,
+    match: '',
+    method: null,
+    cache: null,
+    statuses: [0, 999] as [number, number],
+    minWaitMs: 0,
+  },
+}));
+
 const placeInRelease = () => ({ id: release, site: site().id, index: 0, revision: 0 });
 
 /**
@@ -238,9 +251,14 @@ const QUESTIONS = [
     Array.isArray,
   ),
   question(SEQUENCE_PROTOCOL, () => ({ site: site().id, recent: JOB.slice(0, 8).map(key16At) })),
+  question(TOP_PROTOCOL, () => ({ by: 'requests' as const, site: null, match: '', spanMs: 900_000 })),
+  TAIL,
 ];
 
 async function ask(pop: number): Promise<void> {
+  // A tail collects from its first call on.
+  await cluster.finish(TAIL.isAnswered(pop));
+  await cluster.get(POPULAR[0]!, FAR);
   await look(pop);
   const replies = await cluster.finish(Promise.all(QUESTIONS.map(({ isAnswered }) => isAnswered(pop))));
   answered.set(
@@ -348,6 +366,8 @@ describe('A cluster with every feature', () => {
       'release-page',
       'replica',
       'shield',
+      'tail',
+      'top',
       'trail',
       'watch',
     ]);

@@ -3,7 +3,7 @@ import { IS_LONG } from '../../support/programs.ts';
 import { reportOf } from './run.ts';
 import { type Outcome, runScenario } from './scenario.ts';
 
-const SEEDS = Array.from({ length: IS_LONG ? 32 : 12 }, (_, at) => at + 1);
+const SEEDS = Array.from({ length: IS_LONG ? 32 : 8 }, (_, at) => at + 1);
 const FEATURES = [
   'shielded requests',
   'shielded personal responses',
@@ -41,6 +41,6 @@ describe('The five rules', () => {
   });
 
   it('are judged on the same history for the same seed', async () => {
-    expect(await runScenario({ seed: 3 })).toEqual(await runScenario({ seed: 3 }));
+    expect(await runScenario({ seed: 3 })).toEqual(ofSeeds[2] ?? (await runScenario({ seed: 3 })));
   });
 });

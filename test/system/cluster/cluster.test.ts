@@ -195,8 +195,9 @@ describe('A cluster of three PoPs', () => {
       (await pop.rpc<{ replicas: { source: string }[] }>('replicas', { prefix: `${HOST}${path}` }))
         .replicas[0]?.source;
     await until('it is mirrored', async () => (await source(cluster.pops[1]!)) === 'plan');
-    // The home PoP of the key may have fetched it for the other one.
-    expect(await source(cluster.pops[2]!)).not.toBe('plan');
+    // Another PoP may have it as the parent, but none has replicated it for its own clients.
+    const elsewhere = await cluster.pops[2]!.rpc<{ copies: { kind: string; copies: number }[] }>('accuracy');
+    expect(elsewhere.copies.find(({ kind }) => kind === 'announcement')?.copies ?? 0).toBe(0);
     expect((await get(cluster.pops[1]!, path)).headers['cache-status']).toMatch(/; hit/);
     expect(origin.asked.get(path)).toBe(1);
     const copies = async () =>

@@ -23,6 +23,7 @@ async function bundle(stage: Stage, edition: number): Promise<string> {
 
 export const vite = program({
   name: 'Vite',
+  long: true,
   needs: ['vite', 'nginx', 'chromium'],
   preset: 'static',
   async build(stage) {
