@@ -56,9 +56,6 @@ const EFFECTS: readonly Effect[] = [
   { source: 'metric', kind: /^pull_failures CONTENT_PROVENANCE/, of: PEER_LOSS },
 ];
 
-/** The home PoP then names a fetcher that does not know it, and refuses. The next attempt gets another one. */
-export const LOST_CLAIM = 'fetcher does not know its claim, as after a restart';
-
 /** Failures inside the daemons that the load itself causes. */
 const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
   [/CONTENT_FENCED/, 'purge during a fetch'],
@@ -72,7 +69,6 @@ const ROUTINE: readonly (readonly [kind: RegExp, cause: string])[] = [
     /^(pull_failures|chunk_failures|warn: a peer keeps failing.*) PEER_(TIMEOUT|BUSY)/,
     'slow peer was bypassed',
   ],
-  [/^pull_failures CONTENT_FORBIDDEN/, LOST_CLAIM],
   // A file that is really lost also counts as `blobs_lost`.
   [/^edge_lost_content CONTENT_MISSING/, 'evicted between look-up and read'],
   [/^warn: identities revoked/, 'revocation list of the test cluster'],

@@ -11,7 +11,10 @@ const byPop = (field: Exclude<keyof PopSample, 'threadHeaps'>): Lines =>
 const PLOTS: Record<string, Lines> = {
   'Heap after garbage collection, MiB': byPop('heap'),
   'Resident memory, MiB': byPop('resident'),
-  'Responses per second': { '': ({ responses, seconds }) => responses / seconds },
+  'Responses per second': {
+    PoPs: ({ responses, seconds }) => responses / seconds,
+    control: ({ controlResponses, seconds }) => controlResponses / seconds,
+  },
   'Hit ratio, %': { '': ({ hits, responses }) => (100 * hits) / responses },
   'Response time, ms': { median: ({ medianMs }) => medianMs, p99: ({ p99Ms }) => p99Ms },
   'Failed requests per second': { '': ({ clientErrors, seconds }) => clientErrors / seconds },

@@ -2,9 +2,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Daemon } from '../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../support/prometheus-text.ts';
+import type { Control } from './control.ts';
 import type { Soak } from './disruptions.ts';
 import { loadPerCore, total } from './journal.ts';
-import { MachineSpeed } from './machine-speed.ts';
 import { POPS } from './pops.ts';
 
 const MIB = 2 ** 20;
@@ -37,8 +37,7 @@ export interface Sample {
   readonly p99Ms: number;
   readonly slowestPurgeMs: number | undefined;
   readonly load: number;
-  /** See `MachineSpeed.take`. */
-  readonly speed: number;
+  readonly controlResponses: number;
   readonly pops: readonly (PopSample | undefined)[];
 }
 
@@ -46,10 +45,12 @@ export interface Sample {
 export class Sampler {
   readonly #soak: Soak;
   readonly #scraped = new WeakMap<Daemon, Map<string, number>>();
-  readonly #speed = new MachineSpeed();
-  #last = { at: 0, responses: 0, hits: 0, bytes: 0, errors: 0 };
+  readonly #control: Control;
+  #last = { at: 0, responses: 0, hits: 0, bytes: 0, errors: 0, control: 0 };
 
-  constructor(soak: Soak) {
+  constructor(soak: Soak, control: Control) {
+    this.#control = control;
+    this.#last.control = control.responses;
     this.#soak = soak;
   }
 
@@ -58,7 +59,7 @@ export class Sampler {
     const pops = await Promise.all(POPS.map((pop) => this.#measure(pop)));
     const last = this.#last;
     const errors = total(journal.failures.filter(({ source }) => source === 'client'));
-    const now = { ...clients.totals, at: journal.now(), errors };
+    const now = { ...clients.totals, at: journal.now(), errors, control: this.#control.responses };
     const sample: Sample = {
       at: now.at,
       seconds: now.at - last.at,
@@ -71,7 +72,7 @@ export class Sampler {
       p99Ms: clients.latency.percentile(99) / 1000,
       slowestPurgeMs: purges.durations.length > 0 ? Math.max(...purges.durations.splice(0)) : undefined,
       load: loadPerCore(),
-      speed: this.#speed.take(),
+      controlResponses: now.control - last.control,
       pops,
     };
     this.#last = now;

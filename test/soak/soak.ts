@@ -7,6 +7,7 @@ import { parseDuration } from '../../node/config/units.ts';
 import { table } from '../../node/platform/terminal.ts';
 import { VERSION } from '../../node/platform/version.ts';
 import { CLIENTS, Clients } from './clients.ts';
+import { startControl } from './control.ts';
 import { disrupt } from './disruptions.ts';
 import { queryDns } from './dns.ts';
 import { Journal, total } from './journal.ts';
@@ -27,8 +28,8 @@ const samples: Sample[] = [];
 const sampleMs = Math.max(5_000, options.durationMs / 360);
 const conditions =
   `Presage ${VERSION}, Node.js ${process.versions.node}, ${new Date().toUTCString()}. ${POPS.length} PoPs, the origin ` +
-  `and ${options.clients} clients (TLS, HTTP/1.1 and HTTP/2) share ${availableParallelism()} cores. ` +
-  `They request ${whole(RESOURCES)} URLs, and ${100 * options.unique} % new ones. An epoch lasts ${options.epoch}.`;
+  `and ${options.clients} clients (TLS, HTTP/1.1 and HTTP/2) share ${availableParallelism()} cores with the control, an nginx with one client. ` +
+  `The clients request ${whole(RESOURCES)} URLs, and ${100 * options.unique} % new ones. An epoch lasts ${options.epoch}.`;
 let purges: Purges | undefined;
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => finish(false));
@@ -80,6 +81,7 @@ async function run(): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), 'presage-soak-'));
   // The daemons are killed by an earlier listener of this event.
   process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
+  const control = await startControl();
   const site = new Site();
   const pops = await Pops.start(
     {
@@ -96,7 +98,7 @@ async function run(): Promise<void> {
   const soak = { site, pops, purges, clients, journal };
   await Promise.race([
     disrupt(soak, options.durationMs / 1000),
-    observe(new Sampler(soak)),
+    observe(new Sampler(soak, control)),
     purges.run(),
     queryDns(pops, journal),
     ...Array.from({ length: options.clients }, () => clients.run()),
@@ -121,11 +123,14 @@ async function observe(sampler: Sampler): Promise<never> {
   }
 }
 
-function progressLine({ at, seconds, responses, hits, p99Ms, isDisrupted, pops: [pop] }: Sample): string {
+function progressLine(sample: Sample): string {
+  const { at, seconds, responses, controlResponses, hits, p99Ms, isDisrupted } = sample;
+  const [pop] = sample.pops;
   const { failures, disruptions } = journal;
   return [
     clockTime(at).padStart(5),
     `${whole(responses / seconds).padStart(6)}/s`,
+    `control ${whole(controlResponses / seconds).padStart(5)}/s`,
     `hits ${((100 * hits) / responses || 0).toFixed(1)} %`,
     `p99 ${whole(p99Ms).padStart(4)} ms`,
     `pop0 heap ${pop?.heap?.toFixed(1) ?? '?'}, resident ${pop?.resident.toFixed(0) ?? '?'} MiB`,

@@ -1,17 +1,19 @@
-import { DISRUPTIONS, type Disruption, LOST_CLAIM } from './causes.ts';
+import { DISRUPTIONS, type Disruption } from './causes.ts';
 import { type FailureCount, total } from './journal.ts';
 import { BUDGET_MIB, POPS } from './pops.ts';
 import type { PopSample, Sample } from './sampler.ts';
 
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
 export const WARM_UP = 1 / 3;
-/** Shortest run whose trends are judged, seconds. */
-export const TRENDS_FROM = 1_800;
+/** Shortest run whose memory is judged, seconds. */
+const MEMORY_FROM = 1_800;
+/** Shortest run whose rate and hit ratio are judged, seconds. In a shorter one, disruptions leave no time to recover. */
+const RATES_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
 /** Shortest run in whose second half the resident memory must have settled, seconds, and its growth per hour then, MiB. */
 const SETTLED = { fromSeconds: 7_200, growthMax: 10 };
-/** Lowest rate of a minute, as a share of the median. */
+/** Lowest rate of a minute, as a share of the median, after allowing for a slower control. */
 const RATE_MIN = 0.7;
 /** Time in which the PoPs compile their code and fill their empty caches, seconds. Its rate is not judged. */
 const COLD_SECONDS = 120;
@@ -19,8 +21,6 @@ const COLD_SECONDS = 120;
 const HIT_RATIO_SPREAD_MAX = 0.05;
 /** Longest time without a decision, seconds. */
 const UNDECIDED_MAX = 120;
-/** Pulls that may be refused after a lost claim: a few in any run, and a share of the misses. */
-const REFUSED = { anyway: 20, perMiss: 0.001 };
 
 export interface Run {
   readonly seconds: number;
@@ -30,8 +30,6 @@ export interface Run {
   readonly disruptions: readonly Disruption[];
   readonly failures: readonly FailureCount[];
 }
-
-export type RateSample = Pick<Sample, 'at' | 'seconds' | 'responses' | 'speed' | 'isDisrupted'>;
 
 export interface Check {
   readonly name: string;
@@ -59,7 +57,8 @@ const check = (name: string, holds: boolean, evidence: string, isJudged = true):
 export function judge(run: Run): Verdict {
   const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
   const secondHalf = run.samples.filter(({ at }) => at >= run.seconds / 2);
-  const isLong = run.seconds >= TRENDS_FROM;
+  const isLong = run.seconds >= MEMORY_FROM;
+  const hasRates = Math.round(run.seconds) >= RATES_FROM;
   const checks = [
     ...correctness(run),
     ...operation(run),
@@ -67,8 +66,8 @@ export function judge(run: Run): Verdict {
     run.seconds >= SETTLED.fromSeconds
       ? flat('Resident memory is flat', secondHalf, 'resident', true, SETTLED.growthMax)
       : flat('Resident memory is flat', warm, 'resident', isLong),
-    steadyRate(run.samples, isLong),
-    steadyHitRatio(warm, isLong),
+    steadyRate(run.samples, hasRates),
+    steadyHitRatio(warm, hasRates),
   ];
   const hasFailed = checks.some(({ result }) => result === 'failed');
   return { result: hasFailed ? 'failed' : run.isComplete ? 'passed' : 'incomplete', checks };
@@ -80,8 +79,6 @@ function correctness({ samples, failures, purges, isComplete }: Run): Check[] {
   const stale = count(({ kind }) => kind === 'stale response');
   const unexplained = count(({ cause }) => cause === undefined);
   const responses = sum(samples, 'responses');
-  const refused = count(({ cause }) => cause === LOST_CLAIM);
-  const refusedMax = REFUSED.anyway + REFUSED.perMiss * (responses - sum(samples, 'hits'));
   const load = `${whole(responses / sum(samples, 'seconds') || 0)} per second, ${(sum(samples, 'bytes') / 2 ** 30).toFixed(1)} GiB`;
   const errors = `${whole(total(failures))} errors; clients saw ${whole(count(({ source }) => source === 'client'))}`;
   return [
@@ -96,11 +93,6 @@ function correctness({ samples, failures, purges, isComplete }: Run): Check[] {
       `${stale} stale after ${whole(purges)} purges`,
     ),
     check('Every error has a cause', unexplained === 0, `${whole(unexplained)} unexplained of ${errors}`),
-    check(
-      'Peers rarely refuse a pull',
-      refused <= refusedMax,
-      `${whole(refused)} refused (limit ${whole(refusedMax)})`,
-    ),
   ];
 }
 
@@ -159,24 +151,35 @@ function flat(
   return check(name, slope <= limit, evidence, isLong);
 }
 
-/** Judges the minute that starts with each sample, also during disruptions. */
-export function steadyRate(all: readonly RateSample[], isLong: boolean): Check {
+/**
+ * Judges the minute that starts with each sample, also during disruptions. A minute may be slower by as much as the
+ * control was. A faster control raises no demand, because it gets the processor time that a stopped PoP leaves.
+ */
+function steadyRate(all: readonly Sample[], isLong: boolean): Check {
   const samples = all.filter(({ at, seconds }) => at - seconds >= COLD_SECONDS);
   const minutes = samples.flatMap(({ at, seconds }, first) => {
     const last = samples.findIndex((sample) => sample.at >= at - seconds + 60);
     if (last < 0) return [];
     const minute = samples.slice(first, last + 1);
     const rate = sum(minute, 'responses') / sum(minute, 'seconds');
-    const speed = sum(minute, 'speed') / minute.length;
-    return [{ from: at - seconds, rate, speed, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) }];
+    const control = sum(minute, 'controlResponses') / sum(minute, 'seconds');
+    return [
+      { from: at - seconds, rate, control, isDisrupted: minute.some(({ isDisrupted }) => isDisrupted) },
+    ];
   });
-  const [slowest] = minutes.toSorted((a, b) => a.rate - b.rate);
-  if (!slowest) return check('Rate is steady', false, 'no samples', isLong);
+  if (!minutes.every(({ control }) => control > 0))
+    return check('Rate is steady', false, 'the control has stopped');
   const usual = median(minutes.map(({ rate }) => rate));
-  const when = `from second ${whole(slowest.from)}${slowest.isDisrupted ? ', with a disruption' : ''}`;
-  const speed = slowest.speed / median(minutes.map((minute) => minute.speed));
-  const evidence = `the slowest minute has ${(slowest.rate / usual).toFixed(2)} of the median, ${whole(usual)} per second (${when}; the machine at ${speed.toFixed(2)} of its speed; limit ${RATE_MIN})`;
-  return check('Rate is steady', slowest.rate >= RATE_MIN * usual, evidence, isLong);
+  const usualControl = median(minutes.map(({ control }) => control));
+  const [worst] = minutes
+    .map((minute) => ({ ...minute, share: minute.rate / usual / Math.min(1, minute.control / usualControl) }))
+    .sort((a, b) => a.share - b.share);
+  if (!worst) return check('Rate is steady', false, 'no samples', isLong);
+  const evidence =
+    `${worst.share.toFixed(2)} in the worst minute (limit ${RATE_MIN}): the PoPs at ${(worst.rate / usual).toFixed(2)} ` +
+    `of ${whole(usual)} per second, the control at ${(worst.control / usualControl).toFixed(2)} of ${whole(usualControl)}, ` +
+    `from second ${whole(worst.from)}${worst.isDisrupted ? ', with a disruption' : ''}`;
+  return check('Rate is steady', worst.share >= RATE_MIN, evidence, isLong);
 }
 
 function steadyHitRatio(samples: readonly Sample[], isLong: boolean): Check {

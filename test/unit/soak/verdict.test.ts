@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { causeOf, type Disruption, type Failure, LOST_CLAIM } from '../../soak/causes.ts';
-import type { FailureCount } from '../../soak/journal.ts';
+import { causeOf, type Disruption, type Failure } from '../../soak/causes.ts';
 import { faultOf } from '../../soak/response-check.ts';
 import type { PopSample, Sample } from '../../soak/sampler.ts';
 import { bodyOf } from '../../soak/site.ts';
@@ -42,6 +41,10 @@ describe('Soak test', () => {
     [['Hit ratio is steady'], (minute) => ({ hits: 90 - minute / 3 })],
     [[], (minute) => (minute === 1 ? { responses: 10, hits: 9 } : {})],
     [['Rate is steady'], (minute) => (minute === 10 ? { responses: 60, hits: 54 } : {})],
+    [[], (minute) => (minute === 10 ? { responses: 50, controlResponses: 30 } : {})],
+    [['Rate is steady'], (minute) => (minute === 10 ? { responses: 30, controlResponses: 30 } : {})],
+    [[], (minute) => (minute === 10 ? { controlResponses: 100 } : {})],
+    [['Rate is steady'], (minute) => (minute > 50 ? { controlResponses: 0 } : {})],
     [['All PoPs keep deciding'], (minute) => ({ height: Math.min(50, minute) })],
     [['Storage stays within its budget'], (minute) => ({ stored: 10 + minute })],
   ])('fails the checks %j', (failed, change) => {
@@ -55,28 +58,22 @@ describe('Soak test', () => {
     const resident = (minute: number) => (minute < 60 ? 5 * minute : 300 + (growth * (minute - 60)) / 60);
     expect(failedChecks(120, (minute) => ({ resident: resident(minute) }))).toEqual(failed);
   });
-
-  it.each([
-    [[], 5],
-    [['Peers rarely refuse a pull'], 50],
-  ])('fails the checks %j if peers refuse %i pulls in 600 misses', (failed, count) => {
-    const first: Failure = { source: 'metric', kind: 'pull_failures CONTENT_FORBIDDEN', pop: 1, since: 15 };
-    expect(causeOf(first, [])).toBe(LOST_CLAIM);
-    expect(failedChecks(60, () => ({}), [{ ...first, first, cause: LOST_CLAIM, count }])).toEqual(failed);
-  });
 });
 
-function failedChecks(
-  minutes: number,
-  change: (minute: number) => Partial<PopSample & Sample>,
-  failures: FailureCount[] = [],
-): string[] {
+function failedChecks(minutes: number, change: (minute: number) => Partial<PopSample & Sample>): string[] {
   const samples = Array.from({ length: minutes }, (_, minute) => {
     const pop = { heap: 100, resident: 300, stored: 10, height: minute, ...change(minute) };
-    const usual = { at: 60 * minute, seconds: 60, responses: 100, hits: 90, pops: Array(4).fill(pop) };
+    const usual = {
+      at: 60 * minute,
+      seconds: 60,
+      responses: 100,
+      controlResponses: 50,
+      hits: 90,
+      pops: Array(4).fill(pop),
+    };
     return { ...usual, ...change(minute) } as Sample;
   });
-  const run = { seconds: 60 * minutes, isComplete: true, purges: 1, samples, disruptions: [], failures };
+  const run = { seconds: 60 * minutes, isComplete: true, purges: 1, samples, disruptions: [], failures: [] };
   return judge(run)
     .checks.filter(({ result }) => result !== 'passed')
     .map(({ name }) => name);
