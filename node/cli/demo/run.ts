@@ -31,13 +31,16 @@ export class DemoRun {
   readonly #origin: Thread<Origin>;
   #cluster: DemoCluster | undefined;
   #clients: DemoClients | undefined;
+  readonly #pastPaths: ReadonlySet<string>;
   #hasShownBurst = false;
+  #hasShownForecast = false;
 
   constructor(options: RunOptions, dependencies: { readonly signal: AbortSignal; readonly view: View }) {
     const { seed, load } = options;
     this.#options = options;
     this.#signal = dependencies.signal;
     this.#view = dependencies.view;
+    this.#pastPaths = new Set(load.past?.map(({ path }) => path));
     this.#expected = new ExpectedContent(load.files);
     this.#origin = startOrigin({ seed, pace: ORIGIN_PACE, files: [...load.files.values()] });
   }
@@ -120,7 +123,7 @@ export class DemoRun {
     const scenes = [...load.scenes];
     await this.#origin.remote.begin(speed);
     // The demand clock has been running since the PoPs started, so the load is shifted by the startup time.
-    const lateness = await play(load.requests, demandTime(load.start, Date.now(), speed), clients, {
+    const playing = play(load.requests, demandTime(load.start, Date.now(), speed), clients, {
       signal: this.#signal,
       onResult: (result) => {
         if (this.#signal.aborted) return;
@@ -132,8 +135,13 @@ export class DemoRun {
         scenes.shift();
       },
     });
+    const importing = itemAt(pops, 0).ingest(load);
+    // A failure is thrown below, once the clients have stopped.
+    importing.catch(() => undefined);
+    const lateness = await playing;
     this.#view.hideProgress();
     this.#signal.throwIfAborted();
+    await importing;
     const after = await Promise.all(pops.map((pop) => pop.state()));
     const pulled = await Promise.all(pops.map((pop) => pop.pulledBytes()));
     return {
@@ -188,6 +196,10 @@ export class DemoRun {
     const { key, source, at } = event.data;
     const path = key.slice(DEMO_HOST.length);
     this.#mirrors.push({ pop: pop.address, path, source, at });
+    if (source === 'plan' && this.#pastPaths.has(path) && !this.#hasShownForecast) {
+      this.#hasShownForecast = true;
+      this.#view.step(`The PoPs forecast a rush hour. ${pop.name} replicates ${path}.`);
+    }
     if (source !== 'speculative' || this.#hasShownBurst) return;
     this.#hasShownBurst = true;
     this.#view.step(`A PoP reports a burst. ${pop.name} replicates ${path} without waiting for a forecast.`);

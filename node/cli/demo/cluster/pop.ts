@@ -2,6 +2,8 @@ import { join } from 'node:path';
 import { type RpcClient, rpcClient } from '../../../admin/rpc/client.ts';
 import { dashboardLink } from '../../../admin/rpc/dashboard-link.ts';
 import { type DaemonEvent, followEvents } from '../../../client/events.ts';
+import { DEMO_HOST, type Load } from '../load/load.ts';
+import { clientAddress } from '../load/places.ts';
 import { DemoDaemon } from './daemon.ts';
 
 export interface PopOptions {
@@ -39,6 +41,8 @@ export interface ReplicationTotals {
 const PURGE_MS = 10_000;
 /** Timeout of an RPC call, ms. */
 const CALL_MS = 10_000;
+/** Requests in one call of `ingest`, and its timeout. */
+const INGEST = { requests: 2_000, timeoutMs: 60_000 };
 
 /** A PoP of the demo: its daemon, its RPC and its events. */
 export class DemoPop {
@@ -130,6 +134,22 @@ export class DemoPop {
       { timeoutMs: PURGE_MS + CALL_MS },
     );
     return result.missing.map(({ name, code }) => `${name} (${code})`);
+  }
+
+  /** Imports the past requests of a load, as `presage ingest` does. This PoP passes them to the others. */
+  async ingest({ past = [], files }: Load): Promise<void> {
+    for (let first = 0; first < past.length; first += INGEST.requests) {
+      const observations = past.slice(first, first + INGEST.requests).map(({ at, region, client, path }) => ({
+        at,
+        client: clientAddress(region, client),
+        method: 'GET',
+        host: DEMO_HOST,
+        url: path,
+        status: 200,
+        bytes: files.get(path)?.size ?? 0,
+      }));
+      await this.#rpc.call('ingest', { observations }, { timeoutMs: INGEST.timeoutMs });
+    }
   }
 
   async copies(): Promise<readonly ReplicationTotals[]> {

@@ -22,6 +22,8 @@ export interface Load {
   readonly end: number;
   /** In order of `at`. */
   readonly requests: readonly LoadRequest[];
+  /** Requests of earlier days, oldest first, which the PoPs import like an old access log. */
+  readonly past?: readonly LoadRequest[];
   readonly files: ReadonlyMap<string, DemoFile>;
   /** Number of skipped log lines, by reason. Empty for generated loads. */
   readonly skipped: Readonly<Record<string, number>>;

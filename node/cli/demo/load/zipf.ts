@@ -17,8 +17,13 @@ const CLIPS_MS = { goal: 54_000, penalty: 67_000, trophy: 80_000 };
 const CLIP_BYTES = 400_000;
 /** Time after which a clip spreads from its first region to the others, ms. */
 const SPREAD_MS = 5_000;
+/** The daily rush hour: its start in ms, the maps of each region, and the requests for each map in that hour. */
+const RUSH = { fromMs: 35_000, maps: 6, mapBytes: 20_000, requests: 120 };
+/** Number of earlier days in the old log. */
+const PAST_DAYS = 5;
+const HOUR_MS = 3_600_000;
 
-/** Generates a news site with Zipf popularity, followed by a live event with a flash crowd. */
+/** Generates a news site with Zipf popularity, a daily rush hour, and a live event with a flash crowd. */
 export function zipfLoad(options: {
   readonly seed: number;
   readonly start: number;
@@ -29,19 +34,25 @@ export function zipfLoad(options: {
   site.addReaders();
   site.addStream();
   for (const [name, afterMs] of Object.entries(CLIPS_MS)) site.addClip(name, afterMs);
+  site.addRushHour();
   const end = start + DURATION_MS;
   return {
     name: 'zipf',
-    description: 'a news site with a live event',
+    description: 'a news site with a rush hour and a live event',
     start,
     end,
     requests: site.requests.filter(({ at }) => at < end).sort((a, b) => a.at - b.at),
+    past: site.past.sort((a, b) => a.at - b.at),
     files: site.files,
     skipped: {},
     scenes: [
       {
         at: start,
-        text: 'Readers browse a news site. The PoPs start empty, and must guess what comes next.',
+        text: `Readers browse a news site. The PoPs start empty, and import ${PAST_DAYS} days of logs of its traffic maps.`,
+      },
+      {
+        at: start + RUSH.fromMs,
+        text: 'The daily rush hour begins. Nobody has requested a map today, so only a forecast can have fetched it.',
       },
       {
         at: start + LIVE_MS,
@@ -59,6 +70,7 @@ export function zipfLoad(options: {
 class NewsSite {
   readonly files = new Map<string, DemoFile>();
   readonly requests: LoadRequest[] = [];
+  readonly past: LoadRequest[] = [];
   readonly #random: Random;
   readonly #start: number;
   readonly #regions: number;
@@ -118,6 +130,25 @@ class NewsSite {
     }
   }
 
+  /** Each region reads its own traffic maps, for the same hour of every day. No page links to them. */
+  addRushHour(): void {
+    const gapMs = HOUR_MS / RUSH.requests;
+    for (let map = 0; map < RUSH.maps * this.#regions; map += 1) {
+      const region = map % this.#regions;
+      const path = this.#file({
+        path: `/maps/${map}.png`,
+        size: RUSH.mapBytes,
+        type: 'image/png',
+        tags: ['maps'],
+      });
+      for (let daysAgo = 0; daysAgo <= PAST_DAYS; daysAgo += 1) {
+        const fromMs = RUSH.fromMs - 24 * HOUR_MS * daysAgo;
+        for (let ms = exponential(this.#random, gapMs); ms < HOUR_MS; ms += exponential(this.#random, gapMs))
+          this.#client(region, daysAgo === 0 ? this.requests : this.past)(path, fromMs + ms);
+      }
+    }
+  }
+
   #page(): { path: string; images: string[] } {
     const random = this.#random;
     const name = () => random.uint32().toString(36);
@@ -143,8 +174,8 @@ class NewsSite {
   }
 
   /** Returns a function that adds requests of a new client. */
-  #client(region: number): (path: string, ms: number) => void {
+  #client(region: number, log: LoadRequest[] = this.requests): (path: string, ms: number) => void {
     const client = this.#clients++;
-    return (path, ms) => void this.requests.push({ at: this.#start + Math.round(ms), region, client, path });
+    return (path, ms) => void log.push({ at: this.#start + Math.round(ms), region, client, path });
   }
 }

@@ -72,6 +72,12 @@ const bursts: Check = ({ burstCopiesBeforeFirstRequest }) => ({
   why: `${burstCopiesBeforeFirstRequest} replicas from burst reports arrived in time`,
 });
 
+const foreseen: Check = ({ forecast }) => ({
+  name: 'a forecast had most files of the rush hour in place',
+  held: forecast.hits > forecast.firstRequests / 2,
+  why: `${forecast.hits} of ${forecast.firstRequests} first requests were hits`,
+});
+
 const hitRatio: Check = (facts) => ({
   name: 'the hit ratio is above that of reactive caches',
   held: facts.hitRatio > facts.reactiveHitRatio,
@@ -96,6 +102,8 @@ export function promises(facts: DemoReport): readonly HeldPromise[] {
     ...(facts.load === 'null' ? [restraint] : [mirrored, hitRatio, unused]),
     // Bursts are counted by the real second, so a faster crowd is over before it can be reported.
     ...(facts.load === 'zipf' && facts.speed <= 1 ? [bursts] : []),
+    // A faster rush hour begins before the old log is imported.
+    ...(facts.forecast.firstRequests > 0 && facts.speed <= 1 ? [foreseen] : []),
     ...(facts.planning === 'agreed' ? [agreed] : []),
     ...ALWAYS,
   ].map((check) => check(facts));

@@ -82,6 +82,7 @@ export function report({ load, results, mirrors, copies, fetches, ...run }: Demo
     pairsRequested: pairs.size,
     mirroredBeforeFirstRequest: countPairs(inTime),
     burstCopiesBeforeFirstRequest: countPairs(inTime.filter(({ source }) => source === 'speculative')),
+    forecast: firstRequests(load, served),
     hitRatio: (served.length - presage.waited) / Math.max(1, served.length),
     reactiveHitRatio: (served.length - reactive.waited) / Math.max(1, served.length),
     ...presage,
@@ -105,6 +106,16 @@ export function report({ load, results, mirrors, copies, fetches, ...run }: Demo
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 const pairOf = ({ pop, path }: Pick<MirrorRecord, 'pop' | 'path'>): string => `${pop} ${path}`;
 const countPairs = (mirrors: readonly MirrorRecord[]): number => new Set(mirrors.map(pairOf)).size;
+
+/**
+ * Counts the first request in the whole cluster for each file of the old log, and the hits among them. No client or
+ * page has named such a file before, so only a forecast can cause a hit.
+ */
+function firstRequests({ past = [] }: Load, served: readonly ClientResult[]) {
+  const paths = new Set(past.map(({ path }) => path));
+  const first = served.filter(({ path }) => paths.delete(path));
+  return { firstRequests: first.length, hits: first.filter(({ hit }) => hit).length };
+}
 
 const usage = (copies: readonly ReplicationTotals[]) => ({
   mirroredBytes: sum(copies.map(({ bytes }) => bytes)),

@@ -9,9 +9,9 @@ const count = (value: number): string => value.toLocaleString('en-US');
 const change = (ours: number, theirs: number, lower: string): string =>
   `${Math.round((100 * Math.abs(ours - theirs)) / Math.max(1, theirs))} % ${ours <= theirs ? lower : 'more'}`;
 
-/** Formats the result of a run in a dozen lines, and one more for each broken promise. */
+/** Formats the result of a run in about a dozen lines, and one more for each broken promise. */
 export function summary(facts: DemoReport, promises: readonly HeldPromise[]): string {
-  const { restart, purgeMs } = facts;
+  const { restart, purgeMs, forecast } = facts;
   const { reactive, cooperative } = facts.baselines;
   const row = (name: string, cost: DemoCost) => [
     name,
@@ -24,6 +24,7 @@ export function summary(facts: DemoReport, promises: readonly HeldPromise[]): st
     `${change(facts[cost], cooperative[cost], lower)} than if they ask each other`;
   const broken = promises.filter(({ held }) => !held);
   const unused = percent(facts.unusedMirroredBytes / facts.mirroredBytes);
+  const foreseen = `${forecast.hits} of the rush hour's ${forecast.firstRequests} first requests were hits; ordinary caches miss them all`;
   const recovery = restart.caughtUp
     ? `caught up ${span(restart.readyMs + restart.caughtUpMs)} after its restart`
     : 'did not catch up';
@@ -49,6 +50,7 @@ export function summary(facts: DemoReport, promises: readonly HeldPromise[]): st
         'Distance',
         'none here. Across continents, the savings are smaller: see the race in docs/measurements.md',
       ],
+      ...(forecast.firstRequests > 0 ? [['Forecast', foreseen] as const] : []),
       [
         'Replicas',
         `${count(facts.mirroredBeforeFirstRequest)} arrived before the first request; ${unused} of the replicated bytes went unused`,

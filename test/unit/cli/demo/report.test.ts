@@ -123,6 +123,14 @@ describe('report', () => {
     expect(reportOf({ mirrors }).mirroredBeforeFirstRequest).toBe(0);
   });
 
+  it('credits the forecast only with a hit that is the first request in the cluster for a file of the old log', () => {
+    const past = ['/x', '/y', '/unrequested'].map((path) => ({ at: -1, region: 0, client: 0, path }));
+    const hits = ['/x', '/y', '/y', '/new'].map((path) => request(9, 'b', path, true));
+    const facts = reportOf({ load: { ...load, past }, results: [...hits, request(1, 'a', '/x')] });
+    expect(facts.forecast).toEqual({ firstRequests: 2, hits: 1 });
+    expect(summary(facts, promises(facts))).toMatch(/1 of the rush hour's 2 first.*BROKEN: a forecast/s);
+  });
+
   it('reports null for an unacknowledged purge, and without decisions to compare', () => {
     expect(reportOf({ purges: [{ ...purge, acknowledged: false }] }).purgeMs).toBeNull();
     expect(reportOf({ decisions: { ...decisions, sharedHeights: 0 } }).decisionsIdentical).toBeNull();
