@@ -7,7 +7,7 @@ import { type InputReport, inputLines, LogAccount, type Omission } from '../inge
 import type { LogEntry } from '../ingest/logs/formats/entry.ts';
 import { type LogFormat, readLogFile } from '../ingest/logs/log-reader.ts';
 import { addressBytes } from '../platform/address.ts';
-import { openGeoip } from '../platform/geoip.ts';
+import { bundledGeoip, openGeoip } from '../platform/geoip.ts';
 import { bytes, type CommandIo, counted, jsonText, printable, span } from '../platform/terminal.ts';
 import { comparePolicies } from './simulation/comparison.ts';
 import { describeLayout, type Layout, readLayout } from './simulation/layout.ts';
@@ -280,19 +280,17 @@ async function grouping(
   if (regionBy === 'tld') return [topLevelDomain, popOfCountry];
   const invalid = (remedy: string) =>
     new PresageError('CONFIG_INVALID', `--region-by ${regionBy}: ${remedy}`);
-  const database = io.env.PRESAGE_GEO_DATABASE;
-  const countryOf = database === undefined ? undefined : await countries(database);
+  const countryOf = await countries(io.env.PRESAGE_GEO_DATABASE);
   if (regionBy === 'longitude') {
     if (popOfCountry)
       throw invalid(`${pops} has no longitudes: list its \`countries\`, and use geoip or tld`);
     return byLongitude(names.length, countryOf);
   }
-  if (!countryOf) throw invalid('name a country database in PRESAGE_GEO_DATABASE, or use tld or hash');
   return [countryOf, popOfCountry];
 }
 
-async function countries(database: string): Promise<LabelOf> {
-  const countryOf = await openGeoip(database);
+async function countries(database: string | undefined): Promise<LabelOf> {
+  const countryOf = database === undefined ? bundledGeoip() : await openGeoip(database);
   return (client) => {
     const address = addressBytes(client);
     return address === undefined ? undefined : countryOf(address).country;

@@ -95,6 +95,14 @@ test('simulate prints a table without --json', async () => {
   );
 });
 
+test('simulate sends the clients of one country to one PoP without a database of the user', async () => {
+  const american = join(directory, 'american.log');
+  const line = (n: number) => `18.${n}.0.1 - - [01/Jan/2026:00:0${n}:00 +0000] "GET /a HTTP/1.1" 200 10\n`;
+  writeFileSync(american, [0, 1, 2, 3, 4, 5, 6, 7].map(line).join(''));
+  const { policies } = JSON.parse(await run({ log: [american], regionBy: 'geoip' }));
+  expect(policies).toContainEqual(expect.objectContaining({ policy: 'reactive-lru', hitRatio: 7 / 8 }));
+});
+
 test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ pops: '0' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ pops: join(directory, 'none.json') })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
@@ -102,7 +110,6 @@ test('simulate throws coded errors for invalid options', async () => {
   await expect(run({ lifetime: '0s' })).rejects.toThrow('--lifetime: 0s: expected at least 1s');
   await expect(run({ warmUp: '2d' })).rejects.toThrow('--warm-up: 2d: the log covers only');
   await expect(run({ storage: 'much' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
-  await expect(run({ regionBy: 'geoip' })).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
   await expect(run({ log: [join(directory, 'none.log')] })).rejects.toMatchObject({
     code: 'INPUT_UNREADABLE',
   });
