@@ -216,7 +216,7 @@ function demoCommand(program: Command, io: CommandIo, exit: (code: number) => vo
 async function membershipCommands(program: Command, io: CommandIo, args: readonly string[]): Promise<void> {
   const keys = program.command('keys').summary('Manage the keys and signed documents of a cluster');
   const invite = program.command('invite').summary('Add a machine to a standalone PoP or a cluster');
-  const join = program.command('join').summary('Join a cluster with a token from `keys invite`');
+  const join = program.command('join').summary('Join a cluster with a token from an invitation');
   const requested = args[0] === 'help' ? args[1] : args[0];
   if (requested === 'keys') (await import('./keys.ts')).keysCommand(keys, io);
   if (requested === 'invite') (await import('./invite.ts')).inviteCommand(invite, io);
@@ -230,7 +230,7 @@ async function changeCommands(
   args: readonly string[],
   exit: (code: number) => void,
 ): Promise<void> {
-  const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a canary');
+  const apply = program.command('apply').summary('Change a cluster or a standalone PoP, after a rehearsal');
   const changes = program.command('changes').summary('List the last charters, with signers and differences');
   const rollback = program.command('rollback').summary('Go back to an earlier charter');
   const requested = args[args[0] === 'help' ? 1 : 0];
@@ -305,7 +305,7 @@ function dashboardCommand(program: Command, io: CommandIo): void {
 function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => void): void {
   withDaemon(withLogOptions(program.command('ingest')).summary('Import requests from access logs'))
     .description(
-      'Import requests from access logs into the demand history of this PoP. Malformed lines are counted and skipped.',
+      'Import requests from access logs into the demand history of the cluster. Malformed lines are counted and skipped.',
     )
     .argument('<FILE...>', 'Access logs, plain or gzip; - for standard input')
     .option('--host <NAME>', 'Host name of lines without one')

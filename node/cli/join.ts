@@ -48,7 +48,7 @@ export function joinCommand(command: Command, io: CommandIo): void {
         'token, request a certificate, and wait for `presage keys approve`; without --address, request the address from ' +
         'which this machine reaches the cluster. The same token again changes nothing, and a new one renews the certificate.',
     )
-    .argument('<TOKEN>', 'Token from `presage keys invite`; - for standard input')
+    .argument('<TOKEN>', 'Token from `presage invite` or `presage keys invite`; - for standard input')
     .option('--name <NAME>', 'Name of the PoP, unique in the cluster [the host name]');
   withService(command)
     .option('--dir <DIR>', 'Directory for the key, the documents and presage.toml', '.')

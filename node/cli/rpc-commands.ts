@@ -109,7 +109,7 @@ function optionOf(parameter: string, flags: string, schema: JsonSchema = {}): Op
   const { type, description = '', minimum, maximum, default: preset } = schema;
   const syntax = SYNTAXES[flags.split(' ').at(-1) ?? ''];
   const option = new Option(flags, description + (syntax?.help ?? ''));
-  if (flags.endsWith('<DURATION>')) option.description = description.replace(/, ms$/, ', such as 30s or 2h');
+  if (flags.endsWith('<DURATION>')) option.description = description.replace(/, ms$/, ', such as 90s or 1h');
   if (option.negate) option.description = description.replace(/^Whether to/, 'Do not');
   option.attributeName = () => parameter;
   if (schema.enum) option.choices(schema.enum);

@@ -62,7 +62,7 @@ export const ERRORS = {
   ],
   JOIN_TOKEN: [
     'A token is damaged, expired, cancelled or used, or belongs to another cluster.',
-    'Create a new token with `presage keys invite`. Each machine needs its own.',
+    'Create a new token with `presage invite` or `presage keys invite`. Each machine needs its own.',
   ],
   JOIN_REQUEST: [
     'A request to join, or its response, is malformed or forged.',
@@ -94,7 +94,7 @@ export const ERRORS = {
   ],
   CHARTER_INVALID: [
     'A charter is malformed, inconsistent or was not signed by the operator of this cluster.',
-    'Correct the TOML file of the charter and sign it again with `presage keys charter`.',
+    'Correct the TOML file of the charter, and run `presage apply` or `presage keys charter` again.',
   ],
   CHARTER_TOO_NEW: [
     'A charter uses a feature that the version of a PoP cannot read.',
@@ -176,7 +176,7 @@ export const ERRORS = {
   ],
   CONTENT_FORBIDDEN: [
     'The site does not allow this PoP to store its content.',
-    'To store the site on this PoP, add the PoP to `allow` of the site in the charter, and sign a new version with `presage keys charter`.',
+    'To store the site on this PoP, add the PoP to `allow` of the site in the charter, and run `presage apply`.',
   ],
   CONTENT_UNCACHEABLE: [
     'The PoP that requested a resource from the origin could not share the response.',
@@ -250,7 +250,7 @@ export const ERRORS = {
   ],
   HTTP_UNKNOWN_SITE: [
     'No site has this host name.',
-    'Add the host name to a site in the charter, sign a new version with `presage keys charter`, copy it to one PoP and send SIGHUP. A standalone PoP has its sites in its configuration file.',
+    'Add the host name to a site in the charter, and run `presage apply`. A standalone PoP has its sites in its configuration file.',
   ],
   HTTP_TOO_LARGE: [
     'A request is larger than its limit.',

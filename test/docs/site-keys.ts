@@ -119,7 +119,7 @@ const CHARTER: Meanings<typeof charterTable.entries> = {
   countries:
     'Regions by country: `{ DE = "eu", US = "us" }`. Without `nearest`, the PoPs then need `geo.database`.',
   distances:
-    'Round-trip times in ms, from clients of a region to a PoP or its region: `distances.eu = { eu = 10, us = 90 }`. Omitted ones are 5 within a region, and otherwise 300.',
+    'Round-trip times in ms, from clients of a region to a PoP or its region: `distances.eu = { eu = 10, us = 90 }`. Omitted ones are 5 within a region. Others follow from the positions of the PoPs with `nearest`, or are 300.',
   epoch: 'Time between two plans',
   horizon: 'How far the PoPs forecast',
   nearest:
@@ -175,7 +175,7 @@ export const siteKeysPage = (): string =>
       ['setting', 'meaning'],
       SETTING_NAMES.toSorted().map((name) => [code(name), SETTING[name]]),
     ),
-    `A rule that tests more than host and path may set only these: ${SETTING_NAMES.filter(
+    `A rule that tests more of a request than host and path may set only these: ${SETTING_NAMES.filter(
       (name) => SETTINGS[name].isPerRequest,
     )
       .map(code)

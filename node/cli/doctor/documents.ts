@@ -79,8 +79,7 @@ export async function checkCharter(
   const findings = [ok(`version ${version} is signed by the operator of ${charter.cluster}`)];
   const warn = (message: string, remedy: string) => findings.push(warning(message, remedy));
   const renew = `presage keys renew ${own.name}`;
-  if (sites.length === 0)
-    warn('it has no site', 'Add one, and sign a new version with `presage keys charter`.');
+  if (sites.length === 0) warn('it has no site', 'Add one, and run `presage apply`.');
   if (!regions.includes(own.region))
     warn(
       `it lacks the region ${own.region} of this PoP`,

@@ -40,7 +40,7 @@ const MECHANISMS: Readonly<Record<string, () => Pair | Promise<Pair>>> = {
     const errors = networkBacktest(samples, 0);
     return [100 * errors.without, 100 * errors.with];
   },
-  shields() {
+  parents() {
     const trace = traceOf(longTail({ ...RECIPE, rate: 1, seconds: 3_600 }).requests, 200_000);
     return [waitMs(trace, 0.1, new PresagePolicy(), { shield: 'off' }), waitMs(trace, 0.1)];
   },

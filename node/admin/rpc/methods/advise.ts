@@ -276,7 +276,7 @@ function printSite({ site, periodMs, requests, waited, groups, headers, proposal
     headline,
     table(['reason', 'path', '>requests', '>waiting time', '>bytes', 'repeated fetches'], rows),
     legend.join('\n'),
-    changes.length > 0 ? `Add to the site ${printable(site)}:` : 'There is no rule to try so far.',
+    changes.length > 0 ? `Add to the site ${printable(site)}:` : 'There is no new rule to try so far.',
     ...changes,
   ].join('\n\n');
 }

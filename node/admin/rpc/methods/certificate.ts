@@ -85,7 +85,7 @@ export const certificateRenew = method({
   summary: 'Order a new TLS certificate for a site now',
   params: v.strictObject({
     site: text('Id of the site'),
-    timeoutMs: v.optional(integer(1, 600_000, 'Longest wait, ms; the order continues after it'), 120_000),
+    timeoutMs: v.optional(integer(1, 600_000, 'Longest wait, after which the order continues, ms'), 120_000),
   }),
   result: row,
   command: {

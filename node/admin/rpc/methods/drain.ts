@@ -55,7 +55,7 @@ export const drain = method({
       v.pipe(v.string(), v.maxLength(MAX_REASON_LENGTH), v.description('Text for `status` and `peers`')),
     ),
     wait: v.optional(
-      boolean('Whether to warm other PoPs first, and to wait for the last requests, responses and transfers'),
+      boolean('Whether to warm other PoPs first and wait for the last requests, responses and transfers'),
       true,
     ),
     timeoutMs: v.optional(integer(1, DAY_MS, 'Longest wait, ms'), 600_000),

@@ -10,7 +10,7 @@ export const signal = method({
   params: v.strictObject({
     url: text('URL of the resource'),
     strength: v.optional(number('Strength above 0, on any scale that the caller keeps to'), 1),
-    at: v.optional(instant('When the sign appeared, demand time; now by default')),
+    at: v.optional(instant('When the sign appeared, if not now, demand time')),
     region: v.optional(text('Only demand from this region')),
   }),
   result: v.object({
