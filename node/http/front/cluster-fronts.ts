@@ -58,6 +58,9 @@ export class ClusterFronts {
           : streams.call(pop, CLEARANCE_PROTOCOL, waitMs, { deadlineMs: waitMs + CALL_MS });
       return { kind, ...(await clearance) };
     } catch (error) {
+      // A busy PoP may have no front at all. Purges share that query, so it cannot have the deadline of one of them.
+      if (kind === 'unknown' && codeOf(error) === 'PEER_TIMEOUT' && waitMs >= CALL_MS)
+        return this.clearance(pop, waitMs - CALL_MS);
       return { kind, state: 'not-cleared', reason: `its PoP did not report (${codeOf(error)})` };
     }
   }
