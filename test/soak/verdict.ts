@@ -5,10 +5,10 @@ import type { PopSample, Sample } from './sampler.ts';
 
 /** Share of a run in which caches and tables fill. Trends are measured after it. */
 export const WARM_UP = 1 / 3;
-/** Shortest run whose memory is judged, seconds. */
-const MEMORY_FROM = 1_800;
-/** Shortest run whose rate and hit ratio are judged, seconds. In a shorter one, disruptions leave no time to recover. */
-const RATES_FROM = 720;
+/** Shortest run whose memory and hit ratio are judged, seconds. Most responses first expire after ten minutes. */
+const TRENDS_FROM = 1_800;
+/** Shortest run whose rate is judged, seconds. In a shorter one, disruptions leave no time to recover. */
+const RATE_FROM = 720;
 /** Maximum growth per hour that counts as flat, as a share of the median. */
 const GROWTH_MAX = 0.1;
 /** Shortest run in whose second half the resident memory must have settled, seconds, and its growth per hour then, MiB. */
@@ -57,8 +57,7 @@ const check = (name: string, holds: boolean, evidence: string, isJudged = true):
 export function judge(run: Run): Verdict {
   const warm = run.samples.filter(({ at }) => at >= WARM_UP * run.seconds);
   const secondHalf = run.samples.filter(({ at }) => at >= run.seconds / 2);
-  const isLong = run.seconds >= MEMORY_FROM;
-  const hasRates = Math.round(run.seconds) >= RATES_FROM;
+  const isLong = run.seconds >= TRENDS_FROM;
   const checks = [
     ...correctness(run),
     ...operation(run),
@@ -66,8 +65,8 @@ export function judge(run: Run): Verdict {
     run.seconds >= SETTLED.fromSeconds
       ? flat('Resident memory is flat', secondHalf, 'resident', true, SETTLED.growthMax)
       : flat('Resident memory is flat', warm, 'resident', isLong),
-    steadyRate(run.samples, hasRates),
-    steadyHitRatio(warm, hasRates),
+    steadyRate(run.samples, Math.round(run.seconds) >= RATE_FROM),
+    steadyHitRatio(warm, isLong),
   ];
   const hasFailed = checks.some(({ result }) => result === 'failed');
   return { result: hasFailed ? 'failed' : run.isComplete ? 'passed' : 'incomplete', checks };
