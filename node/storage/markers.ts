@@ -23,7 +23,7 @@ const MARKER = v.object({
   /** Until when requests keep their cookies, real Unix ms. */
   pausedUntil: v.number(),
 });
-const MARKERS = recordTable('markers', v.array(v.tuple([v.string(), MARKER])));
+export const MARKERS = recordTable('markers', v.array(v.tuple([v.string(), MARKER])));
 
 /** What clients with cookies have got for a URL. It has no body, and of the headers only hashes. */
 export type Marker = Readonly<v.InferOutput<typeof MARKER>>;

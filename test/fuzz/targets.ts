@@ -1,6 +1,7 @@
 import type { Target } from './target.ts';
 import { agreedTargets } from './targets/agreed.ts';
 import { certificateTargets } from './targets/certificates.ts';
+import { headerTargets } from './targets/headers.ts';
 import { http2Targets } from './targets/http2.ts';
 import { inputTargets } from './targets/input.ts';
 import { joiningTargets } from './targets/joining.ts';
@@ -8,6 +9,7 @@ import { listenerTargets } from './targets/listeners.ts';
 import { operationTargets } from './targets/operations.ts';
 import { originTargets } from './targets/origins.ts';
 import { preloadTargets } from './targets/preload.ts';
+import { reportTargets } from './targets/reports.ts';
 import { scannerTargets } from './targets/scanners.ts';
 import { sequenceTargets } from './targets/sequences.ts';
 import { servedTargets } from './targets/served.ts';
@@ -19,6 +21,8 @@ import { wireTargets } from './targets/wire.ts';
 /** All decoders of untrusted input. */
 export const TARGETS: readonly Target[] = [
   ...wireTargets,
+  ...reportTargets,
+  ...headerTargets,
   ...signedTargets,
   ...joiningTargets,
   ...operationTargets,

@@ -1,13 +1,17 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { createDispatcher } from '../../../node/admin/rpc/dispatch.ts';
 import { loadConfig } from '../../../node/config/config.ts';
 import { LogDemand } from '../../../node/http/demand.ts';
 import { parseCombined } from '../../../node/ingest/logs/formats/combined.ts';
 import type { LogEntry } from '../../../node/ingest/logs/formats/entry.ts';
 import { parseJsonLine } from '../../../node/ingest/logs/formats/json-lines.ts';
+import { isLogFormat } from '../../../node/ingest/logs/formats/names.ts';
 import { logParser } from '../../../node/ingest/logs/formats/parser.ts';
+import { asJsonLines } from '../../../node/ingest/logs/json-documents.ts';
 import { linesOf } from '../../../node/ingest/logs/lines.ts';
 import { payloadOf } from '../../../node/ingest/logs/syslog.ts';
 import { parseNetwork } from '../../../protocol/cluster/charter/geography.ts';
@@ -97,6 +101,35 @@ export const inputTargets: readonly Target[] = [
     run: (input) => observed(parseJsonLine(textOf(input), 'd')),
   },
   {
+    name: 'log-detected',
+    shape: text,
+    seeds: [
+      'HIT|200|1431857103000|5|7|192.0.2.7|-|https://h/a|DE|agent|id|DE',
+      '[steam] 192.0.2.7 / - - - [17/May/2015:10:05:03 +0000] "GET /a HTTP/1.1" 200 5 "-" "b" "HIT" "h" "-"',
+      `<134>2015-05-17T10:05:03Z cache-fra1 log[1]: ${COMBINED} "192.0.2.8" PASS`,
+      '{"records":[{"time":"2015-05-17T10:05:03Z","properties":{"clientIp":"::1","requestUri":"https://h/a"}}]}',
+    ].map(bytesOf),
+    maxBytes: 64 * 1024,
+    async run(input) {
+      const [line = ''] = textOf(await buffer(asJsonLines(Readable.from([input])))).split('\n');
+      return observed(logParser('auto', 'd')(line) ?? 'header');
+    },
+  },
+  {
+    name: 'log-own-format',
+    shape: text,
+    seeds: [
+      `log_format a '$msec $remote_addr:$remote_port ' "$host$uri$is_args$args"; # b\n1431857103 ::1:9 h/a?b`,
+      `$http_x_forwarded_for - - [$time_local] "$request" $status $bytes_sent "\n${COMBINED}`,
+      `time=ts,client=request.remote_ip\n${CADDY}`,
+    ].map(bytesOf),
+    words: ['$__proto__', '$upstream_addr', '.constructor', ', ', ' : '],
+    run(input) {
+      const [format = '', line = ''] = textOf(input).split('\n');
+      return isLogFormat(format) && observed(logParser(format, 'd')(line) ?? 'header');
+    },
+  },
+  {
     name: 'log-tsv',
     share: 3,
     shape: text,
@@ -169,6 +202,9 @@ export const inputTargets: readonly Target[] = [
     seeds: [
       bytesOf(
         'name = "fra1"\nregion = "eu"\ndataDir = "/d"\norigin = "http://o.example"\n[http]\nlisten = "127.0.0.1:80"\n[storage]\nbudget = "10GiB"\nmemory = "64MiB"\n[p2p]\nlisten = ["/ip4/0.0.0.0/tcp/1"]\n[clock]\nspeed = 2\n',
+      ),
+      bytesOf(
+        'origin = "http://o.example"\ngeo.position = "50.1,8.7"\ncapacity.bandwidth = "9MiB/s"\nstorage.disks = ["/a=9GiB"]\n',
       ),
     ],
     words: [

@@ -22,6 +22,7 @@ import {
   OUTCOME,
   signOrder,
 } from '../../../protocol/admin/operator/orders.ts';
+import { openReceipt, signReceipt } from '../../../protocol/admin/operator/receipts.ts';
 import { sumOfRehearsals } from '../../../protocol/admin/rehearsal/report.ts';
 import { issueDelegation } from '../../../protocol/cluster/membership/delegation.ts';
 import { rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -83,6 +84,18 @@ export const operationTargets: readonly Target[] = [
     ),
     share: 0.2,
   },
+  {
+    name: 'receipt',
+    shape: 'messagepack',
+    share: 0.2,
+    seeds: [signReceipt(document, document, ci.key)],
+    run: (input) =>
+      mustHold(
+        Buffer.compare(openReceipt(input, document, ci.pop), document) === 0,
+        'a changed receipt was accepted',
+      ),
+  },
+  codecTarget('change-rehearse', REHEARSE_CALL.request, [{ draft: document, fetches: true }]),
   codecTarget('order-outcome', OUTCOME, [document, new PresageError('CHANGE_BUSY', 'busy')]),
   codecTarget('survey', SURVEY_CALL.reply, [
     {

@@ -88,6 +88,13 @@ export const scannerTargets: readonly Target[] = [
     seeds: [bytesOf('import("./a-12345678.js"); ["assets/b.css", `/c.wasm`]')],
     run: async (input) => (await importsOf('http://site.test/assets/a.js', [input])).length,
   },
+  indexTarget('conda-v3', '/repodata.json', ['{"v3": {"conda": {"b-3.0-0": {"name": "b", "size": 7}}}}']),
+  indexTarget('zchunk', '/repodata/repomd.xml', [
+    '<repomd><data type="primary_zck"><checksum type="sha256">#</checksum><location href="repodata/#.zck"/></data></repomd>'.replaceAll(
+      '#',
+      'ab'.repeat(32),
+    ),
+  ]),
   indexTarget('npm', '/a', [indexes.PACKUMENT]),
   {
     ...indexTarget('members', '', [indexes.PACKUMENT]),

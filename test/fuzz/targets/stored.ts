@@ -1,10 +1,16 @@
 import * as v from 'valibot';
+import { PURGE_BATCHES } from '../../../actors/storage/purge-archive.ts';
 import { REPLICA_RECORD, VERSIONS } from '../../../actors/storage/tables.ts';
+import { readSite } from '../../../node/cluster/site-toml.ts';
 import { CALL, frameReader, REPLY } from '../../../node/p2p/network/frames.ts';
 import { decodeFrame, encodeFrame } from '../../../node/storage/blobs/format.ts';
+import { MARKERS } from '../../../node/storage/markers.ts';
 import { recordTable } from '../../../node/storage/record-table.ts';
+import { SITE_PERIODS } from '../../../node/storage/site-periods.ts';
 import { NEW_FILES } from '../../../node/storage/storage.ts';
 import type { TableSpec } from '../../../protocol/core/ports/database.ts';
+import { PROGRESS } from '../../../protocol/purge/invalidation/batch.ts';
+import { periodOf, SitePeriods } from '../../../protocol/sites/periods.ts';
 import { manifestOf } from '../../contract/storage/blobs/contract.ts';
 import { founder, START } from '../../property/consensus/decision/cluster.ts';
 import { serve } from '../serve.ts';
@@ -73,6 +79,19 @@ const replicas: Target = {
   },
 };
 
+const site = {
+  ...readSite({ id: 'shop', hosts: ['h'], origin: 'http://a.test', key: { query: ['a'] } }),
+  secret: Buffer.alloc(32),
+  accessKeys: [],
+};
+const movedAt = { real: START, demand: START };
+
+function usePeriods(input: Uint8Array): string {
+  const periods = new SitePeriods([[site.id, SITE_PERIODS.decode(input)]]);
+  periods.follow([site], 9, movedAt);
+  return `${periods.isSetAside(replica)} ${periods.aliasesOf(replica).length}`;
+}
+
 /** Records on disk, and stream frames. */
 export const storedTargets: readonly Target[] = [
   replicas,
@@ -88,6 +107,27 @@ export const storedTargets: readonly Target[] = [
         fields: [['accept', '*/*']],
       },
     },
+  ]),
+  {
+    ...table(SITE_PERIODS, [
+      { periods: [{ ...periodOf(site), until: movedAt }, periodOf(site)], version: 2 },
+    ]),
+    run: usePeriods,
+  },
+  table(PURGE_BATCHES, [{ signed: [new Uint8Array(8), new Uint8Array(64)], storedAt: START }]),
+  table({ ...PROGRESS, name: 'appliedPurges' }, [new Map([[`${pop}.7`, 2]])]),
+  table(MARKERS, [
+    [
+      [
+        'a',
+        {
+          names: ['accept'],
+          withheld: [{ variant: '', isShareable: true, length: 9, fingerprint: '200' }],
+          isMatched: true,
+          pausedUntil: START,
+        },
+      ],
+    ],
   ]),
   table(VERSIONS, [
     { content: replica.content, size: 4, validator: '', stamp: replica.version },

@@ -141,7 +141,7 @@ const inlined = {
   body: Uint8Array.of(1),
 };
 
-const summary = SUMMARY_TOPIC.message.encode({
+export const summary = SUMMARY_TOPIC.message.encode({
   pop: one.pop,
   sequence: 5,
   from: START,

@@ -1,0 +1,97 @@
+import { validateHeaderValue } from 'node:http';
+import * as v from 'valibot';
+import { unpackClientHeaders } from '../../../node/http/semantics/client-headers.ts';
+import { parseRanges, RANGES_MAX } from '../../../node/http/semantics/ranges.ts';
+import { SHOWN_URL_MAX, shownUrl } from '../../../protocol/admin/monitoring/shown-url.ts';
+import { type Rule, rulesSchema } from '../../../protocol/cluster/charter/rule.ts';
+import { withVariables } from '../../../protocol/cluster/charter/variables.ts';
+import { decode, encode } from '../../../protocol/core/wire/codec.ts';
+import { corsFields } from '../../../protocol/sites/cors.ts';
+import { effectiveRulesOf } from '../../../protocol/sites/effective-rules.ts';
+import { bytesOf, mustHold, type Target, textOf } from '../target.ts';
+
+const target = (name: string, seeds: string[], run: (text: string) => unknown): Target => ({
+  name,
+  shape: 'text',
+  seeds: seeds.map(bytesOf),
+  run: (input) => run(textOf(input)),
+});
+
+function checkValues(fields: Iterable<readonly [string, string | false]>): void {
+  for (const [name, value] of fields) if (value) validateHeaderValue(name, value);
+}
+
+const schema = v.custom<Rule[]>((rules) => v.is(rulesSchema, rules));
+const RULES = [
+  {
+    name: 'a',
+    requestHeaders: { 'x-a': '$scheme://$host $remote_addr' },
+    responseHeaders: { 'x-b': '$hostname' },
+  },
+  {
+    name: 'b',
+    path: ['/A*'],
+    ignoreCase: true,
+    cors: { origins: ['https://*.example'] },
+    errorPages: { '5xx': '$status' },
+  },
+  { name: 'c', country: ['DE'], respond: 403, body: 'no' },
+  { name: 'd', type: ['text/*'], status: ['2xx'], lifetime: '1m' },
+];
+
+/** Texts that become headers, or lines for an operator. */
+export const headerTargets: readonly Target[] = [
+  {
+    name: 'rules',
+    shape: 'messagepack',
+    seeds: RULES.map((rule) => encode([rule])),
+    run(input) {
+      const rules = decode(input, { name: 'rules', schema, maxBytes: 4_096 });
+      const effective = effectiveRulesOf({ rules }, 'h', '/a');
+      const { settings } = effective.forResponse?.(200, 'text/html') ?? effective;
+      for (const name of ['requestHeaders', 'responseHeaders'] as const)
+        checkValues(Object.entries(withVariables(settings[name] ?? {}, name, () => '::1')));
+    },
+  },
+  target(
+    'packed-headers',
+    ['accept: */*\nreferer: https://a.example/b?c\nuser-agent: a Presage\ncookie: a'],
+    (text) => {
+      const fields = unpackClientHeaders(text);
+      checkValues(fields);
+      mustHold(!fields.some(([name]) => name === 'cookie'), 'a cookie is repeated');
+    },
+  ),
+  target('cors', ['https://a.example|x-a, x-b'], (text) => {
+    const [origin = '', asked = ''] = text.split('|');
+    const raw = [
+      'origin',
+      origin,
+      'access-control-request-method',
+      'PUT',
+      'access-control-request-headers',
+      asked,
+    ];
+    const fields = corsFields({ origins: ['https://*.example'], headers: ['*'] }, { method: 'OPTIONS', raw });
+    checkValues(fields);
+    mustHold(
+      fields.length === 1 || /^https:\/\/[\w.-]*\.example$/.test(origin),
+      'a foreign origin is allowed',
+    );
+  }),
+  target(
+    'many-ranges',
+    [`bytes=${Array.from({ length: RANGES_MAX }, (_, at) => `${at}000-${at}099`)}`],
+    (text) => {
+      const ranges = parseRanges(text, 200_000) ?? [];
+      const areApart = ranges.every(
+        ({ start, end }, at) => start < end && end <= (ranges[at + 1]?.start ?? 200_000),
+      );
+      mustHold(areApart && ranges.length <= RANGES_MAX, 'ranges overlap, or exceed a limit');
+    },
+  ),
+  target('shown-url', ['h/a;b=c/9f86d081884c7d659a2feaa0%2F?page=2&d'], (text) => {
+    const shown = shownUrl(`${text}?&token=sesame`);
+    mustHold(shown.length <= SHOWN_URL_MAX && !shown.includes('sesame'), 'it shows too much');
+  }),
+];
