@@ -8,7 +8,10 @@ import { SITE_PERIODS } from '../../storage/site-periods.ts';
  * Gives a first period to each site that has moved together with the upgrade. Earlier releases kept a hash of its list of
  * origins, and for each origin the hash of the last list that had it.
  */
-export async function migrateOrigins({ sites, version }: Charter, database: Database): Promise<void> {
+export async function migrateOrigins(
+  { sites, version }: Pick<Charter, 'sites' | 'version'>,
+  database: Database,
+): Promise<void> {
   const meta = database.table(META);
   await Promise.all(
     sites.map(async (site) => {
