@@ -58,6 +58,7 @@ const BANDWIDTH = '50MiB/s';
 const REQUESTS_MAX = 100_000_000;
 /** Maximum number of malformed lines that are printed. */
 const SHOWN_MAX = 10;
+const ALL_BYPASSED = 'all requests have bypassed the cache, so the result holds only if they may be stored';
 
 /**
  * Replays logs under Presage and other policies, each with caches of its own, and prints a report. Replays complete
@@ -173,11 +174,12 @@ async function readLogs(
   progress: (text: string) => void,
   finish: (builder: TraceBuilder) => Trace,
 ): Promise<{ readonly trace: Trace; readonly malformed: number; readonly input: InputReport }> {
-  const account = new LogAccount(includeBypassed);
+  const chosen = new Selection(includeBypassed);
+  // A site may bypass its cache altogether. A pipe cannot be read twice, so that case is prepared for meanwhile.
+  let selections = [new Selection(true), chosen];
   let malformed = 0;
-  const builder = new TraceBuilder();
   const skip = (place: string, reason: string) => {
-    malformed = account.leaveOut('malformed');
+    for (const { account } of selections) malformed = account.leaveOut('malformed');
     if (malformed > SHOWN_MAX) return;
     progress('');
     io.stderr.write(`${printable(`${place}: ${reason}`)}\n`);
@@ -190,37 +192,50 @@ async function readLogs(
     };
     for await (const batch of readLogFile(file, reading)) {
       for (const entry of batch) {
-        const { at, client, host, url, bytes: sent } = entry;
-        const omission = whyIncomplete(entry) ?? account.omissionOf(entry);
-        if (omission) {
-          account.leaveOut(omission, sent);
-          continue;
-        }
         try {
-          const { key } = canonicalTarget(host, url, VERBATIM);
-          builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
-          account.use(entry);
+          for (const selection of selections) selection.add(entry);
         } catch (error) {
           if (!(error instanceof PresageError)) throw error;
-          skip(`${file}: ${url}`, error.message);
+          skip(`${file}: ${entry.url}`, error.message);
         }
       }
+      if (chosen.builder.requests > 0) selections = [chosen];
+      const { builder } = selections[0]!;
       if (builder.requests > REQUESTS_MAX)
         throw new PresageError('CONFIG_INVALID', `--log: more than ${REQUESTS_MAX} requests`);
       progress(`${builder.requests} requests read`);
     }
   }
+  const { account, builder } = selections[0]!;
   const input = account.report();
   if (builder.requests === 0) {
-    const message = [
-      '--log: no complete response to GET that a cache would store',
-      ...inputLines(input),
-    ].join('\n');
+    const message = ['--log: no complete response to GET', ...inputLines(input)].join('\n');
     const remedy =
       'Use another log, or describe this one with `--format`. docs/reference/inputs.md has examples.';
     throw new PresageError('INPUT_MALFORMED', message, { remedy });
   }
-  return { trace: finish(builder), malformed, input };
+  const warnings = [...(builder === chosen.builder ? [] : [ALL_BYPASSED]), ...input.warnings];
+  return { trace: finish(builder), malformed, input: { ...input, warnings } };
+}
+
+/** The requests of a log that are replayed, and the account of all its lines. */
+class Selection {
+  readonly builder = new TraceBuilder();
+  readonly account: LogAccount;
+
+  constructor(includesBypassed: boolean | undefined) {
+    this.account = new LogAccount(includesBypassed);
+  }
+
+  /** Throws a `PresageError` for a URL that no PoP would accept. */
+  add(entry: LogEntry): void {
+    const { at, client, host, url, bytes: sent } = entry;
+    const omission = whyIncomplete(entry) ?? this.account.omissionOf(entry);
+    if (omission) return void this.account.leaveOut(omission, sent);
+    const { key } = canonicalTarget(host, url, VERBATIM);
+    this.builder.add({ at, client, key, bytes: sent, referrer: referrerOf(entry) });
+    this.account.use(entry);
+  }
 }
 
 function whyIncomplete({ method, status, bytes: sent }: LogEntry): Omission | undefined {

@@ -197,7 +197,14 @@ test('simulate promises nothing for requests that bypassed the cache, and warns 
   const line = (status: number) =>
     `10.0.0.1 - - [01/Jan/2026:00:00:00 +0000] "GET / HTTP/1.1" ${status} 9 "-" "-" BYPASS\n`;
   writeFileSync(passed, line(200).repeat(100) + line(206));
-  await expect(run({ log: [passed] })).rejects.toThrow('Left out 100 lines for 900 B: bypassed the cache');
+  const stored = join(directory, 'stored.log');
+  writeFileSync(stored, line(200).replace('BYPASS', 'MISS'));
+  expect(await run({ log: [passed, stored], json: false })).toContain(
+    'Left out 100 lines for 900 B: bypassed the cache',
+  );
+  expect(await run({ log: [passed], json: false })).toMatch(
+    /used 100,.*Warning: all requests have bypassed/s,
+  );
   expect((await run({ log: [passed], includeBypassed: true, json: false })).split('\n', 3)).toEqual([
     'Read 101 lines, and used 100, from 1 client in 1 network.',
     'Left out 1 line for 9 B: ranges (206).',

@@ -109,6 +109,14 @@ describe('A format of the operator', () => {
     ],
   ])('reads %s', async (format, text) => expect(await read(text, format)).toEqual([ENTRY]));
 
+  it.each<[LogFormat, string]>([
+    ['$time_local $remote_addr $uri$is_args$args $status', `${TIME} ::1 /a- 200`],
+    ['$time_local $remote_addr:$remote_port $uri $request_time$pipe', `${TIME} ::1:4711 /a 0.000.`],
+    [`log_format a '$time_local ' # the client's part\n $remote_addr,$uri;`, `${TIME} ::1,/a`],
+  ])('reads what nginx writes for %s', async (format, text) =>
+    expect(await read(text, format)).toMatchObject([{ client: '::1', url: '/a' }]),
+  );
+
   it('says what it lacks, or where a line differs', async () => {
     await expect(read('', '$time_local $request')).rejects.toThrow('has no client');
     await expect(read('', '$msec$remote_addr $request')).rejects.toThrow('the end of $msec');

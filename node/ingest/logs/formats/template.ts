@@ -5,7 +5,8 @@ import { entryOfRow, knownName, missingField } from './named-fields.ts';
 
 const VARIABLE = /\$(\w+|\{\w+\})/;
 const DIRECTIVE = /^\s*log_format\s+\S+\s+(?:escape=\w+\s+)?(.*)$/s;
-const QUOTED = /'((?:[^'\\]|\\.)*)'|"((?:[^"\\]|\\.)*)"/g;
+/** A comment, or a word of nginx's configuration: in either quotes, or bare. */
+const WORD = /#.*|'((?:[^'\\]|\\.)*)'|"((?:[^"\\]|\\.)*)"|([^\s;]+)/g;
 
 /** A value ends at the next text of the format. These may contain that text, or be followed by another variable. */
 const SHAPES: readonly (readonly [name: RegExp, value: RegExp])[] = [
@@ -14,6 +15,8 @@ const SHAPES: readonly (readonly [name: RegExp, value: RegExp])[] = [
   [/^request$/, /[A-Z]+ \S+ HTTP\/[\d.]+/y],
   [/forwarded_for$|^upstream_(?:addr|status|\w+_time|\w+_length)$/, /[\w.:[\]-]+(?:(?:, | : )[\w.:[\]-]+)+/y],
   [/^(?:http_host|host|server_name)$/, /[\w.:-]+(?=\/)/y],
+  [/^remote_addr$/, /[\da-f.:]+(?=:\d+(?![\da-f.:]))/y],
+  [/^(?:request_time|status|\w*bytes_sent)$/, /\d+(?:\.\d+)?/y],
   [/^uri$/, /[^?"\s|]*/y],
   [/^is_args$/, /\??/y],
 ];
@@ -48,6 +51,7 @@ export function templateParser(format: string): Parse {
   const joined = variables.slice(0, -1).find(({ shape, after }) => !shape && after === '');
   if (joined)
     throw new PresageError('CONFIG_INVALID', `nothing in the format marks the end of $${joined.name}`);
+  const hasDashes = !/\sescape=(?:json|none)\s/.test(format);
   return (line, defaultHost) => {
     if (!line.startsWith(before)) return `it does not start with ${before}`;
     const row: Record<string, string> = {};
@@ -58,13 +62,17 @@ export function templateParser(format: string): Parse {
       row[variable.name] = unescaped(line.slice(at, end));
       at = end + variable.after.length;
     }
+    // In `$uri$is_args$args`, the dash for an absent query follows the path directly.
+    if ((row.args ?? row.query_string) === '' && hasDashes) row.uri = row.uri?.replace(/-$/, '') ?? '';
     return entryOfRow(row, defaultHost);
   };
 }
 
 function stringOf(format: string): string {
-  const strings = DIRECTIVE.exec(format)?.[1]?.matchAll(QUOTED);
-  const joined = strings ? Array.from(strings, ([, single, double]) => single ?? double).join('') : format;
+  const strings = DIRECTIVE.exec(format)?.[1]?.matchAll(WORD);
+  const joined = strings
+    ? Array.from(strings, ([, single, double, bare]) => single ?? double ?? bare).join('')
+    : format;
   return joined.replace(/\\([t"'\\])/g, (_, letter: string) => (letter === 't' ? '\t' : letter));
 }
 
