@@ -119,7 +119,13 @@ export class RoutedMembers {
       .map(({ id, addresses }) => {
         const { probed = [], origins = [] } = (id === self.pop ? prober : reports.get(id)) ?? {};
         // Peers may not run the check that the operator has chosen here.
-        return { id, addresses, origins, probed: check === 'auto' || id === self.pop ? probed : [] };
+        return {
+          id,
+          addresses,
+          origins,
+          isAvoided: this.#deps.isAvoided(id),
+          probed: check === 'auto' || id === self.pop ? probed : [],
+        };
       });
     this.verdicts = judgeHealth(live);
     return [...this.all]

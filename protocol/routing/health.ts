@@ -6,7 +6,8 @@ import type { RoutingReport } from './report.ts';
 //
 // - An address is sick if most of those that probe it say so.
 // - A PoP is sick for a site only while most of the others that have tried can connect to its origin.
-// - Verdicts remove at most a third of the live PoPs, rounded up, and none if all fail.
+// - Verdicts remove at most a third of the live PoPs, rounded up, and none if all fail. IPv4 and IPv6 fail apart, so
+//   each has its own limit. It goes first to the PoPs at which clients would have no other address to try.
 
 /** What is wrong with a PoP that responds to its peers. */
 export interface HealthVerdict {
@@ -18,6 +19,8 @@ export interface HealthVerdict {
 
 export interface LivePop extends Pick<RoutingReport, 'probed' | 'origins'> {
   readonly id: PopId;
+  /** Whether it gets no clients anyway, as during a drain. */
+  readonly isAvoided: boolean;
   readonly addresses: readonly string[];
 }
 
@@ -32,27 +35,43 @@ export function judgeHealth(live: readonly LivePop[]): Map<PopId, HealthVerdict>
     for (const [subject, isGood] of votes)
       balances.set(subject, (balances.get(subject) ?? 0) + (isGood ? 1 : -1));
   }
+  const isClosed = (pop: PopId, address: string) => (balances.get(`${pop} ${address}`) ?? 0) < 0;
   const faults = live
-    .map(({ id, addresses, origins }) => ({
+    .map(({ id, addresses, origins, isAvoided }) => ({
       id,
-      addresses: addresses.filter((address) => (balances.get(`${id} ${address}`) ?? 0) < 0),
+      isAvoided,
+      isOpen: !addresses.every((address) => isClosed(id, address)),
+      addresses: addresses.filter((address) => isClosed(id, address)),
       // The balance includes the failure of this PoP.
       sites: [...new Map(origins)].flatMap(([site, isReached]) =>
         !isReached && balances.get(site)! >= 0 ? [site] : [],
       ),
     }))
-    .sort((a, b) => (a.id < b.id ? -1 : 1));
+    .sort(
+      (a, b) =>
+        Number(a.isAvoided) - Number(b.isAvoided) ||
+        Number(a.isOpen) - Number(b.isOpen) ||
+        (a.id < b.id ? -1 : 1),
+    );
   const limit = Math.ceil(live.length / 3);
-  const closed = faults.filter(({ addresses }) => addresses.length > 0);
-  const verdicts = new Map<PopId, HealthVerdict>(
-    closed.slice(0, closed.length < live.length ? limit : 0).map(({ id, ...verdict }) => [id, verdict]),
-  );
-  const room = limit - verdicts.size;
+  const verdicts = new Map<PopId, HealthVerdict>();
+  for (const isV6 of [false, true]) {
+    const isOfFamily = (address: string) => address.includes(':') === isV6;
+    const closed = faults.filter(({ addresses }) => addresses.some(isOfFamily));
+    for (const { id, addresses } of closed.slice(0, closed.length < live.length ? limit : 0))
+      verdicts.set(id, {
+        addresses: [...(verdicts.get(id)?.addresses ?? []), ...addresses.filter(isOfFamily)],
+        sites: [],
+      });
+  }
+  const lost = faults.filter(({ id, isOpen, isAvoided }) => verdicts.has(id) && !isOpen && !isAvoided);
+  const room = limit - lost.length;
   const removed = new Map<SiteId, number>();
-  for (const fault of faults.filter(({ id }) => !verdicts.has(id))) {
+  for (const fault of faults.filter((one) => !lost.includes(one))) {
     const sites = fault.sites.filter((site) => (removed.get(site) ?? 0) < room);
     for (const site of sites) removed.set(site, (removed.get(site) ?? 0) + 1);
-    if (sites.length > 0) verdicts.set(fault.id, { addresses: [], sites });
+    if (sites.length > 0)
+      verdicts.set(fault.id, { addresses: verdicts.get(fault.id)?.addresses ?? [], sites });
   }
   return verdicts;
 }
