@@ -53,7 +53,11 @@ export async function purgeRemotely(
 }
 
 /** Returns the path and the headers of a purge in the form for Varnish. */
-function requestOf(purge: RemotePurge): Record<string, string> {
+function requestOf({ soft: _, ...selection }: RemotePurge): Record<string, string> {
+  const given = Object.entries(selection).filter(([, value]) => value);
+  if (given.length !== 1)
+    throw new PresageError('RPC_PARAMS', 'expected exactly one of url, prefix, tags and all');
+  const purge = Object.fromEntries(given) as RemotePurge;
   if ('tags' in purge) {
     if (purge.tags.length === 0 || purge.tags.some((tag) => !/^\S+$/.test(tag)))
       throw new PresageError('RPC_PARAMS', 'tags: expected at least one surrogate key, each without blanks');

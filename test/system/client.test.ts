@@ -1,5 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { globalAgent } from 'node:http';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { connect, purgeRemotely, type RemotePurge, signUrl } from '../../node/client/index.ts';
@@ -71,10 +72,23 @@ describe('The client', () => {
     expect(paths.map((path) => origin.asked.get(path))).toEqual([2, 1]);
   });
 
+  it('keeps no connection, which the daemon could close unnoticed', async () => {
+    globalAgent.destroy();
+    await purgeRemotely(pop, { tags: ['none'] });
+    expect([...Object.values(globalAgent.freeSockets), ...Object.values(globalAgent.sockets)].flat()).toEqual(
+      [],
+    );
+  });
+
   it('reports a purge that has not happened', async () => {
     await expect(purgeRemotely(pop, { url: 'http://films.example/' })).rejects.toMatchObject({
       code: 'PURGE_SCOPE',
     });
+    const url = 'http://www.example/';
+    await expect(purgeRemotely(pop, { url, tags: ['a'] })).rejects.toThrow('exactly one');
+    expect((await purgeRemotely(pop, { url, tags: undefined } as RemotePurge)).purged).toEqual([
+      'www.example/',
+    ]);
     await expect(purgeRemotely(pop, { tags: [] })).rejects.toMatchObject({ code: 'RPC_PARAMS' });
     await expect(purgeRemotely({ ...pop, url: origin.url }, { all: true })).rejects.toThrow('like a PoP');
   });

@@ -98,7 +98,8 @@ async function responseTo(
   const begin = endpoint.options.protocol === 'https:' ? (await import('node:https')).request : request;
   return new Promise((resolve, reject) => {
     const call = begin(
-      { ...endpoint.options, ...rest, headers: { ...endpoint.headers, ...headers } },
+      // The daemon may have closed a kept connection while the caller was busy, and a call cannot safely be repeated.
+      { ...endpoint.options, ...rest, agent: false, headers: { ...endpoint.headers, ...headers } },
       resolve,
     );
     call.setTimeout(timeoutMs, () =>
