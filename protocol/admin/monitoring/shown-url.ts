@@ -5,10 +5,18 @@ export const OMITTED = '…';
 
 /** Any parameter could be a credential, so only these, which usually select content, keep their values. */
 const PLAIN_NAMES =
-  /^(?:id|p|page|page_id|title|action|category|v|ver|version|w|h|width|height|size|format|type|lang|sort|limit|offset|service)$/i;
+  /^(?:id|page|page_id|title|action|category|v|ver|version|w|h|width|height|size|format|type|lang|sort|limit|offset|service)$/i;
 const PLAIN_VALUE = /^[\w.,:+-]*$/;
-/** Runs of the characters of hex and base64 that are long enough for a token, and the length that is left of one. */
-const LONG_RUN = /[\w+-]{20,}/g;
+/** `p` is a post of WordPress, but also the password of Subsonic. */
+const POST_NUMBER = /^p=\d{1,7}$/;
+/**
+ * Runs of the characters of hex and base64, also escaped, that are long enough for a token. A shorter one must be a whole
+ * segment or value, as in a link that shares a file, because the names of scripts contain hashes.
+ */
+const LONG_RUN = /(?:[\w+-]|%2[BF]){20,}|(?<=[/=])[\w-]{12,}(?=[/?&;]|$)/gi;
+/** No word or number is this long. */
+const UNBROKEN = /[a-z]{24}|[A-Z]{24}|\d{24}/;
+/** The length that is left of a token. */
 const KEPT_LENGTH = 6;
 /** Words seldom change between digits, small letters and capitals. Random text does so all the time. */
 const CHANGE = /\d(?=[A-Za-z])|[A-Za-z](?=\d)|[a-z](?=[A-Z])/g;
@@ -25,7 +33,7 @@ export function shownUrl(url: string): string {
   // A token at the limit must still be recognized.
   const [start = ''] = url.slice(0, 2 * SHOWN_URL_MAX).split('#', 1);
   const mark = start.includes('?') ? start.indexOf('?') : start.length;
-  const path = start.slice(0, mark).replace(/=[^/;]+/g, `=${OMITTED}`);
+  const path = start.slice(0, mark).replace(/(=|%3D)[^/;]+/gi, `$1${OMITTED}`);
   const query = start.slice(mark).replace(/(?<=^\?|&)[^&]+/g, shownParameter);
   const shown = (path + query).replace(LONG_RUN, shortened);
   return shown.length > SHOWN_URL_MAX ? shown.slice(0, SHOWN_URL_MAX - 1) + OMITTED : shown;
@@ -34,9 +42,12 @@ export function shownUrl(url: string): string {
 function shownParameter(pair: string): string {
   const mark = pair.indexOf('=');
   if (mark < 0) return OMITTED;
+  if (POST_NUMBER.test(pair)) return pair;
   const name = pair.slice(0, mark);
   return PLAIN_NAMES.test(name) && PLAIN_VALUE.test(pair.slice(mark + 1)) ? pair : `${name}=${OMITTED}`;
 }
 
 const shortened = (run: string): string =>
-  (run.match(CHANGE)?.length ?? 0) >= CHANGES_MIN ? run.slice(0, KEPT_LENGTH) + OMITTED : run;
+  UNBROKEN.test(run) || (run.replace(/%../g, '-').match(CHANGE)?.length ?? 0) >= CHANGES_MIN
+    ? run.slice(0, KEPT_LENGTH) + OMITTED
+    : run;

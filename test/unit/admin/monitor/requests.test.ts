@@ -49,6 +49,11 @@ function tapped() {
 describe('A shown URL', () => {
   it.each([
     ['h/a?page=2&code=4711&X-Amz-Signature=ab', 'h/a?page=2&code=…&X-Amz-Signature=…'],
+    ['h/rest/ping?u=joe&p=sesame', 'h/rest/ping?u=…&p=…'],
+    ['h/s/Xk3pQ9zLm2RtY7b/download', 'h/s/Xk3pQ9…/download'],
+    ['h/v/aB3dE5gH7j%2FkL9mN1pQ3r%2BsT5uV7w', 'h/v/aB3dE5…'],
+    ['h/t/kqzvhxwpmrbtnjdcfgylsaeuoiqwmznx', 'h/t/kqzvhx…'],
+    ['h/go/a.test%3Ftoken%3Dsesame', 'h/go/a.test%3Ftoken%3D…'],
     ['h/a?secret', 'h/a?…'],
     ['h/a?id=1;password=x', 'h/a?id=…'],
     ['h/a;jsessionid=AB12/b#access_token=x', 'h/a;jsessionid=…/b'],
@@ -56,10 +61,13 @@ describe('A shown URL', () => {
     ['h/a?id=550e8400-e29b-41d4-a716-446655440000', 'h/a?id=550e84…'],
   ])('%s is %s', (url, shown) => expect(shownUrl(url)).toBe(shown));
 
-  it.each(['h/2026/the-10-best-caches-of-2026/', 'h/pool/linux-image-6.1.0-18-amd64_6.1.76-1_amd64.deb'])(
-    '%s stays whole',
-    (url) => expect(shownUrl(url)).toBe(url),
-  );
+  it.each([
+    'h/?p=42',
+    'h/index-B3x9Kq2a.js',
+    'h/o/photos%2Fholiday%2Fspain%2Fbeach%2Fone.jpg',
+    'h/2026/the-10-best-caches-of-2026/',
+    'h/pool/linux-image-6.1.0-18-amd64_6.1.76-1_amd64.deb',
+  ])('%s stays whole', (url) => expect(shownUrl(url)).toBe(url));
 
   it('fits into the message for a peer, whatever the client sent', () => {
     fc.assert(
