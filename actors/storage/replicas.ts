@@ -288,8 +288,12 @@ export class ReplicaStore implements ReplicaIndex {
     return this.catalogue.isTrusted(replica);
   }
 
+  isSetAside(replica: Replica): boolean {
+    return this.catalogue.isSetAside(replica);
+  }
+
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket {
-    return this.catalogue.begin(key, key16, site, configHash);
+    return { ...this.catalogue.begin(key, key16, site, configHash), requestedAt: this.#world.demand.now() };
   }
 
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {

@@ -6,6 +6,7 @@ import { type Instant, type SiteHistory, SitePeriods } from '../../protocol/site
 import { recordTable } from './record-table.ts';
 
 const instant = v.optional(v.object({ real: v.number(), demand: v.number() }));
+const rules = v.custom<Rule[]>((value) => v.is(rulesSchema, value));
 const history: v.GenericSchema<unknown, SiteHistory> = v.object({
   periods: v.pipe(
     v.array(
@@ -19,13 +20,16 @@ const history: v.GenericSchema<unknown, SiteHistory> = v.object({
           sortParameters: v.boolean(),
           ignoreQuery: v.boolean(),
         }),
-        rules: v.custom<Rule[]>((rules) => v.is(rulesSchema, rules)),
+        rules,
+        addressing: v.optional(v.object({ rules })),
+        ownAddress: v.optional(v.union([v.string(), v.literal(false)])),
       }),
     ),
     v.minLength(1),
   ),
   version: v.number(),
   skippedAt: instant,
+  hosts: v.optional(v.array(v.object({ name: v.string(), takenAt: instant }))),
 });
 
 export const SITE_PERIODS: TableSpec<SiteHistory> = recordTable('sitePeriods', history);
@@ -35,9 +39,10 @@ export async function readPeriods(database: Database, now: Instant): Promise<Sit
   const past = (at: Instant | undefined) =>
     at && { real: Math.min(at.real, now.real), demand: Math.min(at.demand, now.demand) };
   const histories: [SiteId, SiteHistory][] = [];
-  for await (const [site, { periods: saved, version, skippedAt }] of database.table(SITE_PERIODS).entries()) {
-    const periods = saved.map((period) => ({ ...period, until: past(period.until) }));
-    histories.push([site as SiteId, { periods, version, skippedAt: past(skippedAt) }]);
+  for await (const [site, saved] of database.table(SITE_PERIODS).entries()) {
+    const periods = saved.periods.map((period) => ({ ...period, until: past(period.until) }));
+    const hosts = saved.hosts?.map(({ name, takenAt }) => ({ name, takenAt: past(takenAt) }));
+    histories.push([site as SiteId, { ...saved, periods, skippedAt: past(saved.skippedAt), hosts }]);
   }
   return new SitePeriods(histories);
 }

@@ -153,6 +153,8 @@ export interface FetchTicket {
   readonly site: SiteId;
   /** Position in this PoP's log of applied purges. */
   readonly ordinal: number;
+  /** When it was issued, demand ms. */
+  readonly requestedAt?: number;
   /** `EffectiveRules.configHash` of the request. Only requests with the same one may share the response. */
   readonly configHash: string;
 }
@@ -189,14 +191,16 @@ export interface ReplicaIndex {
   validity(replica: Replica): Validity;
   /** Whether enough credible PoPs vouch for a replica. If not, it is stale, and a 304 cannot confirm it. */
   isTrusted(replica: Replica): boolean;
+  /** Whether a replica is stale because its site has changed, for example to another origin. */
+  isSetAside(replica: Replica): boolean;
   /**
    * Returns the ticket for an origin request. Call this before sending the request, with the config hash that shapes
    * it.
    */
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket;
   /**
-   * Whether a matching purge was applied after the ticket was issued. If so, new requests must not share the response.
-   * Without `tags`, every purge by surrogate key on the site matches.
+   * Whether a matching purge, a write through a peer or a move of the site came after the ticket. If so, new requests
+   * must not share the response. Without `tags`, every purge by surrogate key on the site matches.
    */
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean;
   /** Stores a response, and resolves once it is written. Returns undefined if it was purged since or does not fit. */

@@ -4,18 +4,25 @@ import type { ResourceKey, SiteId } from '../core/ids.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
 import type { Replica } from '../core/replica.ts';
 import { sliceOf } from '../core/slices.ts';
+import { effectiveRulesOfKey, rulesOf } from './effective-rules.ts';
 import { requestedTarget } from './key.ts';
 import { keyingOf, queryRulesOf } from './keying.ts';
 import { routesOf } from './origins.ts';
+import { Sites } from './sites.ts';
 
-// A stored response depends on two things that its config hash leaves out: the site's own origin, and the rule that
-// turns URLs into cache keys. Purging the site whenever one of them changes would empty the cache for good. Instead,
-// each PoP remembers the periods in which they stayed the same, and the time at which it got a response is its stamp.
+// A stored response depends on things that its config hash leaves out: the site's own origin, the address that the origin
+// is told, and the rule that turns URLs into cache keys. Purging the site whenever one of them changes would empty the
+// cache for good. Instead, each PoP remembers the periods in which they stayed the same, and the time at which it got a
+// response is its stamp.
 //
 // A site moves to a wrong origin at noon, and back at 12:05. In between, the responses of the morning are set aside:
-// they need revalidation. Afterwards they are hits again, and those of the five minutes are set aside.
+// they are fetched again. Afterwards they are hits again, and those of the five minutes are set aside.
 //
-// - Origins continue each other if their lists overlap, so a move by way of a list with both keeps the cache.
+// - Origins continue each other if their lists overlap, so a move by way of a list with both keeps the cache. A
+//   return to an earlier origin takes that back, or a wrong origin would last if it has the same spare as the right one.
+// - An origin that is not told the client's address may send what only the PoP's network may see. Such a response is set
+//   aside once the address is stated again.
+// - While another site has a host, purges of its URLs name that site. So the host returns without its responses.
 // - A new key rule leaves all responses valid. While it drops `x`, however, a purge of /a?x=1 names the key /a. So a
 //   response also answers to the purges of its *aliases*: the keys that its URL has had in later periods.
 // - Only this PoP's clock counts. A replica from a peer belongs to the period in which it arrived, because a peer offers
@@ -48,6 +55,9 @@ export interface Period {
   readonly normalise: Normalization;
   /** See `queryRulesOf`. */
   readonly rules: readonly Rule[];
+  /** The rules that set `clientAddress`, and nothing else of them. */
+  readonly addressing?: { readonly rules: readonly Rule[] } | undefined;
+  readonly ownAddress?: Site['ownAddress'];
 }
 
 export interface SiteHistory {
@@ -57,6 +67,8 @@ export interface SiteHistory {
   readonly version: number;
   /** When this PoP has last skipped a version, whose key rule it therefore does not know. */
   readonly skippedAt?: Instant | undefined;
+  /** The hosts that this site was the last to serve, with the time at which it took each from another. */
+  readonly hosts?: readonly { readonly name: string; readonly takenAt?: Instant | undefined }[] | undefined;
 }
 
 export type Stamped = Pick<Replica, 'site' | 'key' | 'provenance'> & Partial<Pick<Replica, 'requestedAt'>>;
@@ -74,26 +86,108 @@ export function periodOf(site: Site, earlier: readonly Period[] = []): Period {
   const origins = originHashesOf(site);
   const continued = earlier.findLast((period) => period.origins.some((one) => origins.includes(one)));
   const lineage = continued?.lineage ?? 1 + Math.max(0, ...earlier.map((period) => period.lineage));
-  const { normalise } = site;
-  return { origins, lineage, secret: hash32(site.secret.join()), normalise, rules: queryRulesOf(site) };
+  const { normalise, ownAddress } = site;
+  const secret = hash32(site.secret.join());
+  return {
+    origins,
+    lineage,
+    secret,
+    normalise,
+    rules: queryRulesOf(site),
+    addressing: addressingOf(site),
+    ownAddress,
+  };
 }
 
-/** Returns a text that is equal for periods with the same cache keys. */
-export const keyRuleOf = ({
-  normalise: { dropParameters, sortParameters, ignoreQuery },
-  rules,
-}: Period): string => JSON.stringify([dropParameters.toSorted(), sortParameters, ignoreQuery, rules]);
+function addressingOf(site: Site): Period['addressing'] {
+  const rules = rulesOf(site)
+    .filter(({ clientAddress }) => clientAddress !== undefined)
+    .map(({ host, path, ignoreCase, clientAddress }) => ({
+      name: 'address',
+      ...(host && { host }),
+      ...(path && { path }),
+      ...(ignoreCase && { ignoreCase }),
+      clientAddress,
+    }));
+  return rules.some(({ clientAddress }) => clientAddress !== true) ? { rules } : undefined;
+}
+
+/** Whether two versions of a site ask the same origins, and tell them the same address. */
+export function asksAlike(a: Site, b: Site): boolean {
+  const wayOf = (site: Site) => JSON.stringify([originHashesOf(site), addressingOf(site), site.ownAddress]);
+  return a === b || wayOf(a) === wayOf(b);
+}
+
+const statesAddress = ({ addressing }: Period, key: ResourceKey): boolean =>
+  !addressing || (effectiveRulesOfKey(addressing, key).settings.clientAddress ?? true) === true;
+
+/** Whether the origin may have taken a request of the period `then` for an insider's, and would not `now`. */
+const wasPrivileged = (then: Period, now: Period, key: ResourceKey): boolean =>
+  (!statesAddress(then, key) || (then.ownAddress !== undefined && then.ownAddress !== now.ownAddress)) &&
+  statesAddress(now, key);
+
+/** Returns a text that is equal for periods whose responses are treated alike. */
+const treatmentIn = ({ lineage, secret, normalise, rules, addressing, ownAddress }: Period): string =>
+  JSON.stringify([
+    lineage,
+    secret,
+    normalise.dropParameters.toSorted(),
+    normalise.sortParameters,
+    normalise.ignoreQuery,
+    rules,
+    addressing,
+    ownAddress,
+  ]);
+
+const disowned = (period: Period): Period => ({ ...period, origins: [], lineage: UNKNOWN_LINEAGE });
+
+/** If `next` returns to an earlier first origin, disowns the periods since then whose first origin it drops. */
+function withoutDetour(periods: readonly Period[], { origins, lineage }: Period): Period[] {
+  const left = periods.findLastIndex((period) => period.origins[0] === origins[0]);
+  const listed = periods.slice(left + 1).map((period) => period.origins.includes(origins[0]!));
+  // An origin that has left the list and was added again is the target of an ordinary move.
+  if (left < 0 || (listed.at(-1) && listed.includes(false))) return [...periods];
+  return periods.map((period, at) =>
+    at > left && period.lineage === lineage && !origins.includes(period.origins[0]!)
+      ? disowned(period)
+      : period,
+  );
+}
 
 function continued(history: SiteHistory | undefined, site: Site, version: number, now: Instant): SiteHistory {
   const next = periodOf(site, history?.periods);
   const last = history?.periods.at(-1);
   if (!history || !last) return { periods: [next], version };
-  const isSame =
-    last.lineage === next.lineage && last.secret === next.secret && keyRuleOf(last) === keyRuleOf(next);
-  const periods = [...history.periods.slice(0, -1), ...(isSame ? [] : [{ ...last, until: now }]), next];
-  if (periods.length > PERIODS_MAX)
-    periods.splice(0, 2, { ...periods[1]!, origins: [], lineage: UNKNOWN_LINEAGE });
+  const isSame = treatmentIn(last) === treatmentIn(next) && last.origins.join() === next.origins.join();
+  const earlier = history.periods.slice(0, -1);
+  const periods = [...(isSame ? earlier : withoutDetour([...earlier, { ...last, until: now }], next)), next];
+  if (periods.length > PERIODS_MAX && treatmentIn(periods.shift()!) !== treatmentIn(periods[0]!))
+    periods[0] = disowned(periods[0]!);
   return { periods, version, skippedAt: version > history.version + 1 ? now : history.skippedAt };
+}
+
+/** Returns the `hosts` of each site's history under a new charter. */
+function hostsUnder(sites: readonly Site[], histories: ReadonlyMap<SiteId, SiteHistory>, now: Instant) {
+  const known = new Map(
+    [...histories].flatMap(([site, { hosts = [] }]) =>
+      hosts.map((host) => [host.name, { site, ...host }] as const),
+    ),
+  );
+  const serving = new Sites({ sites });
+  const names = new Set([...known.keys(), ...sites.flatMap(({ hosts }) => hosts)]);
+  const hosts = [...names].map((name) => {
+    const last = known.get(name) ?? known.get('*');
+    const site = serving.ofHost(name)?.id ?? last?.site;
+    return { site, name, takenAt: last && last.site !== site ? now : last?.takenAt };
+  });
+  return Map.groupBy(hosts, ({ site }) => site);
+}
+
+function wasTakenSince(response: Stamped, { hosts = [] }: SiteHistory): boolean {
+  if (!hosts.some(({ takenAt }) => isBefore(response, takenAt))) return false;
+  const own = response.key.replace(/(?::\d+)?\/.*/s, '');
+  const host = hosts.find(({ name }) => name === own) ?? hosts.find(({ name }) => name === '*');
+  return isBefore(response, host?.takenAt);
 }
 
 const isBefore = ({ requestedAt, provenance }: Stamped, end: Instant | undefined): boolean =>
@@ -116,29 +210,38 @@ export class SitePeriods {
 
   /** Notes that a charter is in effect from `now` on. Returns the histories to save. */
   follow(sites: readonly Site[], version: number, now: Instant): [SiteId, SiteHistory][] {
-    return sites.flatMap((site): [SiteId, SiteHistory][] => {
-      const before = this.#histories.get(site.id);
-      const after = continued(before, site, version, now);
-      this.#histories.set(site.id, after);
-      return JSON.stringify(before) === JSON.stringify(after) ? [] : [[site.id, after]];
-    });
+    const before = new Map(this.#histories);
+    const hostsOf = hostsUnder(sites, before, now);
+    for (const site of sites)
+      this.#histories.set(site.id, continued(before.get(site.id), site, version, now));
+    for (const [id, history] of this.#histories)
+      this.#histories.set(id, { ...history, hosts: hostsOf.get(id)?.map(({ site: _, ...host }) => host) });
+    return [...this.#histories].filter(
+      ([id, after]) => JSON.stringify(before.get(id)) !== JSON.stringify(after),
+    );
   }
 
   /** Whether a response needs revalidation. A slice never does, because its head names its version. */
   isSetAside(response: Stamped): boolean {
-    const periods = this.#histories.get(response.site)?.periods;
-    if (!periods || periods.length === 1 || sliceOf(response.key)) return false;
-    const { lineage, secret } = periods.at(-1)!;
+    const history = this.#histories.get(response.site);
+    if (!history) return false;
+    const { periods } = history;
+    const { key, provenance } = response;
+    if (wasTakenSince(response, history)) return !sliceOf(key);
+    if (periods.length === 1 || sliceOf(key)) return false;
+    const current = periods.at(-1)!;
+    const { lineage, secret } = current;
     const since = periods.filter(({ until }) => !until || isBefore(response, until));
     if (since[0]?.lineage !== lineage || since.slice(1).some((later) => later.secret !== secret)) return true;
-    const { provenance } = response;
+    if (wasPrivileged(since[0], current, key)) return true;
     return periods.some(
       ({ until, lineage: own }, at) =>
         until !== undefined &&
-        own !== periods[at + 1]?.lineage &&
         provenance !== undefined &&
         provenance.acceptedAt > until.real - SPREAD_MS &&
-        isBefore(response, { real: until.real + SPREAD_MS, demand: until.demand + SPREAD_MS }),
+        isBefore(response, { real: until.real + SPREAD_MS, demand: until.demand + SPREAD_MS }) &&
+        (own !== periods[at + 1]?.lineage ||
+          periods.slice(at, at + 2).some((one) => wasPrivileged(one, current, key))),
     );
   }
 

@@ -64,6 +64,10 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     }
   }
 
+  isSetAside(): boolean {
+    return false;
+  }
+
   isTrusted(): boolean {
     return true;
   }

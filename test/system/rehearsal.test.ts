@@ -13,15 +13,24 @@ const [file, dataDir] = [join(directory, 'presage.toml'), join(directory, 'data'
 const TOKEN = 'a1b2c3d4e5f6';
 const asked: string[] = [];
 let isDown = false;
+const late = Promise.withResolvers<void>();
 /** The first folder of a path stands for a server: `a` and `b` are equal, and a number is its only status. The pages of `q…` grow. */
 const origin = createServer(({ url = '', headers }, response) => {
   asked.push(`${url} ${headers.cookie}`);
   const [, server = '', path = ''] = /^\/(\w+)(.*)/.exec(url) ?? [];
-  const status = isDown ? 503 : Number(server) || (path.includes('missing') ? 404 : 200);
+  const status = isDown
+    ? 503
+    : Number(server) || (path.includes('missing') ? 404 : path === '/office' ? 403 : 200);
   if (server.startsWith('q'))
     return void response.end(
       `${[...'abcdef'].map((word) => server + word).join(' ')}${' ad'.repeat(asked.length)}`,
     );
+  if (path === '/same-tag')
+    return void response
+      .writeHead(headers['if-none-match'] ? 304 : 200, { 'cache-control': 'max-age=600', etag: '"1"' })
+      .end(server);
+  if (path === '/late')
+    return void late.promise.then(() => response.setHeader('cache-control', 'max-age=600').end(server));
   const control = status === 200 && !path.includes('reset') ? 'max-age=600' : 'private';
   response
     .writeHead(status, { 'cache-control': control })
@@ -62,6 +71,7 @@ beforeAll(async () => {
   writeFileSync(file, toml());
   await start();
   for (const path of ['/page', '/list?page=7', '/list?page=8', '/page?fbclid=1']) await get(path);
+  await get('/office');
   await get(`/reset/${TOKEN}`, { cookie: `id=${TOKEN}` });
 });
 
@@ -79,6 +89,7 @@ describe('A rehearsal', () => {
     ['/q"', '/q2"', 'http://quiet.test/: 200 → 200 with another body'],
     ['/a"', '/other"', '200 with another body'],
     ['#', 'key.query = []', 'http://www.test/list?page='],
+    ['#', 'clientAddress = false', "/office: 403 for the client's address"],
     ['/admin*', '/Admin*', '/admin/any: 403 by the rule office →'],
     ['!10.', '!11.', "from 10.0.0.0/8: the origin's response → 403"],
     ['"session"', '"sesion"', 'with the cookie session: its own response'],
@@ -118,6 +129,24 @@ describe('A rehearsal', () => {
 });
 
 describe('A forced change', () => {
+  it('of the origin stores nothing of the other one, if a purge meets a fetch from there', async () => {
+    await apply('/a"', '/b"', '--now', '--force');
+    const waiting = get('/late');
+    await restore('--force');
+    await pop.rpc('purge', { url: 'http://www.test/late' });
+    late.resolve();
+    expect([await waiting, await get('/late')].map(({ body }) => String(body))).toEqual(['b', 'a']);
+    await pop.rpc('purge', { url: 'http://www.test/late' });
+  });
+
+  it('of the origin trusts no validator of the other one', async () => {
+    await apply('/a"', '/b"', '--now', '--force');
+    expect(String((await get('/same-tag')).body)).toBe('b');
+    await restore('--force');
+    expect(String((await get('/same-tag')).body)).toBe('a');
+    await pop.rpc('purge', { url: 'http://www.test/same-tag' });
+  });
+
   it.each([
     ['#', 'httpsRedirect = true', 'a redirect to HTTPS'],
     ['cdn.test', 'cnd.test', 'REFUSED from DNS'],

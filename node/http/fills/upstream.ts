@@ -4,6 +4,7 @@ import { isFailure, isServerError } from '../../../protocol/core/origin-statuses
 import { arrived, type FetchTicket } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
+import { asksAlike } from '../../../protocol/sites/periods.ts';
 import type { Resolved } from '../admission/request.ts';
 import type { HedgedPull, ParentRoute, PeerFill, PeerUse } from '../cache/cluster.ts';
 import type { EdgeContext } from '../cache/context.ts';
@@ -61,6 +62,9 @@ export type Obtained =
   | Extract<FillOutcome, { kind: 'stored' }>
   | { readonly kind: 'fetched' | 'replaced'; readonly fetched: Fetched };
 
+/** No rules have this config hash, so a response with it is neither stored nor shared. */
+const FORMER_CONFIG = 'former';
+
 /** The fill or the single client for which an origin request is sent. */
 interface Sender extends Pick<Fill, 'ticket'> {
   readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
@@ -92,8 +96,15 @@ export class Upstream {
   }
 
   /** Records the purges that are applied now, and the rules that shape the request. */
-  ticket({ key, key16, site, effectiveRules }: Resolved): FetchTicket {
-    return this.#context.deps.index.begin(key, key16, site.id, effectiveRules.configHash);
+  ticket(resolved: Resolved): FetchTicket {
+    const { key, key16, site, effectiveRules } = resolved;
+    const configHash = this.#isBeforeMove(resolved) ? FORMER_CONFIG : effectiveRules.configHash;
+    return this.#context.deps.index.begin(key, key16, site.id, configHash);
+  }
+
+  /** A request ends under the site with which it began. By its time, what it fetches now would pass for the new origin's. */
+  #isBeforeMove({ site, name, key }: Resolved): boolean {
+    return !asksAlike(site, this.#context.deps.site(name) ?? site) && !sliceOf(key);
   }
 
   /** Returns the way through a parent, unless a fill should go directly. */
@@ -226,6 +237,8 @@ export class Upstream {
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     // After a rollback, a 304 would leave a file marked as removed.
     let stored = isUnkeyed || held?.isUnconfirmed || (held && isRemoved(held.headers)) ? undefined : held;
+    // Another origin may have the same validator for other content. The slices of a file would return with it anyway.
+    if (stored && !stored.file && this.#context.deps.index.isSetAside(stored.replica)) stored = undefined;
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest =
         (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
@@ -282,6 +295,7 @@ export class Upstream {
   /** Whether a response could be stored, except that it was requested before a purge. */
   #isPurged(request: FillRequest, { ticket, response }: Fetched): boolean {
     if (!this.#context.deps.index.purgedSince(ticket, surrogateKeysOf(response.headers))) return false;
+    if (this.#isBeforeMove(request.resolved)) return false;
     const whole = response.status === 206 ? { ...response, status: 200 } : response;
     return !whyNotStored(request, this.#context.cachePolicyOf(request.resolved, whole, response.receivedAt));
   }

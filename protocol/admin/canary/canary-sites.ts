@@ -3,6 +3,7 @@ import type { Site } from '../../cluster/charter/charter.ts';
 import type { Rule } from '../../cluster/charter/rule.ts';
 import { queryRulesOf } from '../../sites/keying.ts';
 import { routesOf } from '../../sites/origins.ts';
+import { asksAlike } from '../../sites/periods.ts';
 import { Sites } from '../../sites/sites.ts';
 import { NO_SITE } from '../monitoring/response-counts.ts';
 
@@ -50,7 +51,8 @@ export function canarySites(before: readonly Site[], after: readonly Site[], id:
   const tried = after.map((site): Site => {
     const old = standing.ofId(site.id);
     if (old && isDeepStrictEqual(old, site)) return old;
-    const isApart = hasNewRoutes(old, site) || old?.shareCookies !== site.shareCookies;
+    const isApart =
+      !old || hasNewRoutes(old, site) || !asksAlike(old, site) || old.shareCookies !== site.shareCookies;
     const rule: Rule = {
       name: 'trial',
       responseHeaders: { 'cache-control': 'no-store' },

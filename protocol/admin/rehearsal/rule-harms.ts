@@ -48,6 +48,14 @@ function opened({ old, next }: Scene): Harm | undefined {
   return undefined;
 }
 
+/** An origin that admits its own network may admit the PoP. A refused request is never repeated, so nothing shows that. */
+function unaddressed({ play, old, next }: Scene): Harm | undefined {
+  const [was, is] = [old, next].map(({ rules }) => (rules.settings.clientAddress ?? true) === true);
+  return play.status === 403 && (old.status ?? next.status) === undefined && was && !is
+    ? { before: "403 for the client's address", after: 'the response for the address of the PoP' }
+    : undefined;
+}
+
 function blocked({ play, change, old, next }: Scene): Harm | undefined {
   const hasWorked = (old.status ?? play.status) < 400;
   if (!hasWorked || (next.status ?? 0) < 400 || change.states(next.rule ?? '')) return undefined;
@@ -143,6 +151,7 @@ function unsigned({ old, next }: Scene): Harm | undefined {
 
 export const harmByRules = (scene: Scene): Harm | undefined =>
   opened(scene) ??
+  unaddressed(scene) ??
   blocked(scene) ??
   unsigned(scene) ??
   unbypassed(scene) ??

@@ -22,6 +22,7 @@ import { type Estimates, ReplicaUtility, type SitePolicy } from '../../placement
 import { type IssuedPurge, key16OfPurge } from '../../purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
 import { Stems } from '../../purge/invalidation/stems.ts';
+import type { Stamped } from '../../sites/periods.ts';
 import { isShadowKey } from '../../sites/shadow-rules.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
 import type { Trust } from '../provenance/trust.ts';
@@ -168,7 +169,7 @@ export class Catalogue {
     // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
     if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentConfigHash(replica) ? 'stale' : 'gone';
     if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
-    if (held ? held.isSetAside : this.#options.trust.periods.isSetAside(replica)) return 'stale';
+    if (held ? held.isSetAside : this.isSetAside(replica)) return 'stale';
     if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
     return 'valid';
   }
@@ -178,6 +179,10 @@ export class Catalogue {
     if (!(replica instanceof HeldReplica)) return this.#options.trust.accepts(replica);
     this.#followCharter(replica);
     return replica.isTrusted;
+  }
+
+  isSetAside(response: Stamped): boolean {
+    return this.#options.trust.periods.isSetAside(response);
   }
 
   /** Whether a replica is gone for good. One that only the rules exclude returns with the earlier rules. */
@@ -221,7 +226,9 @@ export class Catalogue {
   }
 
   /** See `ReplicaIndex.purgedSince`. */
-  purgedSince({ key, key16, site, ordinal }: FetchTicket, tags: readonly string[] | undefined): boolean {
+  purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
+    const { key, key16, site, ordinal, requestedAt } = ticket;
+    if (this.#purges.writes.isReportedAfter(key16, requestedAt) || this.isSetAside(ticket)) return true;
     if (ordinal >= this.#purges.ordinal) return false;
     const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
     return this.#purges.purgedSince(ordinal, handle, tags !== undefined);

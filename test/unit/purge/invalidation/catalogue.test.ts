@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { REPLICA_RECORD } from '../../../../actors/storage/tables.ts';
+import { readSite } from '../../../../node/cluster/site-toml.ts';
 import type { Site } from '../../../../protocol/cluster/charter/charter.ts';
 import { HybridClock } from '../../../../protocol/core/hybrid-clock.ts';
 import type { BlobHash, RegionId } from '../../../../protocol/core/ids.ts';
@@ -87,6 +88,20 @@ it('Catalogue does not keep the buffer from which a small body was cut', () => {
   const replica = { ...new Fixture().fetch(page, 'hello world')!, body };
   const held = new Fixture().catalogue.adopt(replica, at(1_000))?.replica?.body;
   expect([held, held?.buffer.byteLength]).toEqual([body, 11]);
+});
+
+it('A fetch is not shared after a write through a peer, or after a move of its site', () => {
+  const { catalogue, purges, trust } = new Fixture();
+  const ticket = catalogue.begin(page.key, page.key16, page.site);
+  const outdated = () =>
+    [1, 3, 5].map((requestedAt) => catalogue.purgedSince({ ...ticket, requestedAt }, []));
+  purges.writes.reported(page.key16, 2);
+  expect(outdated()).toEqual([true, false, false]);
+  for (const origin of ['http://a.test', 'http://b.test']) {
+    const site = readSite({ id: page.site, hosts: ['*'], origin });
+    trust.periods.follow([{ ...site, secret: Buffer.alloc(32), accessKeys: [] }], 1, at(4));
+  }
+  expect(outdated()).toEqual([true, true, false]);
 });
 
 describe('Config hashes of replicas', () => {
