@@ -51,7 +51,8 @@ export interface RoutingPop {
 }
 
 export interface RoutingInput {
-  readonly charter: Pick<Charter, 'regions' | 'distances' | 'defaultRegion' | 'sites' | 'nearest'>;
+  readonly charter: Pick<Charter, 'regions' | 'distances' | 'defaultRegion' | 'sites' | 'nearest'> &
+    Partial<Pick<Charter, 'countries'>>;
   readonly pops: readonly RoutingPop[];
   /** PoPs that have a valid replica of a resource. Called for each DNS query, so it must be fast. */
   readonly holders: (key16: Key16) => readonly PopId[] | undefined;

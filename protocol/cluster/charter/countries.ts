@@ -1,5 +1,4 @@
 import type { Charter } from './charter.ts';
-import type { Position } from './positions.ts';
 
 /**
  * Where the people of each country live: the mean position of its towns, weighted by their population, in degrees north
@@ -32,7 +31,7 @@ TO -21 -175, TR 40 32, TT 10 -61, TV -8 179, TW 24 121, TZ -6 36, UA 49 32, UG 1
 UZ 41 68, VA 42 12, VC 13 -61, VE 10 -68, VG 18 -65, VI 18 -65, VN 14 107, VU -17 168, WF -14 -177, WS -14 -172,
 XK 43 21, YE 15 44, YT -13 45, ZA -29 27, ZM -14 28, ZW -19 30`;
 
-export const COUNTRY_POSITIONS: ReadonlyMap<string, Position> = new Map(
+export const COUNTRY_POSITIONS: ReadonlyMap<string, readonly [latitude: number, longitude: number]> = new Map(
   CENTERS.split(',').map((entry) => {
     const [code = '', north, east] = entry.trim().split(' ');
     return [code, [Number(north), Number(east)]];

@@ -1,5 +1,6 @@
 import type { RegionId } from '../../core/ids.ts';
 import { type Charter, distanceMs, LOCAL_DISTANCE_MS } from './charter.ts';
+import { COUNTRY_POSITIONS } from './countries.ts';
 
 /** A place on the earth, in degrees north and east. */
 export type Position = readonly [latitude: number, longitude: number];
@@ -21,15 +22,18 @@ export function kilometers([north, east]: Position, [otherNorth, otherEast]: Pos
   return 2 * EARTH_RADIUS_KM * Math.asin(Math.sqrt(Math.min(1, haversine(north - otherNorth) + across)));
 }
 
-/** Returns the round trip from a region to each PoP, ms. With `nearest`, a region lies where its PoPs are. */
+/** Returns the round trip from a region to each PoP, ms. With `nearest`, a region lies where its PoPs are, or else its countries. */
 export function roundTripsFrom(
-  charter: Pick<Charter, 'distances' | 'nearest'>,
+  charter: Pick<Charter, 'distances' | 'nearest'> & Partial<Pick<Charter, 'countries'>>,
   region: RegionId,
   pops: readonly PlacedPop[],
 ): number[] {
   const homes = pops.flatMap(({ position, ...pop }) =>
     charter.nearest && position && pop.region === region ? [position] : [],
   );
+  if (charter.nearest && homes.length === 0)
+    for (const [country, position] of COUNTRY_POSITIONS)
+      if (charter.countries?.[country] === region) homes.push(position);
   const typed = charter.distances[region] ?? {};
   // An estimate never goes before a PoP whose distance the operator has stated.
   const leastMs = Math.max(LOCAL_DISTANCE_MS, ...Object.values(typed)) + 1;

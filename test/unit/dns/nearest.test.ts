@@ -67,6 +67,19 @@ describe('The map of a new cluster', () => {
     expect(regionsOf(mapOf(signed(), cities), '1.0.0.1', JAPAN)).toEqual(['west', 'asia']);
   });
 
+  it('finds the nearest PoP for the countries of a region that has none', () => {
+    const [south, region] = ['south', 'other'] as [RegionId, RegionId];
+    const [singapore, newYork] = roundTripsFrom(
+      { nearest: true, distances: {}, countries: { BR: south } },
+      south,
+      [
+        { name: 'sin', region, position: [1, 104] },
+        { name: 'nyc', region, position: [41, -74] },
+      ],
+    );
+    expect(newYork).toBeLessThan(singapore!);
+  });
+
   it('finds the next nearest PoP, behind those with a typed distance', () => {
     const order = (charter: Charter) => {
       const ms = roundTripsFrom(charter, 'west' as RegionId, POPS);
