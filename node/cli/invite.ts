@@ -96,8 +96,10 @@ async function invite(operator: OperatorFiles, fields: PopFields, options: Invit
   const link = await openLink(operator, options);
   const { active } = await findBase(link, operator).finally(() => link.close());
   await saveCharter(operator, active);
-  const old = link.pops.find((pop) => pop.name === name)?.certificate;
-  const earlier = old ?? (await issuedCertificates(operator)).find((one) => one.name === name);
+  const member = link.pops.find((pop) => pop.name === name)?.certificate;
+  const earlier = member ?? (await issuedCertificates(operator)).find((one) => one.name === name);
+  // The cluster no longer lists a revoked PoP, but its name is still taken.
+  const old = earlier && link.revocations.has(earlier.pop) ? earlier : member;
   if (old && !options.replace) {
     const remedy = `Choose another name. To give this one to a new machine and retire the old ${name}, add --replace.`;
     throw new PresageError('CONFIG_INVALID', `${name} has joined already`, { remedy });

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:https';
 import { createServer } from 'node:net';
@@ -98,11 +98,17 @@ describe.runIf(IS_LONG)('A standalone PoP keeps its responses, purges and certif
     expect((await presage(`keys show ${directory}/a/cluster/charter.pem`)).said).toContain('"version": 2');
     // Version 2 has only added the region of b.
     expect((await presage('rollback 1')).said).toContain('Unchanged');
+    const toml = readFileSync(join(directory, 'operator/charter.toml'), 'utf8');
+    writeFileSync(join(directory, 'old.toml'), toml.replace(', "b"', ''));
+    expect((await presage('apply old.toml --dry-run')).said).toContain('`regions` lacks b');
     await Promise.all([first.stop('SIGKILL'), second.stop('SIGKILL')]);
     expect((await outcomesAt(await start('a', flags))).slice(0, 3)).toEqual(['miss', 'hit', 'hit']);
     expect((await invite(' --replace')).said).toContain('The cluster decides');
     expect((await presage('apply operator/charter.toml')).said).toContain('Unchanged');
     expect(pebble.issued()).toBe(1);
+    await presage(`keys revoke ${directory}/operator/b.pem`);
+    expect((await invite()).said).toContain('--replace');
+    expect(await invite(' --replace')).toMatchObject({ code: 0 });
   });
 
   it('when it joins a cluster with another key and other secrets', async () => {

@@ -139,6 +139,15 @@ export class ClusterTarget implements ApplyTarget {
       { effect, traffic, unreachable: unreachableIn(previews) },
       rehearsals,
     );
+    // A file from before an invitation lacks its region.
+    for (const {
+      name,
+      certificate: { region },
+    } of this.#link.pops)
+      if (!after.regions.includes(region))
+        plan.warnings.push(
+          `\`regions\` lacks ${region}, so ${name} has no clients of its own: add that region`,
+        );
     return { ...plan, version: base.terms.version };
   }
 
