@@ -690,15 +690,16 @@ export class ReplicaUtility {
   /** Places the orders one by one, because each lowers the trust in the next. */
   #replicateForDemand(resources: readonly number[], now: number): ReplicationRequest[] {
     return this.#targeted(resources).flatMap((resource) => {
-      if (this.#isLeftToWarming(resource, now)) return [];
       const order = this.#utility.demandElsewhere(resource, now);
-      return order ? this.#order([order], now) : [];
+      return order && !this.#isLeftToWarming(order, now) ? this.#order([order], now) : [];
     });
   }
 
-  #isLeftToWarming(resource: number, now: number): boolean {
+  #isLeftToWarming({ resource, kind }: ReplicationOrder, now: number): boolean {
     const key16 = this.#numbers.keyOf(resource);
     if (key16 !== undefined && this.warming.queued.has(key16)) return true;
+    // Warming knows only recent requests, and some sites purge all day.
+    if (kind === 'forecast') return false;
     return this.warming.isJustPurged(this.#sites[resource], 1000 * now) && !this.#nearestPeer(resource);
   }
 

@@ -43,6 +43,12 @@ function createPop(isStored = false) {
 }
 
 describe('A forecast for files without recent requests', () => {
+  it('replicates them although the site keeps purging surrogate keys', () => {
+    const { utility, clock, forecast } = createPop();
+    utility.warming.purgedMany(SITE, clock.now);
+    expect(forecast()).toBe(500);
+  });
+
   it('replicates all of them, loses its credit when it turns wrong, and regains it without replicas', () => {
     const { day } = createPop();
     expect([true, true, true].map(day)).toEqual([500, 500, 500]);

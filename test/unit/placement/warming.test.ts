@@ -87,6 +87,7 @@ describe('Warming after a purge', () => {
 
   it('keeps demand from before a wide purge away from the origin for a while', () => {
     const utility = createUtility();
+    request(utility, 1, 30);
     utility.warming.purgedMany(SITE, START);
     expect(utility.expect(forecastOf(1), 2 * HOUR_MS, START + 1_000)).toEqual([]);
     expect(utility.expect(forecastOf(1), 2 * HOUR_MS, START + HOUR_MS)).toHaveLength(1);
