@@ -237,8 +237,14 @@ export class Upstream {
     const isUnkeyed = held && !held.isParticular && unkeyedNames(request.lines, held).length > 0;
     // After a rollback, a 304 would leave a file marked as removed.
     let stored = isUnkeyed || held?.isUnconfirmed || (held && isRemoved(held.headers)) ? undefined : held;
-    // Another origin may have the same validator for other content. The slices of a file would return with it anyway.
-    if (stored && !stored.file && this.#context.deps.index.isSetAside(stored.replica)) stored = undefined;
+    // Another origin may have an older date, or the same ETag, for other content. But under the same ETag, a new head
+    // would be joined with the old slices.
+    if (
+      stored &&
+      !stored.file?.validator.startsWith('"') &&
+      this.#context.deps.index.isSetAside(stored.replica)
+    )
+      stored = undefined;
     for (let repeated = 0; ; ) {
       const fetched: FetchedManifest =
         (repeated === 0 && first) || (await this.#fetch(request, stored, fill));
