@@ -4,7 +4,13 @@ import type { HybridClock } from '../../protocol/core/hybrid-clock.ts';
 import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/core/ids.ts';
 import type { Blobs } from '../../protocol/core/ports/blobs.ts';
 import type { Database, Table } from '../../protocol/core/ports/database.ts';
-import type { Entries, Entry, EntryPolicy, SharedEntries } from '../../protocol/core/ports/entries.ts';
+import type {
+  Entries,
+  Entry,
+  EntryPolicy,
+  EntrySummary,
+  SharedEntries,
+} from '../../protocol/core/ports/entries.ts';
 import { SPARE, tagOf } from '../../protocol/core/ports/entries.ts';
 import { declareLimit } from '../../protocol/core/ports/metrics.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
@@ -167,8 +173,8 @@ export class ReplicaStore implements ReplicaIndex {
           : SPARE;
       },
       isKept: (tag) => index?.catalogue.kept.hasTag(tag) ?? false,
-      removed: ({ tag }, reason) => {
-        if (index) index.#removed(tag, reason);
+      removed: (entry, reason) => {
+        if (index) index.#removed(entry, reason);
       },
       now: () => demand.now(),
       blobs: blobs.table,
@@ -190,9 +196,9 @@ export class ReplicaStore implements ReplicaIndex {
     return index;
   }
 
-  #removed(tag: number, reason: 'evicted' | 'damaged'): void {
-    if (reason === 'evicted') this.catalogue.utility.evicted(tag, this.#world.demand.now());
-    this.catalogue.removed(tag);
+  #removed(entry: EntrySummary, reason: 'evicted' | 'damaged'): void {
+    if (reason === 'evicted') this.catalogue.utility.evicted(entry, this.#world.demand.now());
+    this.catalogue.removed(entry.tag);
     this.onAnnounce();
   }
 

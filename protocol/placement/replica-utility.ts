@@ -15,6 +15,7 @@ import { LastRequests } from './last-requests.ts';
 import type { Location } from './location.ts';
 import type { FileUse } from './location-messages.ts';
 import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
+import { Probation } from './probation.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import {
@@ -201,6 +202,7 @@ export class ReplicaUtility {
   readonly #ordered = new Set<Key16>();
   /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
   readonly #uncounted = new Set<Key16>();
+  readonly #probation: Probation;
   readonly #secondReplicas = new SecondReplicas();
   /** Slices that a client of a location has not read yet, with the time when they were stored. */
   readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
@@ -221,6 +223,7 @@ export class ReplicaUtility {
     this.#self = self;
     this.#stored = stored;
     this.#peers = peers;
+    this.#probation = new Probation(stored.budgetBytes);
     this.#sizes = new Float64Array(resources);
     this.#storedAt = new Float64Array(resources);
     this.#cluster = new ClusterDemand(resources);
@@ -587,7 +590,7 @@ export class ReplicaUtility {
     { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
     now: number,
   ): number {
-    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
+    if (this.#uncounted.has(key16) || this.#probation.has(key16, now)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
     const own = resource === undefined ? 0 : this.#utility.utility(resource, now / 1000);
     const utility = slice ? own + this.#inherited(slice, now) : own;
@@ -640,6 +643,7 @@ export class ReplicaUtility {
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(key, fileOfHead(replica)?.size ?? size);
     const resource = this.#use(key16, size, site);
     this.#storedAt[resource] = now;
+    if (!this.#hasOtherOwner(resource)) this.#probation.add(key16, size, now);
     const isAwaited = now > (this.#passedOn.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
     if (source === 'client' && isAwaited) this.#uncounted.add(key16);
     // A client may have read the slice while it arrived.
@@ -655,10 +659,16 @@ export class ReplicaUtility {
     this.#unread.delete(key16);
   }
 
-  evicted(tag: number, now: number): void {
-    const resource = this.#numbers.withTag(tag);
-    this.#lastEvicted = resource === undefined ? 0 : this.#utility.savedPerByte(resource, now / 1000);
-    if (resource === undefined) return;
+  evicted(entry: EntrySummary, now: number): void {
+    const resource = this.#numbers.withTag(entry.tag);
+    if (resource === undefined) {
+      // In a large store, these are nearly all evictions. They show how long a replica would stay.
+      const utility = this.ofEntry(entry, now);
+      this.#lastEvicted = Math.max(0, utility);
+      if (utility !== SPARE) this.#utility.retention.evicted(entry.idleMs / 1000, utility, now / 1000);
+      return;
+    }
+    this.#lastEvicted = this.#utility.savedPerByte(resource, now / 1000);
     const utility = this.#inLocation(resource, this.#lastEvicted, now);
     // A spare replica is evicted first, so its age does not show how long others stay.
     if (utility === SPARE) {
@@ -666,7 +676,7 @@ export class ReplicaUtility {
       return;
     }
     this.#secondReplicas.evicted(utility);
-    this.#utility.evicted(resource, (this.#storedAt[resource] || now) / 1000, now / 1000);
+    this.#utility.evicted(resource, (this.#storedAt[resource] || now - entry.idleMs) / 1000, now / 1000);
   }
 
   get #state(): UtilityState {

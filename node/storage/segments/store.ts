@@ -376,10 +376,12 @@ export class SegmentStore implements Entries {
     reason: 'evicted' | 'damaged',
     needsDeletion: boolean,
   ): Promise<void> | undefined {
+    const { policy } = this.#options;
+    const summary = this.#table.summaryOf(place, policy.now());
     this.#table.remove(place);
     this.#changed?.add(place);
     if (needsDeletion) this.#deleteSoon(this.#logOf(place), place);
-    this.#options.policy.removed(place, reason);
+    policy.removed(summary, reason);
     return this.#releaseBlob(place);
   }
 

@@ -69,7 +69,7 @@ export interface EntryPolicy {
   /** Whether the entries with a tag stay however short space is. Their utility must be infinite. */
   isKept(tag: number): boolean;
   /** Called after the store has removed an entry by itself: to free space, or because it is damaged. */
-  removed(entry: Pick<EntrySummary, 'tag'>, reason: 'evicted' | 'damaged'): void;
+  removed(entry: EntrySummary, reason: 'evicted' | 'damaged'): void;
   /** Reads the record of a large entry. Returns undefined if it is damaged. */
   blobOf(record: Uint8Array): EntryBlob | undefined;
   /** Called when the last entry of a blob has gone. The hash is unknown if that entry was damaged. */

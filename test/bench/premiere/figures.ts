@@ -7,6 +7,8 @@ import { CLIP_PATH, isThumbnail } from './site.ts';
 export interface Task {
   readonly contender: Contender;
   readonly seed: number;
+  /** Further TOML for each site of Presage. */
+  readonly site: string;
   readonly out: string | undefined;
 }
 

@@ -16,6 +16,7 @@ CONTENDER is one of ${Object.keys(CONTENDERS).join(', ')}. Default: all, in five
 
 export const FLAGS = {
   seeds: 'One run for each, such as 1,2,3. The figures are their means. Default: 1.',
+  site: `Further TOML for each site of Presage, such as 'shield = "home"'.`,
   out: 'Directory for every request, and for the logs of the servers. Runs that it already has are not repeated.',
 };
 
@@ -44,7 +45,7 @@ export async function run({ json, cases, flags }: BenchOptions): Promise<BenchRe
   const unknown = contenders.find((name) => !Object.hasOwn(CONTENDERS, name));
   if (unknown)
     throw new Error(`unknown contender ${unknown}; choose from ${Object.keys(CONTENDERS).join(', ')}`);
-  const { seeds = '1', out } = flags;
+  const { seeds = '1', site = '', out } = flags;
   if (!/^\d+(,\d+)*$/.test(seeds)) throw new Error(`--seeds ${seeds}: expected numbers, such as 1,2,3`);
   if (!(canRace() && installed('gdnsd', 'unbound')))
     throw new Error('the premiere needs root on Linux, nginx, gdnsd, unbound, iproute2 and util-linux');
@@ -52,7 +53,7 @@ export async function run({ json, cases, flags }: BenchOptions): Promise<BenchRe
 
   const runs = new Map(contenders.map((contender): [Contender, Run[]] => [contender, []]));
   for (const seed of seeds.split(',').map(Number))
-    for (const [contender, played] of runs) played.push(await play({ contender, seed, out }));
+    for (const [contender, played] of runs) played.push(await play({ contender, seed, site, out }));
 
   const rows = [...COUNTED, 'all' as const].flatMap((phase) =>
     [...runs].map(([contender, played]) => ({

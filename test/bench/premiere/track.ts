@@ -54,7 +54,7 @@ async function watchCosts(scene: Scene, cdn: Cdn): Promise<Cost[]> {
   return costs;
 }
 
-await serveIsolated(async ({ contender, seed, out }: Task): Promise<Run> => {
+await serveIsolated(async ({ contender, seed, site, out }: Task): Promise<Run> => {
   execFileSync('mount', ['-t', 'tmpfs', 'premiere', SCRATCH]);
   const network = new Network(WORLD);
   await network.ready;
@@ -64,7 +64,7 @@ await serveIsolated(async ({ contender, seed, out }: Task): Promise<Run> => {
   const origin = new Origin(now);
   await origin.listen(network);
   const start = contender === 'nginx' || contender === 'split' ? startNginx : startPresage;
-  const cdn = await start({ contender, network, directory: SCRATCH });
+  const cdn = await start({ contender, site, network, directory: SCRATCH });
   const resolvers = await Promise.all(ALL_POPS.map((region) => startResolver(region, SCRATCH)));
   // A busy contender must not delay the origin and the clients.
   setPriority(-15);

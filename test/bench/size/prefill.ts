@@ -28,6 +28,7 @@ export interface Stock {
 const RECORD_BYTES = 700;
 /** The budget at which a log is full, relative to its size: the evictor keeps two of 64 segments free. */
 const FULL = 1.033;
+const DAY_MS = 86_400_000;
 const SHUFFLING_PRIME = 179_424_673;
 
 /** Returns the budget at which the store is full, bytes. */
@@ -36,16 +37,18 @@ export async function fillPresage(
   { host, secret }: { readonly host: string; readonly secret: Uint8Array },
   { files, pathOf, bodyOf, tagOf }: Stock,
 ): Promise<number> {
+  const random = seededRandom(1);
   const store = await SegmentStore.open({
     folders: [await openDirectory(join(dataDir, 'responses'))],
     disks: new DiskSet([files * (bodyOf(pathOf(0)).length + RECORD_BYTES)]),
     clock: systemClock,
     log: silentLog,
     metrics: new CountingMetrics(),
-    random: seededRandom(1),
+    random,
     secret: new Uint8Array(32),
     capacity: 2 * files,
-    policy: usePolicy,
+    // The last uses are spread over the past day.
+    policy: { ...usePolicy, now: () => Date.now() - DAY_MS * random.float() },
   });
   await store.loaded;
   const [entry] = await store.get(key16Of((host + pathOf(0)) as ResourceKey, secret));

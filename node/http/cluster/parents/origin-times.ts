@@ -13,6 +13,8 @@ import {
   UNREACHABLE_MS,
 } from '../../../../protocol/replication/parent-messages.ts';
 import type { Audience } from '../../../../protocol/sites/audience.ts';
+import { mainOriginsOf } from '../../../../protocol/sites/origins.ts';
+import type { Sites } from '../../../../protocol/sites/sites.ts';
 
 /** A least time stands for one or two periods of this length, real ms. Congestion must not move the parent. */
 export const PERIOD_MS = 300_000;
@@ -22,6 +24,7 @@ export interface OriginTimesDeps {
   readonly streams: Streams;
   readonly peers: Peers;
   readonly audience: Audience;
+  readonly sites: Pick<Sites, 'ofId'>;
   readonly fetchTimes: FetchTimes;
   readonly clock: Clock;
 }
@@ -37,6 +40,8 @@ interface SiteTimes {
 export class OriginTimes {
   readonly #deps: OriginTimesDeps;
   readonly #sites = new BoundedMap<SiteId, SiteTimes>(ORIGIN_TIMES_MAX);
+  /** For each origin, the site for which most PoPs have told a time. It stands in for the quiet sites of that origin. */
+  readonly #bestKnown = new BoundedMap<string, SiteTimes['told']>(ORIGIN_TIMES_MAX);
   /** The peers that have missed no change. */
   readonly #current = new Set<PopId>();
 
@@ -70,9 +75,11 @@ export class OriginTimes {
     for (const pop of others) if (!this.#current.has(pop)) this.#exchange(pop);
     this.tell(site);
     const { told } = this.#timesOf(site);
-    const placeMs = told.get(self)?.[2];
+    const toldOf = (pop: PopId) =>
+      (told.get(pop) ?? this.#bestKnown.get(this.#originOf(site))?.get(pop))?.[2];
+    const placeMs = toldOf(self);
     const timeOf = (pop: PopId) => {
-      const toldMs = told.get(pop)?.[2];
+      const toldMs = toldOf(pop);
       // PoPs in one place must agree even while a change is on its way.
       return this.#isHere(pop) && toldMs !== UNREACHABLE_MS && placeMs !== UNREACHABLE_MS ? placeMs : toldMs;
     };
@@ -91,8 +98,19 @@ export class OriginTimes {
     const [, toldOwnMs = null, toldPlaceMs = null] = told.get(peers.self) ?? [];
     if (placeMs === null || (areAlike(ownMs, toldOwnMs) && areAlike(placeMs, toldPlaceMs))) return;
     const time: OriginTime = [site, ownMs, placeMs];
-    told.set(peers.self, time);
+    this.#record(peers.self, time);
     for (const pop of peers.connected()) if (audience.allows(site, pop)) this.#call(pop, [time], false);
+  }
+
+  #record(pop: PopId, time: OriginTime): void {
+    const [{ told }, origin] = [this.#timesOf(time[0]), this.#originOf(time[0])];
+    told.set(pop, time);
+    if (told.size >= (this.#bestKnown.get(origin)?.size ?? 0)) this.#bestKnown.set(origin, told);
+  }
+
+  #originOf(id: SiteId): string {
+    const site = this.#deps.sites.ofId(id);
+    return site ? mainOriginsOf(site).join() : id;
   }
 
   #isHere(pop: PopId): boolean {
@@ -119,7 +137,7 @@ export class OriginTimes {
     for (const time of times) {
       const [site] = time;
       if (!this.#deps.audience.allows(site, from)) continue;
-      this.#timesOf(site).told.set(from, time);
+      this.#record(from, time);
       if (this.#isHere(from)) this.tell(site);
     }
   }

@@ -14,6 +14,8 @@ export type Contender = keyof typeof CONTENDERS;
 
 export interface Stage {
   readonly contender: Contender;
+  /** See `Task.site`. */
+  readonly site: string;
   readonly network: Network;
   /** An empty directory in memory. */
   readonly directory: string;

@@ -23,7 +23,7 @@ const SECRET = randomBytes(32);
 const UNACKNOWLEDGED = 5;
 
 /** GeoIP does not know these addresses, so the charter has the same map as gdnsd. */
-const charterOf = (hasForecasts: boolean, rule = ''): string =>
+const charterOf = (hasForecasts: boolean, further: string, rule: string): string =>
   [
     ...mapOf(WORLD),
     hasForecasts ? '' : 'horizon = "1s"',
@@ -34,12 +34,13 @@ const charterOf = (hasForecasts: boolean, rule = ''): string =>
       `origin = "http://${ORIGIN_ADDRESS}"`,
       `zone = "${zoneOf(site)}"`,
       `preset = "${PRESETS[site]}"`,
+      further,
       site === 'www' ? `secret = "${SECRET.toString('hex')}"\nrules = [${rule}]` : '',
     ]),
   ].join('\n');
 
 /** Follows the tutorial "From one machine to three", and then fills the stores. */
-export async function startPresage({ contender, network, directory }: Stage): Promise<Cdn> {
+export async function startPresage({ contender, site: further, network, directory }: Stage): Promise<Cdn> {
   const hasForecasts = contender === 'presage';
   const dataOf = (pop: number) => join(directory, WORLD.pops[pop]!);
   const launch = (site: number, words: readonly string[]) =>
@@ -58,7 +59,7 @@ export async function startPresage({ contender, network, directory }: Stage): Pr
     return out.trim();
   };
   const apply = (rule: string, ...flags: string[]) => {
-    writeFileSync(join(directory, 'operator/charter.toml'), charterOf(hasForecasts, rule));
+    writeFileSync(join(directory, 'operator/charter.toml'), charterOf(hasForecasts, further, rule));
     return command(ORIGIN, 'apply', 'operator/charter.toml', ...flags);
   };
   const identities = [
