@@ -49,9 +49,10 @@ const HOMES_MAX = 3;
 /** Number of comparisons that run at once, and the time within which they begin, real ms. */
 const CONCURRENCY = 4;
 const COMPARE_MS = 2_500;
-/** Time for playing the rules, real ms, and the number of steps after which clients get their turn. */
+/** Time for playing the rules, real ms. */
 const PLAY_MS = 8_000;
-const STEPS = 100;
+/** Playing and pausing alternate at this interval, real ms. A request needs several turns of the event loop. */
+const TURN_MS = 2;
 
 export interface RehearsalDeps extends Pick<World, 'clock' | 'demand'> {
   readonly edge: Pick<Edge, 'core' | 'sample' | 'knownUrls'>;
@@ -94,7 +95,7 @@ class Run {
   readonly #doubts = new Set<string>();
   readonly #cache: CacheEffect[] = [];
   #played = 0;
-  #steps = 0;
+  #pauseAt = 0;
 
   constructor(deps: RehearsalDeps, before: Charter, after: Charter) {
     this.#deps = deps;
@@ -315,7 +316,10 @@ class Run {
   }
 
   async #step(): Promise<void> {
-    if (++this.#steps % STEPS === 0) await sleep(this.#deps.clock, 0);
+    const { clock } = this.#deps;
+    if (clock.monotonic() < this.#pauseAt) return;
+    await sleep(clock, TURN_MS);
+    this.#pauseAt = clock.monotonic() + TURN_MS;
   }
 }
 
