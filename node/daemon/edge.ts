@@ -136,7 +136,7 @@ export function createEdge(
   });
   store.utility.onAnticipated = (key16) => void edge.refresher.resume(key16);
   const originFailed = (site: SiteId) => parents.times.tell(site);
-  serveChildren({
+  edge.children = serveChildren({
     ...edge.forChildren,
     streams,
     sites,

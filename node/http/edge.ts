@@ -17,7 +17,7 @@ import { Lookup } from './cache/lookup.ts';
 import type { OnServed, RequestRecorder } from './cache/observation.ts';
 import type { StoredResponse } from './cache/stored-response.ts';
 import { Checks } from './checks/checks.ts';
-import type { ChildrenDeps } from './cluster/parents/children.ts';
+import type { Children, ChildrenDeps } from './cluster/parents/children.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Encodings } from './delivery/encodings.ts';
 import { Exchanges } from './exchanges.ts';
@@ -71,6 +71,8 @@ export class Edge {
   challengeResponse: ChallengeResponse = () => undefined;
   /** Answers purges that arrive at the listeners of the sites. */
   purger: Purger | undefined;
+  /** The responses that this PoP sends as a parent. */
+  children: Children | undefined;
   /** Can be replaced by threads before the first address is opened. */
   listeners: ListenerGroup;
   readonly core: EdgeCore;
@@ -248,7 +250,7 @@ export class Edge {
     if (responses > 0) log.info('waiting for responses to finish', { responses, graceMs });
     this.refresher.close();
     this.#ahead.prefetcher.close();
-    await this.listeners.close(graceMs, onCut);
+    await Promise.all([this.listeners.close(graceMs, onCut), this.children?.close(graceMs)]);
     await this.checks.shadowMode.close();
     await this.fills.written();
   }

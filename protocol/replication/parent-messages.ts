@@ -81,7 +81,7 @@ export const PARENT_NOTICE = messageCodec(
   v.union([
     v.strictTuple([rows(popId, SOURCES_MAX)]),
     v.strictTuple([
-      v.pipe(uint(599), v.minValue(102)),
+      v.pipe(uint(999), v.minValue(102)),
       replicaFields,
       v.nullable(uint()),
       v.boolean(),

@@ -111,6 +111,18 @@ describe('A parent', () => {
     expect(cluster.origin.requests).toBe(1);
   });
 
+  it('that stops finishes its responses first', async () => {
+    await start();
+    cluster.origin.state = 'slow';
+    const { edge } = cluster.running(NEAR);
+    edge.core.context.deps.clock.after(
+      500,
+      () => void edge.close(30_000).then(() => cluster.crash(NEAR, 500)),
+    );
+    expect(await cluster.get(`/a/once~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
+    expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+  });
+
   it('that has not heard of a purge yet cannot bring the old file back', async () => {
     await start();
     await cluster.get('/films/1~3000000', NEAR);

@@ -52,19 +52,31 @@ export interface ChildrenDeps extends Pick<Child, 'passedOn'> {
 }
 
 /** Makes this PoP a parent. A child's request takes the path of a client's from the lookup on, and is not counted. */
-export function serveChildren(deps: ChildrenDeps): void {
+export function serveChildren(deps: ChildrenDeps): Children {
   const children = new Children(deps);
   deps.streams.handle(MISS_PROTOCOL, (from, call, signal, send) => children.answer(from, call, signal, send));
+  return children;
 }
 
-class Children {
+export class Children {
   readonly #deps: ChildrenDeps;
   readonly #harmless: Harmless;
   readonly #open = new Map<string, ChildResponse>();
+  #isClosing = false;
+  /** Resolves when this PoP is stopping, and has waited for its responses. */
+  readonly #closed = Promise.withResolvers<void>();
 
   constructor(deps: ChildrenDeps) {
     this.#deps = deps;
     this.#harmless = harmlessHeaders(deps.context.options.harmlessHeaders);
+  }
+
+  /** Refuses further requests, and gives the others `graceMs` to finish. No other source could continue an export. */
+  async close(graceMs: number): Promise<void> {
+    this.#isClosing = true;
+    const { promise, resolve } = this.#closed;
+    if (this.#open.size > 0 && graceMs > 0)
+      await promise.finally(this.#deps.context.deps.clock.after(graceMs, resolve));
   }
 
   async answer(
@@ -78,7 +90,8 @@ class Children {
     this.#open.get(name)?.allow(until);
     if (!request) return [];
     // The calls that let responses continue must always find a slot.
-    if (this.#open.has(name) || this.#open.size >= 8 * RESPONSES_MAX) throw new PresageError('PEER_BUSY');
+    if (this.#isClosing || this.#open.has(name) || this.#open.size >= 8 * RESPONSES_MAX)
+      throw new PresageError('PEER_BUSY');
     signal.throwIfAborted();
     const admitted = this.#admit(from, request);
     // The child has applied the quotas of its client.
@@ -115,6 +128,7 @@ class Children {
       throw error;
     } finally {
       this.#open.delete(name);
+      if (this.#isClosing && this.#open.size === 0) this.#closed.resolve();
       permit.release();
     }
   }
