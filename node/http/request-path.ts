@@ -64,8 +64,10 @@ export function handle(parts: Parts, channel: ClientChannel, onAdmitted?: OnAdmi
     response.once('drain', () => handle(parts, channel, onAdmitted));
     return;
   }
-  const received =
-    (message.received as AdmissionVerdict | undefined) ?? receive(parts, message, message.socket, onAdmitted);
+  const received = response.begun
+    ? parts.admission.admit(message, message.socket, response.begun.arrivedAt)
+    : ((message.received as AdmissionVerdict | undefined) ??
+      receive(parts, message, message.socket, onAdmitted));
   const refuse = async (refusal: Refusal, pendingLease?: PendingLease, startedAt?: number) =>
     reports.refused(
       refusal,
@@ -132,8 +134,12 @@ export async function replaced(
 }
 
 async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
-  const { context, delivery, reports } = parts;
-  let next = await completed(parts, exchange, await choose(parts, exchange));
+  const { context, slices, delivery, reports } = parts;
+  const { begun } = exchange.response;
+  // The reply to a request that a thread has begun to serve is chosen, whatever has happened since.
+  let next = begun
+    ? slices.rest(exchange, begun)
+    : await completed(parts, exchange, await choose(parts, exchange));
   for (;;) {
     const chosen = next;
     const replace = (failure: unknown) => replaced(parts, exchange, chosen, failure);

@@ -179,6 +179,14 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
       expect(await fromEach('/varies', { accept })).toEqual([accept, accept]);
   });
 
+  it('gives a client its particular variant, although only the common one is popular', async () => {
+    origin.handler = ({ headers }, response) =>
+      void response.writeHead(200, FRESH).end(headers['x-key'] ?? 'common');
+    await get(clients[0], '/keyed', { 'x-key': 'own' });
+    await makePopular('/keyed');
+    expect(await fromEach('/keyed', { 'x-key': 'own' })).toEqual(['own', 'own']);
+  });
+
   it('relays large bodies in both directions, and then serves hits on the same connections', async () => {
     await makePopular('/after');
     const body = randomBytes(512 * 1024).toString('hex');

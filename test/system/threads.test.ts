@@ -161,6 +161,12 @@ describe.skipIf(process.platform !== 'linux')('A daemon with two HTTP threads', 
 
     await bodyAt('/film.bin');
     await store('/film.bin');
+    // A new request with a cookie would now be passed on.
+    const purged = await second.request({ method: 'GET', path: '/film.bin', headers: { cookie: 'a=1' } });
+    await daemon.rpc('purge', { url: `${url}/film.bin` });
+    expect(Buffer.from(await purged.body.arrayBuffer()).equals(film)).toBe(true);
+
+    await store('/film.bin');
     const old = await second.request({ method: 'GET', path: '/film.bin' });
     [version, film] = [2, Buffer.alloc(film.length)];
     await daemon.rpc('purge', { url: `${url}/film.bin` });

@@ -83,8 +83,8 @@ export class Admission {
     this.#ownVia = new RegExp(`(?:^|,)\\s*[\\w./]+ ${name}\\s*(?:,|$)`);
   }
 
-  /** Parses a request, finds its client, site and key, and checks access. Never throws. */
-  admit(head: Arrived, socket: ClientSocket): AdmissionVerdict {
+  /** Parses a request, finds its client, site and key, and checks access, now or `at` a real Unix ms. Never throws. */
+  admit(head: Arrived, socket: ClientSocket, at?: number): AdmissionVerdict {
     const { clients } = this.#deps;
     const sender = clients.ofConnection(socket);
     const client = clients.behind(sender, head.rawHeaders);
@@ -97,7 +97,7 @@ export class Admission {
       const { method, url, rawHeaders, httpVersion, httpVersionMajor } = head;
       const message = { method, url, rawHeaders, httpVersion, httpVersionMajor, socket };
       request = new EdgeRequest(message, sender.isFront, this.#harmless, client.address);
-      return this.#check(head, socket, request, client);
+      return this.#check(head, socket, request, client, at);
     } catch (error) {
       return { kind: 'refused', client, error: coded(error), request };
     }
@@ -114,7 +114,7 @@ export class Admission {
   }
 
   /** Throws `HTTP_*` if the request is refused. */
-  #check(head: Arrived, socket: ClientSocket, request: EdgeRequest, client: Client): Admitted {
+  #check(head: Arrived, socket: ClientSocket, request: EdgeRequest, client: Client, at?: number): Admitted {
     if (REFUSED_METHODS.has(request.method))
       throw new PresageError('HTTP_MALFORMED', 'method not allowed', { status: 405 });
     const resolved = this.#deps.resolver.resolve(request.host, request.target, request.secure);
@@ -138,7 +138,7 @@ export class Admission {
     requireHttps(admitted);
     // A preflight has no credentials, and `cors` answers it without the origin.
     if (resolved.site.private && !(resolved.effectiveRules.settings.cors && isPreflight(request)))
-      admitPrivate(admitted, this.#audience, this.#deps.clock.now());
+      admitPrivate(admitted, this.#audience, at ?? this.#deps.clock.now());
     if (resolved.isAmbiguous)
       checkReadings(resolved.site, resolved.name, resolved.path, ruledRequest(admitted));
     return resolved.effectiveRules === NO_RULES ? admitted : withRules(admitted, this.#deps.rates);

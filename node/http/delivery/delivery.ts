@@ -6,7 +6,6 @@ import { Extent, type Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { PendingLease } from '../cache/lease-issuer.ts';
 import type { Reply, Sent } from '../cache/reply.ts';
-import { bodyIdOf } from '../cache/stored-response.ts';
 import { headText } from '../messages/head-text.ts';
 import {
   bodiless,
@@ -88,7 +87,7 @@ export class Delivery {
     to: Recipient & { readonly signIn?: SignIn | undefined } = {},
   ): Promise<Sent | Unsent> {
     const { clock, clientTimeoutMs } = this.#deps;
-    const skipped = response.resume?.(chosen.file && bodyIdOf(chosen.file, '')) ?? 0;
+    const skipped = response.begun?.sentBytes ?? 0;
     const reply = withErrorPage(
       this.#shaped(skipped > 0 ? skipping(chosen, skipped) : chosen, to),
       message,

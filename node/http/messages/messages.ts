@@ -1,6 +1,7 @@
 import { STATUS_CODES } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
+import type { SlicedFile } from '../../../protocol/core/slices.ts';
 import type { Fields } from '../semantics/fields.ts';
 import type { Transit } from './transit.ts';
 
@@ -73,8 +74,8 @@ export interface HttpResponse {
   readonly isQueued?: boolean;
   /** True if the connection is in another thread, which enforces the deadlines of extents. */
   readonly isRelayed?: boolean;
-  /** Returns how much of this sliced file an HTTP thread has already sent. If it has begun another, `writeHead` aborts. */
-  resume?(bodyId: string | undefined): number;
+  /** Set if an HTTP thread has sent the head and a part of the body. */
+  readonly begun?: BegunFile | undefined;
   /** Whether an HTTP/1.1 connection stays open after this response. */
   shouldKeepAlive: boolean;
   /** Absent where no request has a body. */
@@ -123,3 +124,14 @@ export const bodiless = (status: number): boolean => status === 204 || status ==
 /** Returns the body of an error response (RFC 9457). */
 export const problemDetails = (status: number, code: ErrorCode, detail: string): string =>
   `${JSON.stringify({ title: STATUS_CODES[status], status, code, detail })}\n`;
+
+/** A response with a sliced file that one thread has begun, and another one must finish. */
+export interface BegunFile {
+  readonly file: SlicedFile;
+  /** Those of the whole file. */
+  readonly fields: Fields;
+  readonly isReusable: boolean;
+  readonly sentBytes: number;
+  /** Arrival of the request, real Unix ms. Its token may have expired since. */
+  readonly arrivedAt: number;
+}

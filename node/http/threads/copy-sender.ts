@@ -3,6 +3,7 @@ import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
 import { plainReplica } from '../../../protocol/replication/catalogue/held-replica.ts';
 import type { Resolved, ResolvedRequest } from '../admission/request.ts';
 import type { EdgeCore } from '../edge.ts';
@@ -77,7 +78,10 @@ export class CopySender {
       clientHeaders: undefined,
       body,
     };
-    this.#link.send(['copy', 0, { replica: plain, encoded, snapshot }]);
+    const hasParticular = edge.context.deps.index
+      .get(replica.key16)
+      .some(({ variant }) => isParticular(variant));
+    this.#link.send(['copy', 0, { replica: plain, encoded, snapshot, hasParticular }]);
   }
 
   /** Records a hit, and returns whether a copy should follow it. */

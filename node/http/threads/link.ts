@@ -2,7 +2,7 @@ import { MessageChannel, type MessagePort } from 'node:worker_threads';
 import type { ErrorCode } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import type { LentFile } from '../../../protocol/core/ports/extents.ts';
-import type { RequestHead } from '../messages/messages.ts';
+import type { BegunFile, RequestHead } from '../messages/messages.ts';
 import type { NamedSite, ThreadCopy } from './thread-cache.ts';
 
 /** A batch leaves before the end of the turn if it has this many frames or bytes, so that both threads have work. */
@@ -13,13 +13,6 @@ const TURN_FRAMES = 256;
 
 export type NamedFields = Record<string, string | string[]>;
 
-/** The part of a sliced file that a thread has already sent, after the head of its response. */
-export interface SentPart {
-  /** See `bodyIdOf`. */
-  readonly bodyId: string;
-  readonly bytes: number;
-}
-
 export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   /** Channel of the connection. */
   readonly connection: number;
@@ -27,7 +20,7 @@ export interface RelayedRequest extends Omit<RequestHead, 'socket'> {
   readonly upgrade: boolean;
   readonly shouldKeepAlive: boolean;
   readonly isQueued: boolean;
-  readonly sent: SentPart | undefined;
+  readonly begun: BegunFile | undefined;
   /** Set only for HTTP/2. */
   readonly endAfterHeaders: boolean | undefined;
 }

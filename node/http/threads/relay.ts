@@ -5,10 +5,10 @@ import type { Key16 } from '../../../protocol/core/ids.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
-import type { HttpRequest, HttpResponse } from '../messages/messages.ts';
+import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
 import { ChannelStream } from './channel-stream.ts';
 import { declineExtent, writeLentExtent } from './lent-extents.ts';
-import { Link, type LinkEnd, type LinkFrame, type SentPart } from './link.ts';
+import { Link, type LinkEnd, type LinkFrame } from './link.ts';
 import type { ThreadCache } from './thread-cache.ts';
 
 const BACKLOG_MAX = 8_192;
@@ -77,12 +77,12 @@ export class Relay {
     });
   }
 
-  forward(message: HttpRequest, response: HttpResponse, sent?: SentPart): void {
+  forward(message: HttpRequest, response: HttpResponse, begun?: BegunFile): void {
     if (response.destroyed || message.socket.destroyed) return;
     const verdict = message.received as AdmissionVerdict | undefined;
     // The main thread admits the request again, and counts it then.
-    if (verdict?.kind === 'admitted') verdict.request.rate?.release();
-    if (sent) this.#send({ message, response, connection: this.#connectionOf(message) }, sent);
+    if (verdict?.kind === 'admitted' && !begun) verdict.request.rate?.release();
+    if (begun) this.#send({ message, response, connection: this.#connectionOf(message) }, begun);
     else if (isPipelined(response)) this.#awaitTurn(message, response);
     else if (exceeds(this.#limits.backlog, this.#link.backlog)) this.#refuse(message, response);
     else this.#send({ message, response, connection: this.#connectionOf(message) });
@@ -134,7 +134,7 @@ export class Relay {
     return connection;
   }
 
-  #send(relayed: Relayed, sent?: SentPart): void {
+  #send(relayed: Relayed, begun?: BegunFile): void {
     const { message, response, connection } = relayed;
     const { method, url, rawHeaders, httpVersion, httpVersionMajor, upgrade = false } = message;
     const channel = ++this.#lastChannel;
@@ -158,7 +158,7 @@ export class Relay {
       httpVersion,
       httpVersionMajor,
       upgrade,
-      sent,
+      begun,
       connection: connection.channel,
       complete: message.complete || message.readableEnded,
       shouldKeepAlive: response.shouldKeepAlive,

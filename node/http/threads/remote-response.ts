@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
 import { validateHeaderName, validateHeaderValue } from 'node:http';
-import type { HttpResponse } from '../messages/messages.ts';
+import type { BegunFile, HttpResponse } from '../messages/messages.ts';
 import type { Transit } from '../messages/transit.ts';
 import { forEachLine } from '../semantics/fields.ts';
 import { lendExtent } from './lent-extents.ts';
@@ -15,7 +15,8 @@ const WRITE_BYTES_MIN = 512;
 export class RemoteResponse extends EventEmitter implements HttpResponse {
   readonly req: RelayedRequest;
   readonly isRelayed = true;
-  headersSent = false;
+  readonly begun: BegunFile | undefined;
+  headersSent: boolean;
   destroyed = false;
   writableFinished = false;
   writableNeedDrain = false;
@@ -24,11 +25,12 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
   readonly #link: Link;
   readonly #channel: number;
   #unconfirmedBytes = 0;
-  #isSameBody = false;
 
   constructor(link: Link, channel: number, request: RelayedRequest) {
     super();
     this.req = request;
+    this.begun = request.begun;
+    this.headersSent = request.begun !== undefined;
     this.shouldKeepAlive = request.shouldKeepAlive;
     this.isQueued = request.isQueued;
     this.#link = link;
@@ -37,21 +39,15 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
   }
 
   writeContinue(): void {
-    if (!this.req.sent) this.#link.send(['continue', this.#channel]);
+    this.#link.send(['continue', this.#channel]);
   }
 
   writeProcessing(): void {
-    if (!this.req.sent) this.#link.send(['processing', this.#channel]);
+    this.#link.send(['processing', this.#channel]);
   }
 
   writeEarlyHints(hints: NamedFields): void {
-    if (!this.req.sent) this.#link.send(['hints', this.#channel, hints]);
-  }
-
-  resume(bodyId: string | undefined): number {
-    const { sent } = this.req;
-    this.#isSameBody = sent?.bodyId === bodyId;
-    return sent && this.#isSameBody ? sent.bytes : 0;
+    this.#link.send(['hints', this.#channel, hints]);
   }
 
   /** Throws if a header is invalid, so that the caller can still send another response. */
@@ -61,8 +57,7 @@ export class RemoteResponse extends EventEmitter implements HttpResponse {
       validateHeaderValue(name, value);
     });
     this.headersSent = true;
-    if (!this.req.sent) this.#link.send(['head', this.#channel, status, fields, this.shouldKeepAlive]);
-    else if (!this.#isSameBody) this.destroy();
+    if (!this.begun) this.#link.send(['head', this.#channel, status, fields, this.shouldKeepAlive]);
     return this;
   }
 

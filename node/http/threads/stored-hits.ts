@@ -3,6 +3,7 @@ import { PresageError } from '../../../protocol/core/errors.ts';
 import { type Key16, key16Of, type PopId } from '../../../protocol/core/ids.ts';
 import type { Piece } from '../../../protocol/core/ports/extents.ts';
 import type { Replica } from '../../../protocol/core/replica.ts';
+import { isParticular } from '../../../protocol/core/replica.ts';
 import {
   HEAD_BYTES,
   rangeOfSlice,
@@ -16,7 +17,7 @@ import type { EntryPlace } from '../../storage/segments/table.ts';
 import type { StoreView } from '../../storage/store-view.ts';
 import type { Admitted } from '../admission/exchange.ts';
 import type { HitContext } from '../cache/context.ts';
-import { Lookup, reuseOf } from '../cache/lookup.ts';
+import { reuseOf } from '../cache/lookup.ts';
 import { type BodySource, bodyInMemory, type Reply } from '../cache/reply.ts';
 import { hitOn } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
@@ -26,7 +27,7 @@ import { rangesToSend } from '../semantics/requested-ranges.ts';
 import type { ChangeCounters } from './change-counters.ts';
 import type { Relay } from './relay.ts';
 import type { RequestLog } from './request-log.ts';
-import type { Kept, ThreadCache } from './thread-cache.ts';
+import { CopyLookup, type Kept, type ThreadCache } from './thread-cache.ts';
 
 // Every HTTP thread reads the table of the store, and so finds every response on disk. But only the main thread knows the
 // purges, newer versions and revocations. It writes its verdict into the row as a *seal*: a digest of the response and of
@@ -36,7 +37,7 @@ import type { Kept, ThreadCache } from './thread-cache.ts';
 // and the thread serves it. Otherwise, as after a restart, it asks the main thread to check the row, and compares again.
 //
 // - Whatever is not a fresh hit, or fails before its first byte, is relayed.
-// - If a later slice is missing, the main thread takes the response over, and sends the rest.
+// - If a later slice is missing, the main thread takes the response over, and sends the rest of the same version.
 
 /** Part of a range whose slices must be stored before a thread begins, bytes. */
 const CHECKED_BYTES = 64 * SLICE_BYTES;
@@ -59,12 +60,12 @@ interface Read extends Kept {
 /** Finds the hits of an HTTP thread that need the disk, a range or an encoder. */
 export class StoredHits {
   readonly #deps: StoredHitsDeps;
-  readonly #lookup: Lookup;
+  readonly #lookup: CopyLookup;
   readonly #scopes = new WeakMap<Site, SiteScopes>();
 
   constructor(deps: StoredHitsDeps) {
     this.#deps = deps;
-    this.#lookup = new Lookup(deps.context);
+    this.#lookup = new CopyLookup(deps.context);
   }
 
   mayHave(key16: Key16): boolean {
@@ -96,9 +97,18 @@ export class StoredHits {
   async #read(site: Site, key16: Key16): Promise<Read[]> {
     const { view, changes, self } = this.#deps;
     if (!this.#scopes.has(site)) this.#scopes.set(site, new SiteScopes(site.secret));
-    return (await view.read(key16)).map(({ replica, place }) => {
+    const found = await view.read(key16);
+    const hasParticular = found.some(({ replica }) => isParticular(replica.variant));
+    return found.map(({ replica, place }) => {
       const snapshot = changes.snapshot(handleOf(replica, this.#scopes.get(site), self).scopes, key16);
-      return Object.assign(replica, { encoded: {}, snapshot, parsed: undefined, place, tags: [] });
+      return Object.assign(replica, {
+        encoded: {},
+        snapshot,
+        hasParticular,
+        parsed: undefined,
+        place,
+        tags: [],
+      });
     });
   }
 

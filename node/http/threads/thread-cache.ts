@@ -3,8 +3,12 @@ import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import type { Replica, Validity } from '../../../protocol/core/replica.ts';
+import type { Resolved } from '../admission/request.ts';
+import { Lookup, type Selected } from '../cache/lookup.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import type { Coding } from '../semantics/codings.ts';
+import { unkeyedNames } from '../semantics/variants.ts';
+import type { RequestLines } from '../semantics/vary.ts';
 import type { ChangeCounters, Snapshot } from './change-counters.ts';
 
 /** Maximum number of host names. A site with a wildcard has any number of them. */
@@ -19,6 +23,8 @@ export interface ThreadCopy {
   readonly replica: Replica;
   readonly encoded: Partial<Record<Coding, Uint8Array>>;
   readonly snapshot: Snapshot;
+  /** Whether the store has a particular variant of the resource, which this thread may lack. */
+  readonly hasParticular: boolean;
 }
 
 /** A copy in memory. A thread has no other replicas. */
@@ -60,8 +66,8 @@ export class ThreadCache {
     });
   }
 
-  add({ replica, encoded, snapshot }: ThreadCopy): void {
-    this.keep({ encoded, snapshot, parsed: undefined, ...replica });
+  add({ replica, encoded, snapshot, hasParticular }: ThreadCopy): void {
+    this.keep({ encoded, snapshot, hasParticular, parsed: undefined, ...replica });
   }
 
   keep(replica: Kept): void {
@@ -89,6 +95,24 @@ export class ThreadCache {
 
   delete(key16: Key16): void {
     this.#variants.delete(key16);
+  }
+}
+
+/** Selects among the copies of a thread only if no variant that it lacks could be the better one. */
+export class CopyLookup extends Lookup {
+  override select(
+    resolved: Resolved,
+    lines: RequestLines,
+    replicas?: readonly Replica[],
+  ): Selected | undefined {
+    const selected = super.select(resolved, lines, replicas);
+    if (!selected || replicas) return selected;
+    const { stored } = selected;
+    const mayHaveOwn =
+      (stored.replica as Kept).hasParticular &&
+      !stored.isParticular &&
+      unkeyedNames(lines, stored).length > 0;
+    return mayHaveOwn ? undefined : selected;
   }
 }
 

@@ -88,7 +88,7 @@ function choose(
 }
 
 async function serveHit(
-  { resolver, picker, delivery, relay, log }: ThreadParts,
+  { context, resolver, picker, delivery, relay, log }: ThreadParts,
   hits: StoredHits,
   exchange: OpenExchange,
 ): Promise<void> {
@@ -101,9 +101,12 @@ async function serveHit(
   relay.countUnsent(exchange, Math.min(PIECE_BYTES, reply.body.whole?.length ?? 0));
   const sent = await delivery.send(reply, exchange, exchange);
   if ('failure' in sent) {
-    const part =
-      sent.failure instanceof Handover ? { bodyId: stored.bodyId, bytes: sent.failure.sentBytes } : undefined;
-    return relay.forward(message, response, part);
+    const { file, isReusable } = stored;
+    if (!file || !(sent.failure instanceof Handover)) return relay.forward(message, response);
+    const { clock } = context.deps;
+    const { sentBytes } = sent.failure;
+    const arrivedAt = clock.now() - (clock.monotonic() - startedAt);
+    return relay.forward(message, response, { file, fields: reply.fields, isReusable, sentBytes, arrivedAt });
   }
   const { status, bytes, headAt = startedAt } = sent;
   const served = {

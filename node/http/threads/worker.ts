@@ -17,7 +17,6 @@ import { Clients } from '../admission/client.ts';
 import { Resolver } from '../admission/resolver.ts';
 import type { HitContext } from '../cache/context.ts';
 import { EquivalentUrls } from '../cache/equivalent-urls.ts';
-import { Lookup } from '../cache/lookup.ts';
 import { StoredResponse } from '../cache/stored-response.ts';
 import { Offers, Picker } from '../checks/picker.ts';
 import { Delivery } from '../delivery/delivery.ts';
@@ -40,7 +39,7 @@ import { Relay, type RelayOptions } from './relay.ts';
 import { RequestLog, type RequestLogRow, type SliceLogRow } from './request-log.ts';
 import { type QuotaTables, sharedQuotas } from './shared-quotas.ts';
 import { StoredHits } from './stored-hits.ts';
-import { type Kept, ThreadCache } from './thread-cache.ts';
+import { CopyLookup, type Kept, ThreadCache } from './thread-cache.ts';
 import { handleInThread, type ThreadParts } from './thread-path.ts';
 
 /** Maximum share of time for forced garbage collections while memory is short. */
@@ -152,7 +151,7 @@ export class HttpWorker {
         { ...options, via },
         { clock, clients, resolver, rates: exchanges.quotas.rates, whyNotReady: () => undefined },
       ),
-      memory: new MemoryHits(context, new Lookup(context), encoded, requests.add, picker),
+      memory: new MemoryHits(context, new CopyLookup(context), encoded, requests.add, picker),
       picker,
       exchanges,
       passed: new PassedUrls(data.passed, changes),

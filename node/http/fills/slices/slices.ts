@@ -15,6 +15,7 @@ import type { Cache } from '../../cache/cache.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { BodySource, Reply } from '../../cache/reply.ts';
 import { failureReply } from '../../delivery/errors.ts';
+import type { BegunFile } from '../../messages/messages.ts';
 import { forwardRead } from '../../proxy/reads.ts';
 import { firstOf } from '../../semantics/fields.ts';
 import { type ByteRange, rangeIn } from '../../semantics/ranges.ts';
@@ -72,6 +73,39 @@ export class Slices {
     const other = await head.fallback?.();
     if (!other) throw new PresageError('ORIGIN_CHANGED');
     return this.complete(exchange, other);
+  }
+
+  /** Returns the reply that a thread has begun. Its body can be read from the end of the head on. */
+  rest(exchange: Exchange, { file, fields, isReusable }: BegunFile): Reply {
+    const context = this.#context;
+    const source = { kind: 'hit', why: 'partial', isReusable } as const;
+    const reader = this.#readerFor(exchange, { fields, source }, file);
+    async function* read(start = 0, end = file.size): AsyncGenerator<Piece> {
+      let at = start;
+      try {
+        if (exchange.bypass)
+          throw new PresageError('CONTENT_FENCED', 'new rules keep the file from the cache');
+        for await (const piece of reader.read({ start, end })) {
+          at += piece.length;
+          yield piece;
+        }
+      } catch (error) {
+        yield* new Remainder(context, exchange, file, { start: at, end }).read(undefined, coded(error));
+      }
+    }
+    return {
+      status: 200,
+      fields,
+      file,
+      body: { size: file.size, read },
+      source: {
+        ...source,
+        get kind() {
+          return reader.fetched ?? source.kind;
+        },
+      },
+      size: () => STORED_HEAD_BYTES,
+    };
   }
 
   /** Returns `undefined` if the file has changed, or if `only-if-cached` forbids a fetch. */
@@ -206,7 +240,7 @@ export class Slices {
     return { ...reply, size: () => STORED_HEAD_BYTES };
   }
 
-  #readerFor(exchange: Exchange, head: Reply, file: SlicedFile): SliceReader {
+  #readerFor(exchange: Exchange, head: Pick<Reply, 'fields' | 'source'>, file: SlicedFile): SliceReader {
     const { demand, observeSlice } = this.#context.deps;
     const { request, client, permit, child } = exchange;
     const outgoing = clientRequest(this.#context, exchange);
