@@ -1,5 +1,5 @@
 import type { Key16, PopId, SiteId } from '../../../protocol/core/ids.ts';
-import type { ArrivingReplica, NamedPop, ReplicaSource } from '../../../protocol/core/replica.ts';
+import type { ArrivingReplica, NamedPop, Replica, ReplicaSource } from '../../../protocol/core/replica.ts';
 import type { FetchSource } from '../../../protocol/placement/miss-cost.ts';
 import type { ChildRequest } from '../../../protocol/replication/parent-messages.ts';
 import type { Audits } from '../../../protocol/replication/provenance/audits.ts';
@@ -78,6 +78,8 @@ export interface PeerFill {
       readonly isBulk?: boolean;
       /** Called if PoPs store the resource, but the origin is expected to be faster. */
       readonly onSlowerPeers?: (reserve: HedgedPull) => void;
+      /** See `Pull.onOffer`. */
+      readonly onOffer?: (offered: Pick<Replica, 'variant' | 'clientHeaders'>) => void;
     } & Partial<Younger>,
   ): Promise<ArrivingReplica | 'uncacheable' | undefined>;
 }

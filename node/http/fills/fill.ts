@@ -138,7 +138,7 @@ export interface FillDetails {
   /** Set for replication and prefetches, for which no client waits. */
   readonly replication?: Pick<
     ReplicationOptions,
-    'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced'
+    'pace' | 'responded' | 'isLocal' | 'isPeersOnly' | 'isAnnounced' | 'clientHeaders' | 'fields'
   >;
   /** The response that a refresh needs from another PoP, and the time after which it asks the origin, real ms. */
   readonly younger?: Younger & { readonly timeoutMs: number };

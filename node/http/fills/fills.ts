@@ -271,12 +271,9 @@ export class Fills {
 
   async #run(fill: Fill, request: FillRequest): Promise<FillOutcome> {
     try {
-      const obtained = await this.removed.inPlaceOf(
-        await this.#upstream.obtain(fill, request),
-        fill,
-        request,
-      );
-      return await this.#validate(fill, request, obtained);
+      const obtained = await this.#upstream.obtain(fill, request);
+      const { sent = request } = obtained;
+      return await this.#validate(fill, sent, await this.removed.inPlaceOf(obtained, fill, sent));
     } catch (error) {
       const byParent = coded(error).data.discarded as Discarded | undefined;
       if (!byParent) throw error;

@@ -15,7 +15,7 @@ import { endToEnd, type Fields, linesOf, withoutFields } from '../semantics/fiel
 import { ADDRESS_FIELD, CREDENTIALS, isDropped, NARROWING } from '../semantics/request-fields.ts';
 import { crossOriginOf, FACTS } from '../semantics/variants.ts';
 import { COMMON_ENCODINGS, type RequestLines, SCHEME_FIELD } from '../semantics/vary.ts';
-import type { UpstreamRequest } from './fill.ts';
+import type { FillRequest, UpstreamRequest } from './fill.ts';
 
 /** Fields for content negotiation that select the variant for current browsers. */
 export const commonFields = (isHttps: boolean): Fields => [
@@ -130,6 +130,30 @@ export function repeatedRequest(
   return fields && backgroundRequest(via, site, replica, fields, occasion);
 }
 
+/**
+ * Replaces the headers that a replication has taken from the usual clients of its site with those of a response for
+ * its own URL, whose readers may have another language.
+ */
+export function likeClientsOf(
+  context: EdgeContext,
+  request: FillRequest,
+  model: Pick<Replica, 'variant' | 'clientHeaders'> | undefined,
+): FillRequest {
+  const { replication, resolved, headers } = request;
+  const isGuess = replication && replication.clientHeaders === undefined && !replication.fields;
+  if (!isGuess || model?.clientHeaders === undefined || !isSelectable(model.variant)) return request;
+  const { site, key } = resolved;
+  // The variant stays the one that the replication has chosen.
+  const isKept = ([name]: Fields[number]) =>
+    [SCHEME_FIELD, 'accept-encoding', 'origin'].includes(name) || model.variant.split('\n').includes(name);
+  const known = context.repeated.fieldsFor(site, key, model.clientHeaders).filter((field) => !isKept(field));
+  const fields: Fields = [['accept', '*/*'], ...known, ...headers.filter(isKept)];
+  const own = backgroundRequest(context.via, site, resolved, fields, {
+    isNamed: replication.isAnnounced === true,
+  });
+  return { ...request, headers: own.headers, lines: own.lines };
+}
+
 /** Packs the headers of a request that is left to another PoP. The address goes first, so that it always fits. */
 export const headersForParent = (headers: Fields): string =>
   packHeaders([
@@ -177,7 +201,7 @@ export function backgroundRequest(
 ): UpstreamRequest {
   const resolved = resolvedKey(site, name);
   const { host, path, effectiveRules } = resolved;
-  const { requestHeaders = {}, clientAddress = true } = effectiveRules.settings;
+  const { requestHeaders = {}, clientAddress = true, cors } = effectiveRules.settings;
   const address = clientAddress === true && !isNamed && (site.ownAddress ?? OWN_ADDRESS);
   const own = new Map(selecting);
   own.set('user-agent', `${own.get('user-agent') ?? ''} ${PRODUCT}`.trimStart());
@@ -188,7 +212,7 @@ export function backgroundRequest(
     ([name]) => name === SCHEME_FIELD || !Object.hasOwn(requestHeaders, name),
   );
   const lines: RequestLines = (name) =>
-    name === FACTS.crossOrigin ? crossOriginOf(lines, host) : linesOf(fields, name);
+    name === FACTS.crossOrigin && !cors ? crossOriginOf(lines, host) : linesOf(fields, name);
   return {
     resolved,
     path,

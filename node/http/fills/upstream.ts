@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
 import { isFailure, isServerError } from '../../../protocol/core/origin-statuses.ts';
+import type { Replica } from '../../../protocol/core/replica.ts';
 import { arrived, type FetchTicket } from '../../../protocol/core/replica.ts';
 import { sliceOf } from '../../../protocol/core/slices.ts';
 import { effectiveRulesOfKey } from '../../../protocol/sites/effective-rules.ts';
@@ -33,6 +34,7 @@ import { hedged } from './hedged-pull.ts';
 import type { FetchedManifest, Manifests } from './manifests.ts';
 import type { Pauses } from './pauses.ts';
 import { PURPOSES } from './purposes.ts';
+import { likeClientsOf } from './requests.ts';
 import { Revalidations } from './revalidations.ts';
 import { fetchRest } from './slices/origin-ranges.ts';
 import type { Slicer } from './slices/slicer.ts';
@@ -69,6 +71,8 @@ const FORMER_CONFIG = 'former';
 interface Sender extends Pick<Fill, 'ticket'> {
   readonly waiters: Pick<OriginRequest, 'queued'> & { readonly signal: Signal };
 }
+
+type PeerHooks = Pick<Parameters<PeerFill['fill']>[1], 'onSlowerPeers' | 'onOffer'>;
 
 interface UpstreamParts {
   readonly slicer: Slicer;
@@ -115,17 +119,27 @@ export class Upstream {
     return cluster.parents?.routeFor(request.resolved, request.headers, use);
   }
 
-  /** Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of sending a futile background request. */
-  async obtain(fill: Fill, request: FillRequest): Promise<Obtained> {
+  /**
+   * Throws if the origin fails, and `CONTENT_UNCACHEABLE` instead of sending a futile background request. `sent` is set if
+   * the origin may have got other headers than those of `request`.
+   */
+  async obtain(fill: Fill, request: FillRequest): Promise<Obtained & { readonly sent?: FillRequest }> {
     const { index, demand, cluster } = this.#context.deps;
     let reserve: HedgedPull | undefined;
-    const keep = (holders: HedgedPull) => {
-      reserve = holders;
+    let model: Pick<Replica, 'variant' | 'clientHeaders'> | undefined =
+      request.replication && (request.stored?.replica ?? index.get(fill.key16)[0]);
+    const hooks: PeerHooks = {
+      onSlowerPeers(holders) {
+        reserve = holders;
+      },
+      onOffer(offered) {
+        model = offered;
+      },
     };
     const slice = sliceOf(request.resolved.key);
     const use = slice && this.#slicer.downloadWith(slice, request) ? undefined : peerUseOf(request);
     const answer =
-      use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, keep) : undefined;
+      use && cluster?.hasPeers() ? await this.#askPeers(cluster.peers, fill, request, use, hooks) : undefined;
     if (answer === 'uncacheable' && request.isBackground) throw new PresageError('CONTENT_UNCACHEABLE');
     const found = answer === 'uncacheable' ? undefined : answer;
     let isAudit = request.purpose === 'audit';
@@ -151,18 +165,20 @@ export class Upstream {
     fill.lockTimeout.start();
     if (use) fill.ticket = this.ticket(request.resolved);
     const suspect = [request.stored, found].find((one) => one && (isAudit || !index.isTrusted(one.replica)));
+    const sent = likeClientsOf(this.#context, request, model);
     if (!suspect) {
-      const origin = this.#askOrigin(fill, request, request.stored);
+      const origin = this.#askOrigin(fill, sent, request.stored);
       reserve ??= this.#newerAtPeers(fill, request);
-      return reserve ? this.#hedged(origin, request, reserve) : origin;
+      const obtained = reserve ? this.#hedged(origin, request, reserve) : origin;
+      return sent === request ? obtained : { ...(await obtained), sent };
     }
     // Only the origin itself can settle a doubt.
     fill.route = undefined;
-    const head = async () => this.#send(request, [], fill, 'HEAD');
-    const proven = await this.#auditor.verify(fill, request, suspect.replica, head);
+    const head = async () => this.#send(sent, [], fill, 'HEAD');
+    const proven = await this.#auditor.verify(fill, sent, suspect.replica, head);
     return proven
       ? { ...arrived(proven), kind: 'stored', how: 'verified' }
-      : this.#askOrigin(fill, request, undefined);
+      : { ...(await this.#askOrigin(fill, sent, undefined)), sent };
   }
 
   /** Sends a request that has no fill yet. */
@@ -424,7 +440,7 @@ export class Upstream {
     fill: Fill,
     request: FillRequest,
     use: PeerUse,
-    onSlowerPeers: (reserve: HedgedPull) => void,
+    hooks: PeerHooks,
   ): ReturnType<PeerFill['fill']> {
     const { metrics, clock } = this.#context.deps;
     const { pace, awaited, route } = fill;
@@ -449,7 +465,7 @@ export class Upstream {
         // Copies that can wait come from the nearest holder, which spares the parent's uplink.
         endsAtParent: route?.isHeld && !PURPOSES[purpose].isBulk && !isPulledFromParent(request),
         onBehalf: route && isPulledFromParent(request) ? { parents: route.pops, headers } : undefined,
-        onSlowerPeers,
+        ...hooks,
         ...(younger && { variant: younger.variant, maxAgeMs: younger.maxAgeMs }),
         ...(pace && { pace }),
       });

@@ -46,7 +46,7 @@ import { callDeadlineMs, PeerWatchdog, type Waiter } from './watchdog.ts';
 // with the body if that is small, or else the hash of each chunk. It then fetches chunks from both concurrently, and a
 // waiting client is served while they arrive. If Osaka sends a corrupt chunk, the transfer continues with Seoul.
 //
-// - No byte or header from a peer is used before `OfferValidator` has accepted its offer.
+// - No byte or response header from a peer is used before `OfferValidator` has accepted its offer.
 // - A replica is stored only if its body matches the signed hash, and its purge fence covers all matching purges.
 // - Background pulls wait for bandwidth (`pace`), but only until a client waits for the response.
 // - A slice of a large file comes from one PoP at a time. PoPs that want the same slice form a chain (`#lastRelay`).
@@ -79,6 +79,8 @@ export interface Pull extends Waiter {
   readonly fetchOnBehalf?: ReplicaRequest['fetchOnBehalf'];
   /** Called if a parent could not share the origin's response. */
   readonly onUncacheable?: () => void;
+  /** Tells with which headers a holder claims to have got its replica, even if that is then refused. */
+  readonly onOffer?: (offered: Pick<Replica, 'variant' | 'clientHeaders'>) => void;
   /**
    * Whether a slice is part of a download or of proactive replication, for which throughput matters more than latency.
    */
@@ -163,7 +165,8 @@ export class Puller {
     for (const holder of near) {
       const received = await this.#offer(request, holder);
       const offered = received && accept(holder, received);
-      if (!received) senders.delete(holder);
+      if (received) request.onOffer?.(received.replica);
+      else senders.delete(holder);
       if (!offered || (typeof offered.body === 'string' && !senders.has(holder))) continue;
       if (copied) this.#chainHolders.set(copied, holder);
       try {

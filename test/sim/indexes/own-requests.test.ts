@@ -114,6 +114,19 @@ describe('An own request asks as the clients do', () => {
     expectGermanOwnRequests();
   });
 
+  it.each([
+    ['verifies that of a peer', 0, 1],
+    ['has expired', 1, 30],
+  ])('of the same URL, in a copy that %s', async (_, holder, seconds) => {
+    await start(2, { verify: 'two' }, 'max-age=20');
+    await read(holder, '/a');
+    for (const path of ['/b', '/c', '/d']) await read(1, path, { 'accept-language': 'fr' });
+    await world.pass(seconds);
+    await copy(1, '/a');
+    const sent = ownRequests().filter(({ path }) => path === '/a');
+    expect([...new Set(sent.map(({ headers }) => headers.get('accept-language')))]).toEqual(['de']);
+  });
+
   it('in a copy at a PoP that has had no client', async () => {
     await start(3);
     await read(0, '/a');
