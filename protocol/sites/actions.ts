@@ -23,11 +23,12 @@ export type Action =
 /** Returns the action for a request, or undefined if the cache handles it. `respond` goes before `bypass`. */
 export function actionOf(effectiveRules: EffectiveRules, request: RuledRequest): Action | undefined {
   const { responders, bypassers, overruledBy } = effectiveRules;
+  // A preflight has passed no check of access, and a browser accepts only a success for it.
+  if (effectiveRules.settings.cors && isPreflight(request))
+    return { kind: 'respond', rule: { ...deciderOf(effectiveRules, 'cors')!, settings: {} }, status: 204 };
   const responder = firstHolding(responders, request);
   const status = responder?.settings.respond;
   if (responder && status) return { kind: 'respond', rule: responder, status };
-  if (effectiveRules.settings.cors && isPreflight(request))
-    return { kind: 'respond', rule: { ...deciderOf(effectiveRules, 'cors')!, settings: {} }, status: 204 };
   const bypasser = firstHolding(bypassers, request);
   if (bypasser?.settings.bypass) return { kind: 'bypass', rule: bypasser };
   if (overruledBy && sendsCredentials(effectiveRules, request))

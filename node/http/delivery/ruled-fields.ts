@@ -14,24 +14,36 @@ function cacheWordOf({ kind, why }: Source): string | undefined {
   return kind === 'peer' ? 'HIT' : kind.toUpperCase();
 }
 
+function responseHeadersFor(
+  { status, fields, source }: Reply,
+  { settings, sources, forResponse }: Resolved['effectiveRules'],
+): Settings['responseHeaders'] {
+  if (!forResponse) return settings.responseHeaders;
+  const type = source.stored ? source.stored.contentType : firstOf(fields, 'content-type');
+  const { responseHeaders } = forResponse(status, type).settings;
+  if (source.stored || (status !== 304 && !type?.startsWith('multipart/byteranges'))) return responseHeaders;
+  // The type of the file is unknown. If a 304 lacks a header, its client keeps the one that came with the body.
+  const changes = { ...responseHeaders };
+  for (const { setting, entries = [], rule } of sources)
+    for (const name of setting === 'responseHeaders' && rule.written.type ? entries : [])
+      if (status === 304) changes[name] = false;
+      else delete changes[name];
+  return changes;
+}
+
 /** Returns the `responseHeaders` for a reply, with their variables filled in. `pop` is in quotes. */
 export function changesFor(
-  { status, fields, source }: Reply,
+  reply: Reply,
   { effectiveRules }: Resolved,
   request: EdgeRequest | undefined,
   pop: string,
 ): Settings['responseHeaders'] {
-  // A 304 has no type of its own.
-  const rules = effectiveRules.forResponse?.(
-    status,
-    source.stored?.contentType ?? firstOf(fields, 'content-type'),
-  );
-  const { responseHeaders } = (rules ?? effectiveRules).settings;
+  const responseHeaders = responseHeadersFor(reply, effectiveRules);
   return (
     responseHeaders &&
     withVariables(responseHeaders, 'responseHeaders', (name) => {
       if (name === 'remote_addr') return request?.address;
-      return name === 'hostname' ? pop.replaceAll('"', '') : cacheWordOf(source);
+      return name === 'hostname' ? pop.replaceAll('"', '') : cacheWordOf(reply.source);
     })
   );
 }

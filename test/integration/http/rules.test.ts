@@ -3,6 +3,7 @@ import { Client } from 'undici';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { readSite } from '../../../node/cluster/site-toml.ts';
 import type { FinishedRequest } from '../../../node/http/cache/observation.ts';
+import { packHeaders } from '../../../node/http/semantics/client-headers.ts';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { key16Of, type ResourceKey, type SiteId } from '../../../protocol/core/ids.ts';
 import type { Part } from '../../../protocol/placement/replica-utility.ts';
@@ -58,12 +59,12 @@ async function send(path: string, headers: Headers = {}, init: RequestInit = {})
   return { status: response.status, headers: Object.fromEntries(response.headers), body, cache };
 }
 
-const copy = (path: string) => {
+const copy = (path: string, clientHeaders?: string) => {
   const key = `127.0.0.1:${under.port}${path}` as ResourceKey;
   return under.edge.replication.copy(
     site,
     { key, key16: key16Of(key, site.secret) },
-    { source: 'plan', pace: async () => undefined },
+    { source: 'plan', pace: async () => undefined, clientHeaders },
   );
 };
 
@@ -372,5 +373,38 @@ describe('Responses under rules', () => {
     await begin(toml, sends(), { options: { trusted: ['127.0.0.1'] }, deps: { leaseIssuer } });
     for (const path of ['/files/a', '/page']) await send(path);
     expect(shared).toEqual([true, false]);
+  });
+});
+
+describe('Headers by type', () => {
+  it.each<[number, Headers, string | undefined]>([
+    [200, { 'content-type': 'text/html' }, 'no-cache'],
+    [304, {}, undefined],
+    [206, { 'content-type': 'multipart/byteranges; boundary=a' }, 'private'],
+  ])('are not those of another type in a %i', async (status, fields, expected) => {
+    await begin(
+      `responseHeaders.Cache-Control = "max-age=999"
+      rules = [{ type = ["text/html"], responseHeaders.Cache-Control = "no-cache" }]`,
+      sends({ ...control('private'), ...fields }, status),
+    );
+    const { headers } = await send('/', { 'if-none-match': '"1"', range: 'bytes=0-1,5-6' });
+    expect(headers['cache-control']).toBe(expected);
+  });
+});
+
+describe('CORS', () => {
+  const CORS = 'cors.origins = ["https://app.example"]';
+  const FROM_APP = { origin: 'https://app.example' };
+
+  it('shows a preflight nothing of the rules of a private site', async () => {
+    await begin(`${CORS}\nprivate = true\nrules = [{ respond = 200, body = "secret" }]`, sends());
+    const preflight = { ...FROM_APP, 'access-control-request-method': 'GET' };
+    expect(await send('/', preflight, { method: 'OPTIONS' })).toMatchObject({ status: 204, body: '' });
+  });
+
+  it('lets a player on another website use what was prefetched for it', async () => {
+    await begin(`${CORS}\n${MINUTE}`, sends());
+    await copy('/1.ts', packHeaders(Object.entries(FROM_APP)));
+    expect((await send('/1.ts', FROM_APP)).cache).toContain('; hit');
   });
 });
