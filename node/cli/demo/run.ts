@@ -2,7 +2,7 @@ import type { Thread } from '../../../forecasting/workers/thread.ts';
 import { seededRandom } from '../../../protocol/core/ports/random.ts';
 import type { DaemonEvent } from '../../client/events.ts';
 import { bytes } from '../../platform/terminal.ts';
-import { type ClientResult, DemoClients } from './cluster/clients.ts';
+import { type ClientResult, DemoClients, hasFailed } from './cluster/clients.ts';
 import { DemoCluster } from './cluster/cluster.ts';
 import { DecisionLog } from './cluster/decision-log.ts';
 import { ORIGIN_PACE, type Origin, startOrigin } from './cluster/origin.ts';
@@ -18,6 +18,8 @@ import { LOOPBACK, places, roundTripMs } from './load/places.ts';
 import type { DemoFindings, MirrorRecord, RunOptions } from './report/report.ts';
 import type { View } from './report/view.ts';
 
+const FAILURES_SHOWN = 5;
+
 /** One run of the demo: starts the origin, the cluster and the clients, plays the load, then runs the drills. */
 export class DemoRun {
   readonly #options: RunOptions;
@@ -32,6 +34,7 @@ export class DemoRun {
   #cluster: DemoCluster | undefined;
   #clients: DemoClients | undefined;
   readonly #pastPaths: ReadonlySet<string>;
+  #failures = 0;
   #hasShownBurst = false;
   #hasShownForecast = false;
 
@@ -129,6 +132,7 @@ export class DemoRun {
         if (this.#signal.aborted) return;
         results.push(result);
         this.#verify(result);
+        if (hasFailed(result)) this.#showFailure(result);
         this.#view.progress(results.length / load.requests.length);
         if (scenes[0] === undefined || result.at < scenes[0].at) return;
         this.#view.step(scenes[0].text);
@@ -183,9 +187,14 @@ export class DemoRun {
     return { purges, restart };
   }
 
+  #showFailure({ path, pop, status, error = `status ${status}` }: ClientResult): void {
+    this.#failures += 1;
+    if (this.#failures <= FAILURES_SHOWN) this.#view.step(`${path} failed at ${pop || 'DNS'}: ${error}`);
+  }
+
   /** Compares a response body with the origin's content for the version in its entity tag. */
   #verify({ path, version, hash, status, pop }: ClientResult): void {
-    if (status === 0 || status >= 500) return;
+    if (hasFailed({ status })) return;
     if (status === 200 && version !== undefined && hash === this.#expected.hash(path, version)) return;
     this.#wrong.push(`${path} from ${pop}: status ${status}, version ${version ?? 'unknown'}`);
   }

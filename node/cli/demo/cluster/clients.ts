@@ -41,6 +41,8 @@ const REGION_CONCURRENCY = 64;
 /** Whether the last member of `Cache-Status` (RFC 9211), which the responding PoP added, reports a hit. */
 export const isHit = (cacheStatus: string): boolean => parseList(cacheStatus).at(-1)?.[1].get('hit') === true;
 
+export const hasFailed = ({ status }: Pick<ClientResult, 'status'>): boolean => status === 0 || status >= 500;
+
 interface Region {
   readonly resolver: DemoResolver;
   inFlight: number;

@@ -9,6 +9,8 @@ export interface NameServer {
 
 /** Time after which the next name server is tried, ms. */
 const TIMEOUT_MS = 400;
+/** The same in a second round, because a busy machine delays all name servers together. */
+const RETRY_MS = 3_000;
 /** Upper limit of the TTL, real ms. It is short because the demo's demand clock runs fast. */
 const MAX_TTL_MS = 2_000;
 /** How long a name server is tried last after a failure, ms. */
@@ -80,12 +82,12 @@ export class DemoResolver {
     this.#socket = undefined;
   }
 
-  async #query(name: string, client: string): Promise<readonly string[]> {
+  async #query(name: string, client: string, timeoutMs = TIMEOUT_MS): Promise<readonly string[]> {
     const now = Date.now();
     const failedRecently = (server: NameServer) => (this.#backoffUntil.get(server) ?? 0) > now;
     const order = [...this.#servers].sort((a, b) => Number(failedRecently(a)) - Number(failedRecently(b)));
     for (const server of order) {
-      const reply = await this.#request(server, name, client);
+      const reply = await this.#request(server, name, client, timeoutMs);
       const addresses = (reply?.answers ?? []).flatMap((answer) =>
         answer.type === 'A' ? [{ address: answer.data, ttl: answer.ttl ?? 0 }] : [],
       );
@@ -101,10 +103,16 @@ export class DemoResolver {
       this.#cache.set(key, { addresses: list, until: Date.now() + ttlMs });
       return list;
     }
+    if (timeoutMs < RETRY_MS) return this.#query(name, client, RETRY_MS);
     throw new PresageError('PEER_TIMEOUT', `no name server returned an address for ${name}`);
   }
 
-  #request(server: NameServer, name: string, client: string): Promise<dnsPacket.DecodedPacket | undefined> {
+  #request(
+    server: NameServer,
+    name: string,
+    client: string,
+    timeoutMs: number,
+  ): Promise<dnsPacket.DecodedPacket | undefined> {
     const socket = this.#socket;
     if (socket === undefined) return Promise.resolve(undefined);
     this.#id = (this.#id + 1) & 0xffff;
@@ -140,7 +148,7 @@ export class DemoResolver {
       const timer = setTimeout(() => {
         this.#pending.delete(id);
         resolve(undefined);
-      }, TIMEOUT_MS);
+      }, timeoutMs);
       this.#pending.set(id, { resolve, timer });
       socket.send(packet, server.port, server.address);
     });

@@ -1,5 +1,5 @@
 import type { EventData } from '../../../../protocol/core/ports/events.ts';
-import type { ClientResult } from '../cluster/clients.ts';
+import { type ClientResult, hasFailed } from '../cluster/clients.ts';
 import type { DecisionComparison } from '../cluster/decision-log.ts';
 import type { OriginFetch } from '../cluster/origin.ts';
 import type { Lateness } from '../cluster/player.ts';
@@ -57,9 +57,7 @@ export interface DemoFindings extends RunOptions {
 export type DemoReport = ReturnType<typeof report>;
 
 export function report({ load, results, mirrors, copies, fetches, ...run }: DemoFindings) {
-  const served = results
-    .filter(({ status }) => status !== 0 && status < 500)
-    .sort((a, b) => a.sentAt - b.sentAt);
+  const served = results.filter((result) => !hasFailed(result)).sort((a, b) => a.sentAt - b.sentAt);
   const presage = measuredCost(served, fetches);
   const reactive = replayedCost(served, run.storageBytes, false);
   const cooperative = replayedCost(served, run.storageBytes, true);

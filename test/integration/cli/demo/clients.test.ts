@@ -23,7 +23,7 @@ const expected = new ExpectedContent(new Map(files.map((file) => [file.path, fil
 const START = Date.UTC(1995, 7, 1, 4);
 
 /** Starts a name server that returns a fixed address, or stays silent, and records the client subnets. */
-async function nameServer(answer: string | undefined, scope: number) {
+async function nameServer(answer: string | undefined, scope: number, delayMs = 0) {
   const socket: Socket = createSocket('udp4');
   const subnets: string[] = [];
   socket.on('message', (message, from) => {
@@ -61,7 +61,7 @@ async function nameServer(answer: string | undefined, scope: number) {
         },
       ],
     });
-    socket.send(reply, from.port, from.address);
+    setTimeout(() => socket.send(reply, from.port, from.address), delayMs);
   });
   await new Promise<void>((resolve) => socket.bind(0, '127.0.0.1', resolve));
   const { address, port } = socket.address() as AddressInfo;
@@ -133,6 +133,15 @@ describe('Demo clients', () => {
     const regions = new Set(dns.subnets.map((subnet) => network(subnet, 12)));
     expect(regions).toEqual(new Set(['127.16.0.0', '127.32.0.0']));
     expect(resolvers[0]!.queries).toBeLessThanOrEqual(7);
+  });
+
+  it('wait for a slow name server if no other one replies', async () => {
+    const dns = await nameServer('127.0.0.1', 12, 450);
+    closing.push(dns.close);
+    const { clients } = await clientsFor([dns.server]);
+    expect(await clients.send({ at: START, region: 0, client: 0, path: '/file-0' })).toMatchObject({
+      status: 200,
+    });
   });
 
   it('stop without waiting for responses when interrupted', async () => {
