@@ -169,7 +169,7 @@ export class ReplicaStore implements ReplicaIndex {
       utilityOfRecord: (entry) => {
         const replica = replicaOf(entry, blobs, false);
         return replica && index
-          ? index.catalogue.utility.of(index.catalogue.describe(replica), demand.now())
+          ? index.catalogue.utility.onDisk(index.catalogue.describe(replica), demand.now())
           : SPARE;
       },
       isKept: (tag) => index?.catalogue.kept.hasTag(tag) ?? false,

@@ -590,13 +590,18 @@ export class ReplicaUtility {
     { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
     now: number,
   ): number {
-    if (this.#uncounted.has(key16) || this.#probation.has(key16, now)) return Number.MAX_VALUE;
+    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
     const resource = this.#numbers.find(key16);
     const own = resource === undefined ? 0 : this.#utility.utility(resource, now / 1000);
     const utility = slice ? own + this.#inherited(slice, now) : own;
     return resource === undefined
       ? this.#untracked(tagOf(key16), utility)
       : this.#inLocation(resource, utility, now);
+  }
+
+  /** Like `of`, for eviction. A file on probation keeps its place on disk, but displaces nothing from memory. */
+  onDisk(replica: Parameters<ReplicaUtility['of']>[0], now: number): number {
+    return this.#probation.has(replica.key16, now) ? Number.MAX_VALUE : this.of(replica, now);
   }
 
   #untracked(tag: number, utility: number): number {

@@ -34,7 +34,7 @@ describe('A store that old small files have filled', () => {
     const files = [0, 1, 2, 3];
     for (const file of files) store(file, 4e6, NOW);
     const keptAt = (now: number) =>
-      files.filter((file) => utility.of({ key16: keyOf(file) }, now) > utility.ofEntry(OLD, now));
+      files.filter((file) => utility.onDisk({ key16: keyOf(file) }, now) > utility.ofEntry(OLD, now));
     expect([keptAt(NOW + 60_000), keptAt(NOW + 120_000)]).toEqual([[2, 3], []]);
   });
 
