@@ -22,7 +22,7 @@ export const SAMPLE = 64;
 export const EVICTED_SHARE = 1 / 8;
 /** Size of a second sample, if all rows of the first are kept. */
 const WIDE_SAMPLE = 4_096;
-/** Maximum share of a segment that is kept while new entries wait for space. */
+/** Maximum share of a segment that is kept while anything waits for space. */
 const KEPT_SHARE = 0.75;
 /**
  * Quantile of the small entries' utility that competes with the least useful large one. With the median, small duplicates
@@ -224,7 +224,8 @@ export class Evictor {
   async #clean(segment: Segment, floor: number): Promise<boolean> {
     const { table, policy, evict } = this.#host;
     const log = this.#log;
-    let room = (this.#isFull && floor !== KEEP_ALL ? KEPT_SHARE : 1) * segment.bytes;
+    const isAwaited = this.#isFull || this.#freed < this.#promised;
+    let room = (isAwaited && floor !== KEEP_ALL ? KEPT_SHARE : 1) * segment.bytes;
     let keptBytes = 0;
     const isHere = (row: IndexRow): boolean => table.find(row) === log.positionOf(segment, row.unit);
     const isKept = (place: EntryPlace): boolean =>
