@@ -31,7 +31,7 @@ import { Sites } from './sites.ts';
 /** Maximum number of periods of a site. Responses from before them need revalidation. */
 const PERIODS_MAX = 16;
 /** Time within which connected PoPs all take a charter, real ms. */
-const SPREAD_MS = 3_000;
+export const SPREAD_MS = 3_000;
 /** Number of parameters of which each combination is an alias, if a key rule is unknown. */
 const COMBINED_MAX = 4;
 /** The lineage of responses whose origin is no longer known. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { METHODS, type Result } from '../../../node/admin/rpc/methods/methods.ts';
+import { SPREAD_MS } from '../../../protocol/sites/periods.ts';
 import { startCluster, type TestCluster } from '../../e2e/cluster.ts';
 import { type Daemon, until } from '../../e2e/daemon.ts';
 import { parseMetrics, scrape } from '../../support/prometheus-text.ts';
@@ -193,6 +194,8 @@ export class Site {
   async adopt(preset: string, keys = ''): Promise<void> {
     await this.cluster.updateCharter(0, (toml) => `${toml}preset = "${preset}"\n${keys}\n`);
     await untilActivated(this.cluster.pops, 2);
+    // A preset may change `originHost`. Replicas that arrive around such a move are set aside.
+    await sleep(SPREAD_MS);
   }
 
   /**
