@@ -320,7 +320,8 @@ export class Upstream {
     const { partials, deps } = this.#context;
     const conditions = stored && !slice ? this.#revalidations.conditionsFor(stored, deps.demand.now()) : [];
     // A revalidation costs the origin no body, and a 304 from a parent would leave no trace in the provenance.
-    const route = conditions.length > 0 || isPulledFromParent(request) ? undefined : fill.route;
+    // But a slice whose pull has failed streams from the parent, which may only be busy.
+    const route = conditions.length > 0 || request.purpose === 'refresh' ? undefined : fill.route;
     const send = (fields: Fields) =>
       route
         ? this.#sendBy(route, request, fields, fill)
