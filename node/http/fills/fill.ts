@@ -43,6 +43,8 @@ export class Fill {
   invalidated = false;
   /** Whether no client has sent the request. */
   isOwnRequest = false;
+  /** Whether a client's reply has passed the body on to the prefetcher. */
+  isScanned = false;
   /** Set if the fill may wait for a parent. */
   route: ParentRoute | undefined;
   /** Whether the response head has arrived. Requests that join later must check the age of the response. */

@@ -263,10 +263,12 @@ export class Outcomes {
       ended: (sent) => retainAfterRange(miss, joined, sent),
       size: () => length ?? body.length,
       content: (sent) => {
-        // Collapsed requests would scan the same body again. After a range, the rest may take long to arrive.
+        // After a range, the rest may take long to arrive.
         const isRead = (sent.isComplete && sent.status === status) || sent.bytes === length;
-        const isScanned = isRead && (leader || !formatOf(exchange.resolved.path, headers));
-        return isScanned ? { headers, read: () => bytesOf(body.read()) } : undefined;
+        // Only the first client scans a body. It need not be the leader, which may be a child or may have left.
+        if (!isRead || (fill.isScanned && formatOf(exchange.resolved.path, headers))) return undefined;
+        fill.isScanned = true;
+        return { headers, read: () => bytesOf(body.read()) };
       },
     };
   }

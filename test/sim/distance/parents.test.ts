@@ -1,5 +1,7 @@
-import { afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
+import { key16Of, type ResourceKey } from '../../../protocol/core/ids.ts';
+import { addressIn, STALE_HOST } from '../cluster/operator.ts';
 import { DistantCluster, FAR, NEAR, NEIGHBOR, OCEAN_MS, ORIGIN_MS } from './world.ts';
 
 const SIZE = 100_000;
@@ -16,6 +18,8 @@ async function start(site: Partial<Site> = {}, audit = 0): Promise<void> {
   await cluster.warm('a', SIZE);
   await cluster.get(`/a/third~${SIZE}`, FAR);
 }
+
+const requestFor = (path: string) => ({ host: STALE_HOST, path, address: addressIn(NEAR, 1), headers: [] });
 
 describe('A parent', () => {
   it('spares a distant PoP the slow start, and its neighbor trusts the result', async () => {
@@ -106,6 +110,25 @@ describe('A parent', () => {
     cluster.origin.state = 'slow';
     expect(await cluster.get(`/a/slow~${SIZE}`, FAR)).toMatchObject([{ isWhole: true }]);
     expect(cluster.origin).toMatchObject({ requests: 1, last: { pop: NEAR } });
+  });
+
+  it('streams the slices of a copy whose pulls have timed out, instead of leaving them to the origin', async () => {
+    await start();
+    const path = '/films/1~12000000';
+    await cluster.get(path, NEAR);
+    cluster.origin.requests = 0;
+    const { edge, sites, puller } = cluster.running(FAR);
+    const site = sites.ofHost(STALE_HOST)!;
+    const key = `${STALE_HOST}${path}` as ResourceKey;
+    const options = { source: 'plan', pace: async () => undefined, isAnnounced: true } as const;
+    const name = { key, key16: key16Of(key, site.secret) };
+    await cluster.finish(edge.replication.copy(site, name, options));
+    vi.spyOn(puller, 'pull').mockResolvedValue(undefined);
+    await cluster.finish(edge.replication.copy(site, name, { ...options, bytes: 12_000_000 }));
+    // The second copy revalidates the head.
+    expect(cluster.origin.requests).toBe(1);
+    expect(await cluster.get(path, FAR)).toMatchObject([{ isWhole: true }]);
+    expect([cluster.origin.requests, cluster.calls.get('shield')]).toEqual([0, undefined]);
   });
 
   it('that has died costs one client some time', async () => {
@@ -199,6 +222,17 @@ describe('A parent', () => {
     await cluster.wait(3_000);
     expect(cluster.pop(FAR).metrics.sum('pulled_bytes_total', 'plan')).toBe(1_500_000);
     expect(cluster.calls.get('chunk')).toBeUndefined();
+  });
+
+  it('prefetches for its own client, whose request has joined that of a child', async () => {
+    cluster = await DistantCluster.start({ prefetch: true, shield: 'home' }, 'on');
+    await cluster.warm('a');
+    const body = '#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n/live/1~1000.ts\n#EXT-X-ENDLIST\n';
+    cluster.origin.pages.set('/live/a~1.m3u8', { type: 'application/vnd.apple.mpegurl', body });
+    const prefetched = vi.spyOn(cluster.running(NEAR).actors.replicator, 'tell');
+    cluster.after(OCEAN_MS / 2 + 10, () => void cluster.pop(NEAR).request(requestFor('/live/a~1.m3u8')));
+    await cluster.get('/live/a~1.m3u8', FAR);
+    expect(prefetched).toHaveBeenCalledWith(expect.objectContaining({ type: 'parts' }));
   });
 
   it('collapses the blocking requests of all PoPs for a playlist', async () => {
