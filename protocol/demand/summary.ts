@@ -153,7 +153,8 @@ export function kindOfPath(path: string): number {
   const name = bare.slice(bare.lastIndexOf('/') + 1);
   const dot = name.lastIndexOf('.');
   if (dot < 0) return 1;
-  const kind = EXTENSIONS[name.slice(dot + 1).toLowerCase()] ?? 'other';
+  const extension = name.slice(dot + 1).toLowerCase();
+  const kind = (Object.hasOwn(EXTENSIONS, extension) && EXTENSIONS[extension]) || 'other';
   return KINDS.indexOf(kind);
 }
 
