@@ -87,7 +87,7 @@ export class Fills {
     this.#context = context;
     this.slicer = new Slicer(context);
     this.cacheability = new Cacheability(context.deps.clock, this.records);
-    this.stripping = new Stripping(context, this.cacheability);
+    this.stripping = new Stripping(context, this.cacheability, (request) => this.complete(request));
     this.#commonVariants = new CommonVariants(context, (request) => this.complete(request));
     this.removed = new RemovedFiles(context, (request) => this.complete(request));
     const auditor = new Auditor(context, (request) => this.complete(request));

@@ -21,6 +21,7 @@ import { FACTS, hasPersonalCookies, unknownPartOf } from '../semantics/variants.
 import { type RequestLines, variantOf } from '../semantics/vary.ts';
 import { type Cacheability, patternOf } from './cacheability.ts';
 import type { FillRequest } from './fill.ts';
+import { copyAfterMarker } from './peer-copies.ts';
 
 // How clients with cookies fill the cache. A login check often stands in front of a file that calls itself public, so the
 // response to a request with cookies is never stored. But on most sites, nearly every visitor has an analytics cookie.
@@ -59,13 +60,20 @@ export type Way = 'keyed' | 'unchanged' | 'alone' | Stripped;
 export class Stripping {
   readonly #context: EdgeContext;
   readonly #cacheability: Cacheability;
+  readonly #complete: (request: FillRequest) => Promise<unknown>;
   /** Times are monotonic ms. */
   readonly #folders = new BoundedMap<number, { refusals: number; pausedUntil: number }>(FOLDERS_MAX);
   /** The markers that wait for the end of a body. */
   readonly #pending = new Map<Key16, Promise<void>>();
 
-  constructor(context: EdgeContext, cacheability: Cacheability) {
+  /** `complete` runs a fill without a client. */
+  constructor(
+    context: EdgeContext,
+    cacheability: Cacheability,
+    complete: (request: FillRequest) => Promise<unknown>,
+  ) {
     this.#context = context;
+    this.#complete = complete;
     this.#cacheability = cacheability;
   }
 
@@ -172,6 +180,9 @@ export class Stripping {
       const isShareable = mayBeShared && isComparable;
       const fingerprint = markerFingerprint({ ...response, length }, body);
       const variant = variantHashOf(names, lines);
+      const copy = isShareable && copyAfterMarker(this.#context, request, length);
+      // Peers count their failures, and the marker serves the next client.
+      if (copy) this.#complete(copy).catch(() => undefined);
       this.#update(resolved, (marker) => {
         const isKnown = marker.withheld.some(
           (one) =>

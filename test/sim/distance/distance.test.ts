@@ -121,3 +121,29 @@ describe('A large file', () => {
     expect(cluster.origin.requests).toBe(0);
   });
 });
+
+describe('A request with cookies that goes to the near origin', () => {
+  async function originRequestsOfTwo(path: string, holder?: number, afterFirstStore?: () => void) {
+    cluster = await DistantCluster.start({}, 'on');
+    await cluster.warm('a');
+    if (holder !== undefined) await cluster.get(path, holder);
+    afterFirstStore?.();
+    const counts = [];
+    for (const cookie of ['_ga=1', '_ga=2']) {
+      cluster.headers = ['cookie', cookie];
+      expect(await cluster.get(path, NEAR)).toMatchObject([{ isWhole: true }]);
+      counts.push(cluster.origin.requests);
+    }
+    return counts;
+  }
+
+  it('is followed by a copy from a distant holder, so the next one is a hit', async () => {
+    expect(await originRequestsOfTwo('/a/held~1000', FAR)).toEqual([1, 0]);
+  });
+
+  it('causes no request of its own if no PoP has the file, or its holder has died', async () => {
+    expect(await originRequestsOfTwo('/a/unknown~1000')).toEqual([1, 1]);
+    cluster.stop();
+    expect(await originRequestsOfTwo('/a/lost~1000', FAR, () => cluster.crash(FAR))).toEqual([1, 1]);
+  });
+});

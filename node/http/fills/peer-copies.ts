@@ -1,0 +1,26 @@
+import { CHUNK_BYTES } from '../../../protocol/core/ports/blobs.ts';
+import type { EdgeContext } from '../cache/context.ts';
+import type { FillRequest } from './fill.ts';
+import { fillFor } from './fill-request.ts';
+import { backgroundRequest } from './requests.ts';
+
+// A request with cookies goes to the origin as it came if that is faster than a peer, and its response is not stored.
+// The next client would have to wait for the origin too (`stripping.ts`). But if a peer stores the file, that client could
+// have got it from there anyway. So it is copied now.
+//
+// - If the peer fails, the origin is not asked. No client joins the copy, because that would lift this limit.
+// - Each copy follows a miss of a client, so the quotas of misses limit them.
+
+const FROM_PEERS = { isPeersOnly: true, pace: () => Promise.resolve() };
+
+/** Returns the fill that copies a small file after a client's request has left its marker, if a peer has that file. */
+export function copyAfterMarker(
+  { deps, options, via }: EdgeContext,
+  { resolved }: FillRequest,
+  length: number,
+): FillRequest | undefined {
+  const isWanted = options.makesBackgroundRequests && length <= CHUNK_BYTES && !resolved.signed;
+  if (!isWanted || !deps.cluster?.peers.isHeld?.(resolved.key16)) return undefined;
+  const outgoing = { ...backgroundRequest(via, resolved.site, resolved, []), uncollapsed: true };
+  return fillFor('copy', outgoing, { source: 'plan', replication: FROM_PEERS });
+}
