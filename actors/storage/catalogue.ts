@@ -85,6 +85,7 @@ class CatalogueActor implements Behavior<ExchangeInput> {
       this.#context.metrics.gauge('replicas', replicas);
       this.#context.metrics.gauge('replica_bytes', diskBytes);
       this.#context.pipe(index.deleteUnused());
+      this.#context.pipe(index.flush());
     }
   }
 

@@ -30,7 +30,7 @@ import { type VariantId, variantHash, variantId } from '../../protocol/replicati
 import type { Trust } from '../../protocol/replication/provenance/trust.ts';
 import { META, nextIncarnation } from './meta.ts';
 import { Scrubber, type StorageRule } from './scrubber.ts';
-import { blobOfRecord, CatalogueTables, REPLICA_RECORD, replicaOf } from './tables.ts';
+import { blobOfRecord, CatalogueTables, REPLICA_RECORD, replicaOf, type TableRow } from './tables.ts';
 import { UnusedBlobs } from './unused-blobs.ts';
 import { UtilityArchive } from './utility-archive.ts';
 
@@ -418,13 +418,15 @@ export class ReplicaStore implements ReplicaIndex {
    * memory and is still announced.
    */
   async commit(change: CatalogueChange): Promise<void> {
-    const rows = change.writes.filter((write) => write.table !== 'replicas');
+    const rows: TableRow[] = [];
+    const writing: Promise<void>[] = [];
     // No `await` before the last of these calls: entries are stored in the order of the changes in memory.
-    const writing = change.writes.flatMap((write) =>
-      write.table === 'replicas' ? [this.#write(write.key, write.value)] : [],
-    );
+    for (const write of change.writes)
+      if (write.table === 'replicas') writing.push(this.#write(write.key, write.value));
+      else rows.push(write);
     try {
-      await Promise.all([...writing, this.#tables.write(rows)]);
+      const batch = this.#tables.write(rows);
+      await (batch || writing.length > 1 ? Promise.all([...writing, batch]) : writing[0]);
       if (writing.length > 0) this.writeFailure = undefined;
     } catch (error) {
       if (change.replica) this.writeFailure = codeOf(error, 'STORE_IO');

@@ -208,12 +208,15 @@ export const VERSIONS: TableSpec<Version> = {
   },
 };
 
-type TableRow = Exclude<CatalogueWrite, { readonly table: 'replicas' }>;
+export type TableRow = Exclude<CatalogueWrite, { readonly table: 'replicas' }>;
+
+/** Rows that may wait until `flush`. A longer batch would stall the event loop. */
+const WAITING_ROWS_MAX = 256;
 
 /** Writes the catalogue's versions to the database in batches. */
 export class CatalogueTables {
   readonly versions: Table<Version>;
-  /** Queued rows by table and key. A later row replaces an earlier one. */
+  /** Queued rows by key. A later row replaces an earlier one. */
   #waiting = new Map<string, TableRow>();
   #next: Promise<void> | undefined;
   #current: Promise<void> = Promise.resolve();
@@ -223,12 +226,18 @@ export class CatalogueTables {
   }
 
   /**
-   * Resolves after fsync. Writes one batch at a time, so that an old row never overwrites a newer one. Throws
-   * `STORE_*`; the rows are then retried with the next batch.
+   * Resolves after fsync, unless all rows `mayWait`: each new file would otherwise cost one. Throws `STORE_*`; the rows
+   * are then retried with the next batch.
    */
-  write(writes: readonly TableRow[]): Promise<void> {
-    if (writes.length === 0) return Promise.resolve();
-    for (const write of writes) this.#waiting.set(write.table + write.key, write);
+  write(writes: readonly TableRow[]): Promise<void> | undefined {
+    if (writes.length === 0) return undefined;
+    for (const write of writes) this.#waiting.set(write.key, write);
+    const mayWait = this.#waiting.size < WAITING_ROWS_MAX && writes.every((write) => write.mayWait);
+    return mayWait ? undefined : this.#nextBatch();
+  }
+
+  /** Writes one batch at a time, so that an old row never overwrites a newer one. */
+  #nextBatch(): Promise<void> {
     this.#next ??= this.#current.then(
       () => this.#flush(),
       () => this.#flush(),
@@ -236,9 +245,9 @@ export class CatalogueTables {
     return this.#next;
   }
 
+  /** Writes all rows that wait. Never rejects. */
   async flush(): Promise<void> {
-    await this.#next?.catch(() => undefined);
-    await this.#current.catch(() => undefined);
+    await (this.#waiting.size > 0 ? this.#nextBatch() : this.#current).catch(() => undefined);
   }
 
   #flush(): Promise<void> {

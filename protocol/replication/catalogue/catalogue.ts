@@ -583,7 +583,7 @@ export class Catalogue {
 
   #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {
     const { noted, version } = this.versions.note(id, seen, () => this.#options.clock.next(now.real));
-    if (noted === 'first' || noted === 'new') this.#versionChanged(id, version, draft);
+    if (noted === 'first' || noted === 'new') this.#versionChanged(id, version, draft, noted === 'new');
     return version;
   }
 
@@ -593,12 +593,20 @@ export class Catalogue {
     const isFirst = !known && this.has(key16OfVariant(id));
     const held = this.inventory.find(id);
     const hasNewHash = held !== undefined && known?.content !== version.content && !isOutdated(held, version);
-    if (this.versions.merge(id, version)) this.#versionChanged(id, version, draft, isFirst || hasNewHash);
+    if (this.versions.merge(id, version))
+      this.#versionChanged(id, version, draft, known !== undefined, isFirst || hasNewHash);
   }
 
-  #versionChanged(id: VariantId, version: Version, draft: Draft, announce = true): void {
+  #versionChanged(
+    id: VariantId,
+    version: Version,
+    draft: Draft,
+    replacesOne: boolean,
+    announce = true,
+  ): void {
     this.log.include(id);
-    draft.writes.push({ table: 'versions', key: id, value: version });
+    const mayWait = !replacesOne && !this.has(key16OfVariant(id));
+    draft.writes.push({ table: 'versions', key: id, value: version, mayWait });
     if (announce) draft.addAnnouncement(id);
     const held = this.inventory.find(id);
     if (held) held.outdated = isOutdated(held, version);
@@ -659,7 +667,7 @@ export class Catalogue {
 
   #trim(scan: number, draft: Draft): void {
     for (const id of this.versions.trim(scan)) {
-      draft.writes.push({ table: 'versions', key: id, value: undefined });
+      draft.writes.push({ table: 'versions', key: id, value: undefined, mayWait: true });
       this.log.exclude(id);
     }
   }

@@ -25,7 +25,13 @@ export interface Moment {
 /** A replica or version to write. An undefined `value` deletes it. */
 export type CatalogueWrite =
   | { readonly table: 'replicas'; readonly key: VariantId; readonly value: Replica | undefined }
-  | { readonly table: 'versions'; readonly key: VariantId; readonly value: Version | undefined };
+  | {
+      readonly table: 'versions';
+      readonly key: VariantId;
+      readonly value: Version | undefined;
+      /** Set if the row outdates nothing here. A crash may then lose it, because digests and peers make up for that. */
+      readonly mayWait?: boolean;
+    };
 
 /** Effects of a change. The caller writes first and then announces. */
 export interface CatalogueChange {

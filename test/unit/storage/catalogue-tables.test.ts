@@ -1,0 +1,27 @@
+import { expect, it } from 'vitest';
+import { CatalogueTables, type TableRow } from '../../../actors/storage/tables.ts';
+import type { Database } from '../../../protocol/core/ports/database.ts';
+
+function open() {
+  const batches: string[][] = [];
+  const batch = async (writes: { key: string }[]) => void batches.push(writes.map(({ key }) => key));
+  return { batches, tables: new CatalogueTables({ table: () => ({ batch }) } as unknown as Database) };
+}
+const row = (key: string, mayWait: boolean) =>
+  ({ table: 'versions', key, value: undefined, mayWait }) as TableRow;
+
+it('a version that outdates nothing waits for the next one that does, or for a flush', async () => {
+  const { batches, tables } = open();
+  await tables.write([row('a', true)]);
+  expect(batches).toEqual([]);
+  await tables.write([row('b', false)]);
+  await tables.write([row('c', true)]);
+  await tables.flush();
+  expect(batches).toEqual([['a', 'b'], ['c']]);
+});
+
+it('such versions do not pile up', async () => {
+  const { batches, tables } = open();
+  for (let key = 0; key < 600; key++) await tables.write([row(`${key}`, true)]);
+  expect(batches.map(({ length }) => length)).toEqual([256, 256]);
+});
