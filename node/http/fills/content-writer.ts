@@ -51,11 +51,15 @@ export class ContentWriter {
     return this.#blob?.isFollowed === true;
   }
 
+  get #isShort(): boolean {
+    return Math.max(this.#length, this.#size) <= PIECE_BYTES;
+  }
+
   /** See `BlobWriter.write`. */
   write(bytes: Uint8Array): Promise<void> | undefined {
     this.#length += bytes.length;
     this.#pieces.push(bytes);
-    if (Math.max(this.#length, this.#size) <= PIECE_BYTES) return undefined;
+    if (this.#isShort) return undefined;
     const isDue = !this.isFollowed || this.#length >= Math.min(this.#size, this.#written + PIECE_BYTES);
     if (isDue) return this.#flush();
     // The next write reports a failure again.
@@ -68,7 +72,7 @@ export class ContentWriter {
     this.#cancelFlush = undefined;
     this.#written = this.#length;
     try {
-      this.#blob ??= this.#blobs.create(this.#options, this.#follower);
+      this.#blob ??= this.#blobs.create(this.#options, this.#isShort ? undefined : this.#follower);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -77,7 +81,8 @@ export class ContentWriter {
   }
 
   async finish(): Promise<Pick<FetchedResponse, 'content' | 'size' | 'body'>> {
-    if (this.#length > MAX_BODY_BYTES) await this.#flush();
+    const pause = this.#length > MAX_BODY_BYTES && this.#flush();
+    if (pause) await pause;
     if (this.#blob) {
       const { hash: content, size } = await this.#blob.finish();
       return { content, size };

@@ -99,6 +99,8 @@ export class BlobReader {
 
   /** Takes over a file that has just got its name, and trusts it unless it was changed after `mtimeMs`. Never rejects. */
   async written(name: StoredBlob, frame: BlobFrame, mtimeMs: number): Promise<void> {
+    // Most short files are never read again, and hashing the others costs less than keeping all of them open.
+    if (name.size <= PIECE_BYTES) return;
     this.#frames.set(name.hash, frame);
     const file = name.encrypted ? undefined : await this.#files.hold(name).catch(() => undefined);
     if (!file) return;

@@ -97,17 +97,21 @@ export class Spool implements BlobWriter {
       await this.#writing;
       if (this.#failure) throw this.#failure;
       const { cipher, path } = this.#host;
+      const last = this.#stored(this.#waiting);
+      const hadNothing = this.#written === 0;
+      for (const piece of this.#waiting.splice(0)) this.#count(piece);
       const chunks = this.#size % CHUNK_BYTES > 0 ? [...this.#chunks, this.#hashSoFar()] : this.#chunks;
       const manifest = { hash: blobHashOf(this.#size, chunks), size: this.#size, chunks };
       const { header, table } = encodeFrame(manifest, 'disk', cipher?.salt);
-      const rest = [...(this.#sealing?.end() ?? []), table];
+      const rest = [...last, ...(this.#sealing?.end() ?? []), table];
       const file = this.#file ?? (await this.#open());
       await this.#reserve(this.#size);
       // The file must stay open until both calls have returned.
-      const results = await Promise.allSettled([
-        this.#put(file.fd, rest, this.#position),
-        this.#put(file.fd, [header], 0),
-      ]);
+      const results = await Promise.allSettled(
+        hadNothing
+          ? [this.#put(file.fd, [header, ...rest], 0)]
+          : [this.#put(file.fd, rest, this.#position), this.#put(file.fd, [header], 0)],
+      );
       for (const result of results) if (result.status === 'rejected') throw result.reason;
       await this.#host.commit({ ...manifest, salt: cipher?.salt }, path, this.#reserved, file.seal());
       file.release();
@@ -129,10 +133,10 @@ export class Spool implements BlobWriter {
   async #writeWaiting(): Promise<void> {
     try {
       const file = await (this.#file ?? this.#open());
-      while (this.#waiting.length > 0 && !this.#failure) {
+      while (this.#waiting.length > 0 && !this.#failure && !this.#endsInOneWrite) {
         const pieces = this.#waiting;
         this.#waiting = [];
-        const stored = this.#host.cipher ? this.#sealed(pieces, this.#host.cipher) : pieces;
+        const stored = this.#stored(pieces);
         const length = totalLength(stored);
         await this.#reserve(this.#written + totalLength(pieces));
         await this.#put(file.fd, stored, this.#position);
@@ -148,8 +152,13 @@ export class Spool implements BlobWriter {
     }
     this.#room?.reject(this.#failure);
     this.#room = undefined;
-    this.#waiting = [];
+    if (this.#failure) this.#waiting = [];
     this.#writing = undefined;
+  }
+
+  /** Whether `finish` can write the waiting pieces together with the table, because nobody waits for them. */
+  get #endsInOneWrite(): boolean {
+    return this.#isClosed && !this.#follower && !this.#room;
   }
 
   #extentOf(file: OpenFile): Extent {
@@ -170,7 +179,10 @@ export class Spool implements BlobWriter {
     return this.#hash.copy().digest('hex') as BlobHash;
   }
 
-  #sealed(pieces: readonly Uint8Array[], cipher: ChunkCipher): Uint8Array[] {
+  /** Returns the next pieces as the file has them. */
+  #stored(pieces: readonly Uint8Array[]): Uint8Array[] {
+    const { cipher } = this.#host;
+    if (!cipher) return [...pieces];
     const sealed: Uint8Array[] = [];
     let at = this.#written;
     for (const piece of pieces) {
