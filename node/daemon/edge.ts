@@ -20,6 +20,7 @@ import { Edge } from '../http/edge.ts';
 import type { ClusterFronts } from '../http/front/cluster-fronts.ts';
 import { IndexUses } from '../http/watching/uses.ts';
 import type { Puller } from '../p2p/replication/puller.ts';
+import { addressBytes } from '../platform/address.ts';
 import { Markers } from '../storage/markers.ts';
 import type { PopBase } from './pop-base.ts';
 
@@ -129,7 +130,7 @@ export function createEdge(
     prefetch: (parts) => void pop.actors().replicator.tell({ type: 'parts', parts }),
     watch: (requested, served) => indexUses.served(requested, served),
     regionOf: (address) => {
-      const { by, region } = geography.locateText(address);
+      const { by, region } = geography.locate(addressBytes(address) ?? new Uint8Array());
       // A client of unknown region is probably near the PoP that it has connected to.
       return by === 'default' ? home : region;
     },

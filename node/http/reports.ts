@@ -21,7 +21,7 @@ import { firstOf } from './semantics/fields.ts';
 import { parseContentRange } from './semantics/ranges.ts';
 import { SeenRequests } from './tap/sinks.ts';
 import { RequestTap } from './tap/tap.ts';
-import { withWaitRecorded } from './waits.ts';
+import { type WatchedReply, withWaitRecorded } from './waits.ts';
 import { SiteObserver } from './witness.ts';
 
 /** The parts that work ahead of requests, and learn from them. */
@@ -57,7 +57,7 @@ export class Reports {
   /**
    * Returns the reply to deliver. Advice and shadow mode compare the bodies of some, which are gone after the delivery.
    */
-  watched(exchange: OpenExchange, reply: Reply): Reply {
+  watched(exchange: OpenExchange, reply: Reply): WatchedReply {
     this.#context.noticeSidecar(exchange.resolved, { status: reply.status, headers: reply.fields });
     this.witness.received(reply, exchange.startedAt);
     return withWaitRecorded(

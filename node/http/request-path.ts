@@ -143,13 +143,14 @@ async function serve(parts: Parts, exchange: OpenExchange): Promise<void> {
   for (;;) {
     const chosen = next;
     const replace = (failure: unknown) => replaced(parts, exchange, chosen, failure);
-    const reply = reports.watched(exchange, resumed(context, chosen, replace));
+    const { reply, ended } = reports.watched(exchange, resumed(context, chosen, replace));
 
     // 6. Deliver.
     const sent = await delivery.send(reply, exchange, exchange);
     if (!('failure' in sent)) {
       // 7. Report.
       reply.ended?.(sent);
+      ended?.(sent);
       return reports.delivered(exchange, reply, sent);
     }
 

@@ -5,29 +5,34 @@ import { fingerprintOf } from '../../protocol/core/fingerprint.ts';
 import { hash32 } from '../../protocol/core/math/rendezvous.ts';
 import type { Resolved } from './admission/request.ts';
 import type { EdgeContext } from './cache/context.ts';
-import type { Reply } from './cache/reply.ts';
+import type { Reply, Sent } from './cache/reply.ts';
 import { ruleOf } from './cache/stored-response.ts';
 import { Recording } from './checks/samples.ts';
 import type { OpenExchange } from './exchanges.ts';
 import { cacheControlOf } from './semantics/cache-control.ts';
 import { cachePolicyOf } from './semantics/cache-policy.ts';
-import { type Fields, linesOf } from './semantics/fields.ts';
+import type { Fields } from './semantics/fields.ts';
 
-/** Returns a reply that enters itself in the ledger of `presage advise`, if its client has waited for the origin. */
-export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): Reply {
+/** A reply, and what must be called once it has been sent. */
+export interface WatchedReply {
+  readonly reply: Reply;
+  readonly ended?: (sent: Sent) => void;
+}
+
+/** Enters a reply in the ledger of `presage advise`, if its client has waited for the origin. */
+export function withWaitRecorded(context: EdgeContext, exchange: OpenExchange, reply: Reply): WatchedReply {
   const { waits, clock } = context.deps;
   const { source, body } = reply;
-  if (!waits || source.why === undefined || source.kind === 'peer' || source.kind === 'none') return reply;
+  if (!waits || source.why === undefined || source.kind === 'peer' || source.kind === 'none')
+    return { reply };
   const { resolved, startedAt } = exchange;
   const { compare, finish } = openWait(waits, resolved, waitOf(context, exchange, reply), clock.monotonic());
   const isConfirmed = source.kind === 'revalidated';
   if (isConfirmed) compare?.(UNCHANGED);
   const recording = compare && !isConfirmed ? new Recording(0) : undefined;
   return {
-    ...reply,
-    body: recording?.tap(body) ?? body,
+    reply: recording ? { ...reply, body: recording.tap(body) } : reply,
     ended(sent) {
-      reply.ended?.(sent);
       if (recording?.hash) compare?.(fingerprintOf({ status: reply.status, headers: [] }, recording.hash));
       const isFetched = source.stored === undefined && !source.isCollapsed;
       finish((sent.headAt ?? clock.monotonic()) - startedAt, isFetched ? sent.bytes : 0);
@@ -65,7 +70,7 @@ export function openWait(
   now: number,
 ): WaitEntry {
   const { reason, method, status, hasAuthorization, cookies, isCollapsed, marker, userAgent, fields } = wait;
-  const field = (name: string) => linesOf(fields, name).join('\n') || undefined;
+  const field = (name: string) => joinedLines(fields, name);
   return waits.open(
     {
       site: site.id,
@@ -82,6 +87,14 @@ export function openWait(
     },
     now,
   );
+}
+
+/** The ledger asks each response for two dozen fields, of which most are missing. */
+function joinedLines(fields: Fields, wanted: string): string | undefined {
+  let text: string | undefined;
+  for (const field of fields)
+    if (field[0] === wanted) text = text === undefined ? field[1] : `${text}\n${field[1]}`;
+  return text || undefined;
 }
 
 function reasonOf({ options, deps }: WaitContext, exchange: OpenExchange, reply: Reply): Reason {

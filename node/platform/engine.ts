@@ -42,8 +42,10 @@ export function tuneHeaps(totalBytes: number): () => void {
     setFlagsFromString('--external-memory-accounted-in-global-limit');
   let startedAt = Number.POSITIVE_INFINITY;
   new PerformanceObserver((list) => {
-    for (const entry of list.getEntries())
-      if (entry.startTime > startedAt && isFull(entry)) pace.collected(entry.startTime);
+    for (const entry of list.getEntries()) {
+      const kind = entry.startTime > startedAt && kindOf(entry);
+      if (kind) pace.collected(kind, entry.startTime);
+    }
     adjust();
   }).observe({ entryTypes: ['gc'] });
   return () => {
@@ -51,12 +53,12 @@ export function tuneHeaps(totalBytes: number): () => void {
   };
 }
 
-/** Whether a collection has covered the whole heap because that had grown to its limit. */
-function isFull(entry: PerformanceEntry): boolean {
+/** Returns what a collection has covered, if that had grown to its limit. */
+function kindOf(entry: PerformanceEntry): 'full' | 'young' | undefined {
   const { kind, flags } = (
     entry as PerformanceEntry & { readonly detail: { readonly kind: number; readonly flags: number } }
   ).detail;
-  return (
-    kind === constants.NODE_PERFORMANCE_GC_MAJOR && !(flags & constants.NODE_PERFORMANCE_GC_FLAGS_FORCED)
-  );
+  if (flags & constants.NODE_PERFORMANCE_GC_FLAGS_FORCED) return undefined;
+  if (kind === constants.NODE_PERFORMANCE_GC_MINOR) return 'young';
+  return kind === constants.NODE_PERFORMANCE_GC_MAJOR ? 'full' : undefined;
 }

@@ -10,25 +10,27 @@ const MIB = 1024 * 1024;
 const QUIET: HeapRoom = { percent: 30, youngBytes: 12 * MIB };
 /** With the room of a quiet PoP, one that is busy with misses spends a fifth of its time on collections. */
 const BUSY: HeapRoom = { percent: 100, youngBytes: 48 * MIB };
-/** Two full collections within this time make a PoP busy, and it stays so for a while, real ms. */
-const BUSY_MS = { between: 3_000, lasting: 60_000 };
+/** A PoP is busy after two full collections within this time, or two of the young generation, real ms. */
+const BETWEEN_MS = { full: 3_000, young: 200 };
+/** Time for which it then stays so, real ms. */
+const BUSY_MS = 60_000;
 /** Maximum shares of the memory limit: for the young generation, and for a process whose heaps get more room. */
 const SHARES = { young: 1 / 32, resident: 1 / 4 };
 
 /** Spends memory on fewer collections while these are frequent and memory is plentiful. */
 export class HeapPace {
   readonly #totalBytes: number;
-  #collectedAt = Number.NEGATIVE_INFINITY;
+  readonly #collectedAt = { full: Number.NEGATIVE_INFINITY, young: Number.NEGATIVE_INFINITY };
   #busyUntil = 0;
 
   constructor(totalBytes: number) {
     this.#totalBytes = totalBytes;
   }
 
-  /** Counts a full collection. Times are monotonic ms. */
-  collected(now: number): void {
-    if (now < this.#collectedAt + BUSY_MS.between) this.#busyUntil = now + BUSY_MS.lasting;
-    this.#collectedAt = now;
+  /** Counts a collection that nobody has asked for. Times are monotonic ms. */
+  collected(kind: 'full' | 'young', now: number): void {
+    if (now < this.#collectedAt[kind] + BETWEEN_MS[kind]) this.#busyUntil = now + BUSY_MS;
+    this.#collectedAt[kind] = now;
   }
 
   room(now: number, residentBytes: () => number): HeapRoom {

@@ -76,7 +76,11 @@ export class Clients {
   ofConnection(connection: ClientSocket): Client {
     const known = this.#connected.get(connection);
     if (known) return known;
-    const client = this.#identify(connection.remoteAddress ?? '');
+    const address = connection.remoteAddress ?? '';
+    const hop = this.#forwarded.get(address);
+    const client = hop?.isFront ? hop : this.#identify(address);
+    // A front may open a connection for each request.
+    if (client.isFront && !hop) this.#forwarded.set(address, client);
     this.#connected.set(connection, client);
     return client;
   }

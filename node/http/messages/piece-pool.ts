@@ -1,5 +1,6 @@
 import { PIECE_BYTES } from '../../../protocol/core/ports/blobs.ts';
 import { totalLength } from '../../../protocol/core/total-length.ts';
+import { leftGarbage } from '../../platform/garbage.ts';
 
 /** Smaller pieces cost little to allocate, bytes. */
 const POOLED_BYTES_MIN = 8 * 1024;
@@ -23,6 +24,7 @@ export function pooledCopy(parts: readonly Buffer[]): Buffer {
   if (length < POOLED_BYTES_MIN || length > PIECE_BYTES) return Buffer.concat(parts, length);
   const rank = rankOf(length);
   const used = idle[rank]?.pop();
+  if (!used) leftGarbage(2 ** rank);
   const memory = used ?? Buffer.allocUnsafeSlow(2 ** rank).buffer;
   idleBytes -= used?.byteLength ?? 0;
   missing.set(memory, length);

@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache';
 import { codeOf, PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16 } from '../../../protocol/core/ids.ts';
 import { declareLimit, exceeds, type Limit, type Metrics } from '../../../protocol/core/ports/metrics.ts';
+import { leftGarbage } from '../../platform/garbage.ts';
 import type { AdmissionVerdict } from '../admission/admission.ts';
 import type { ClientChannel, Delivery } from '../delivery/delivery.ts';
 import type { BegunFile, HttpRequest, HttpResponse } from '../messages/messages.ts';
@@ -201,6 +202,7 @@ export class Relay {
         return;
       case 'data':
         response.write(frame[2]);
+        leftGarbage(frame[2].length);
         return;
       case 'extent':
         void writeLentExtent(this.#link, [channel, response], frame[2], this.#delivery.clientTimeoutMs);
@@ -235,5 +237,6 @@ export class Relay {
     this.#link.channels.delete(channel);
     this.countUnsent({ message, response }, body?.length ?? 0);
     response.end(body);
+    leftGarbage(body?.length ?? 0);
   }
 }

@@ -26,6 +26,8 @@ const COOKIES_MAX = 32;
 const HEADERS_MAX = 32;
 /** Maximum number of paths with a matching marker that a group keeps. */
 const MATCHED_MAX = 16;
+/** A group looks for the software in this many responses, and then in one of every few. */
+const SIGNS = { all: 1_000, every: 7 };
 /** The name in a line of Set-Cookie, if it stands only for itself in a rule. */
 const COOKIE_NAME = /^[\w.-]{1,64}(?==)/gm;
 
@@ -59,6 +61,7 @@ export interface Group extends Cost {
   readonly evidence: Evidence;
   /** Successful responses by the software that they reveal. */
   readonly signs: Map<Software, number>;
+  successes: number;
   withCookies: number;
   /** Some of the files that were the same without cookies, and whether any response was not. */
   readonly markers: { readonly matched: Set<string>; hasDiffered: boolean };
@@ -114,7 +117,8 @@ export class WaitLedger {
     learn(record, seen);
     const group = this.#groupOf(record, reason, path);
     noteMarker(record, group, wait, seen);
-    const software = status < 300 || status === 304 ? signOf(group, seen) : undefined;
+    const weight = status < 300 || status === 304 ? signWeightOf(group) : 0;
+    const software = weight > 0 ? signOf(group, seen) : undefined;
     const hasCookie = cookies !== NO_COOKIES;
     const costs = [group, ...unkeyedCosts(record, seen)];
     return {
@@ -128,7 +132,7 @@ export class WaitLedger {
         if (reason === 'no-lifetime' || reason === 'no-cache')
           record.bytesWithoutLifetime += requests * bytes;
         if (hasCookie) group.withCookies += requests;
-        if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + requests);
+        if (software) group.signs.set(software, (group.signs.get(software) ?? 0) + weight * requests);
       },
     };
   }
@@ -181,6 +185,7 @@ export class WaitLedger {
       pattern,
       evidence: new Evidence(),
       signs: new Map(),
+      successes: 0,
       requests: 0,
       waitMs: 0,
       bytes: 0,
@@ -191,6 +196,12 @@ export class WaitLedger {
     this.#groups += 1;
     return group;
   }
+}
+
+/** Counts a successful response, and returns for how many its signs stand. Reading them takes two dozen patterns. */
+function signWeightOf(group: Group): number {
+  if (++group.successes <= SIGNS.all) return 1;
+  return group.successes % SIGNS.every === 0 ? SIGNS.every : 0;
 }
 
 /** A repository has more folders than there are groups. Only `static` needs the evidence of a group with a pattern. */

@@ -9,7 +9,7 @@ const MAX_VARIANTS = 64;
 /** Estimated memory use of a replica without its body and texts, bytes. */
 const RECORD_BYTES = 4_096;
 /** Replicas compared per eviction. Every miss pays for this, and a poor choice costs only one read from disk. */
-const SAMPLE = 6;
+const SAMPLE = 3;
 
 const NONE: readonly HeldReplica[] = [];
 
