@@ -4,15 +4,8 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { HeapPace } from './heap-pace.ts';
 import { residentBytes } from './memory.ts';
 
-/**
- * Calls after which V8 compiles a function with its best compiler. With the usual 3,000, a quiet PoP spends more time
- * on compiling than it saves. A busy one reaches this number within seconds.
- */
-const CALLS_BEFORE_TURBOFAN = 12_000;
-
 /** Sets V8's compilers up for code that runs for months. Call it after the start, whose code runs only once. */
 export function tuneCompilers(): void {
-  setFlagsFromString(`--invocation-count-for-turbofan=${CALLS_BEFORE_TURBOFAN}`);
   // Otherwise, the rarer ways of a request stay in the interpreter, and are compiled again after each pause.
   for (const flag of ['always-sparkplug', 'no-lazy-feedback-allocation', 'no-flush-bytecode'])
     setFlagsFromString(`--${flag}`);

@@ -10,6 +10,7 @@ import {
 } from '../cluster/charter/rule-settings.ts';
 import { hasAddress } from '../cluster/charter/variables.ts';
 import { BoundedMap } from '../core/bounded-map.ts';
+import { hash32 } from '../core/math/rendezvous.ts';
 import { holdsForResponse, type Test, testsOf } from './conditions.ts';
 import {
   capturesOf,
@@ -125,8 +126,14 @@ interface Compiled {
 }
 
 const compiledSites = new WeakMap<RuledSite, Compiled>();
-/** The last result of `effectiveRulesOfKey`. Storing one response asks for it several times in a row. */
-let last: { readonly site: RuledSite; readonly key: string; readonly rules: EffectiveRules } | undefined;
+interface Applied {
+  readonly site: RuledSite;
+  readonly host: string;
+  readonly path: string;
+  readonly rules: EffectiveRules;
+}
+/** Recent results, by a hash of the path. A miss asks for its own several times, and a preset has hundreds of patterns. */
+const recent = new Array<Applied | undefined>(256).fill(undefined);
 
 /** Returns the rules of a site in the order in which they apply: its own, its settings, and those of its preset. */
 export function rulesOf({ rules = [], preset, clientAddress }: RuledSite): Rule[] {
@@ -195,8 +202,17 @@ function groupOf(rules: readonly (readonly [number, Rule])[]): Group {
  */
 export function effectiveRulesOf(site: RuledSite, host: string, target: string): EffectiveRules {
   if (!site.rules && !site.preset && site.clientAddress === undefined) return NO_RULES;
-  const { groups, index, isFolded, combinations } = compiled(site);
   const path = withoutQuery(target);
+  const slot = hash32(path) % recent.length;
+  const known = recent[slot];
+  if (known?.site === site && known.path === path && known.host === host) return known.rules;
+  const rules = apply(site, host, path);
+  recent[slot] = { site, host, path, rules };
+  return rules;
+}
+
+function apply(site: RuledSite, host: string, path: string): EffectiveRules {
+  const { groups, index, isFolded, combinations } = compiled(site);
   const comparable = comparablePath(path);
   const lower = isFolded ? folded(comparable) : comparable;
   const name = host.includes(':') ? host.replace(/:\d+$/, '') : host;
@@ -227,15 +243,8 @@ export function effectiveRulesOf(site: RuledSite, host: string, target: string):
  * `shadowKey`.
  */
 export function effectiveRulesOfKey(site: RuledSite, key: string): EffectiveRules {
-  if (last?.site === site && last.key === key) return last.rules;
   const slash = key.indexOf('/');
-  const rules = effectiveRulesOf(
-    isShadowKey(key) ? candidateOf(site) : site,
-    key.slice(0, slash),
-    key.slice(slash),
-  );
-  last = { site, key, rules };
-  return rules;
+  return effectiveRulesOf(isShadowKey(key) ? candidateOf(site) : site, key.slice(0, slash), key.slice(slash));
 }
 
 /** Removes the query, and the number of a slice. */
