@@ -2,7 +2,7 @@ import { cpSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { freePort } from '../../../support/ports.ts';
-import { IS_LONG, NPM_PACKAGES } from '../../../support/programs.ts';
+import { NPM_PACKAGES } from '../../../support/programs.ts';
 import { program } from '../harness/program.ts';
 import type { User } from '../harness/run.ts';
 import { LOAD_LAZILY, launchChromium, newPage, openTab } from '../programs/browsers.ts';
@@ -64,6 +64,7 @@ async function build(stage: Stage, title: string): Promise<string> {
 export const next = program({
   name: 'Next.js',
   needs: ['next', 'chromium'],
+  long: true,
   preset: 'nextjs',
   async build(stage) {
     const [browser, first] = await Promise.all([launchChromium(stage), build(stage, 'First edition')]);
@@ -129,18 +130,17 @@ export const next = program({
     await run.step('read', bob, read('/'));
     for (const user of [ann, eve]) await run.soon('read', user, read('/'));
 
-    const movers = IS_LONG ? [bob, eve, ann] : [bob];
+    const movers = [bob, eve, ann];
     const tabs: (() => Promise<string>)[] = [];
     for (const _ of movers)
       await run.step('open a tab', ann, async () => tabs.push(await openTab(browser, run.url, '/tab')));
     await run.publish(() => install(second));
     await run.step('read', eve, read('/'));
-    if (IS_LONG) await run.later('read', eve, read('/'));
+    await run.later('read', eve, read('/'));
     await run.deploy();
     for (const user of movers) await run.better('use an old tab', user, tabs.pop()!, 'Lazy First edition');
     await run.step('read', ann, read('/'));
     await run.step('Eve renames', eve, visit('/', rename('Best title')));
-    if (!IS_LONG) return;
     await run.step('open a tab', eve, async () => tabs.push(await openTab(browser, run.url, '/tab')));
     // A rollback
     await run.deploy(() => install(first));
