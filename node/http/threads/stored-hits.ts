@@ -117,7 +117,7 @@ export class StoredHits {
     const isSealed = (): boolean => view.sealOf(read.place) === changes.sealOf(read, read.snapshot);
     if (!isSealed() && !(await relay.check(read.key16).then(isSealed))) return false;
     view.use(read.place, context.deps.demand.now());
-    copies.keep(read);
+    copies.keepIfRepeated(read);
     return true;
   }
 

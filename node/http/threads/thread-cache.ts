@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache';
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
+import { tagOf } from '../../../protocol/core/ports/entries.ts';
 import type { Replica, Validity } from '../../../protocol/core/replica.ts';
 import type { Resolved } from '../admission/request.ts';
 import { Lookup, type Selected } from '../cache/lookup.ts';
@@ -15,6 +16,10 @@ import type { ChangeCounters, Snapshot } from './change-counters.ts';
 export const NAMES_MAX = 16_384;
 /** Approximate memory of a copy without its body and headers, bytes. */
 const OVERHEAD_BYTES = 3_072;
+/** Approximate memory of a copy with a usual body, bytes. */
+const USUAL_BYTES = 16 * 1024;
+/** Share of the memory from which a new copy displaces others. */
+const FULL_SHARE = 0.9;
 const NONE: readonly Kept[] = [];
 
 /** A replica that a thread may serve while its snapshot is current. */
@@ -44,6 +49,8 @@ export interface NamedSite {
 export class ThreadCache {
   readonly #changes: ChangeCounters;
   readonly #variants: LRUCache<Key16, readonly Kept[]>;
+  /** The tags of the resources that were last read from the disk, about as many as fit into memory. */
+  readonly #lastRead: Uint32Array;
   readonly #sitesById = new Map<SiteId, Site>();
   readonly #sitesByName = new BoundedMap<
     string,
@@ -52,6 +59,7 @@ export class ThreadCache {
 
   constructor(maxBytes: number, changes: ChangeCounters) {
     this.#changes = changes;
+    this.#lastRead = new Uint32Array(Math.ceil(maxBytes / USUAL_BYTES));
     this.#variants = new LRUCache({
       maxSize: maxBytes,
       sizeCalculation: (replicas) => replicas.reduce((sum, replica) => sum + sizeOf(replica), 0),
@@ -67,10 +75,19 @@ export class ThreadCache {
   }
 
   add({ replica, encoded, snapshot, hasParticular }: ThreadCopy): void {
-    this.keep({ encoded, snapshot, hasParticular, parsed: undefined, ...replica });
+    this.#keep({ encoded, snapshot, hasParticular, parsed: undefined, ...replica });
   }
 
-  keep(replica: Kept): void {
+  /** Keeps a replica from the disk. If memory is full, only at its second read within a short time: most get no other. */
+  keepIfRepeated(replica: Kept): void {
+    const { calculatedSize, maxSize } = this.#variants;
+    const tag = tagOf(replica.key16);
+    const slot = tag % this.#lastRead.length;
+    if (this.#lastRead[slot] === tag || calculatedSize < FULL_SHARE * maxSize) this.#keep(replica);
+    this.#lastRead[slot] = tag;
+  }
+
+  #keep(replica: Kept): void {
     const others = this.get(replica.key16).filter(
       (other) => other.variant !== replica.variant && this.validity(other) === 'valid',
     );
