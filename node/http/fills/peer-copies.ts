@@ -20,7 +20,9 @@ export function copyAfterMarker(
   length: number,
 ): FillRequest | undefined {
   const isWanted = options.makesBackgroundRequests && length <= CHUNK_BYTES && !resolved.signed;
-  if (!isWanted || !deps.cluster?.peers.isHeld?.(resolved.key16)) return undefined;
+  // If a stored variant has not served this client, each of its requests would copy that again.
+  if (!isWanted || deps.index.has(resolved.key16) || !deps.cluster?.peers.isHeld?.(resolved.key16))
+    return undefined;
   const outgoing = { ...backgroundRequest(via, resolved.site, resolved, []), uncollapsed: true };
   return fillFor('copy', outgoing, { source: 'plan', replication: FROM_PEERS });
 }

@@ -141,6 +141,20 @@ describe('A request with cookies that goes to the near origin', () => {
     expect(await originRequestsOfTwo('/a/held~1000', FAR)).toEqual([1, 0]);
   });
 
+  it('copies a variant that does not serve its client only once', async () => {
+    cluster = await DistantCluster.start({}, 'on');
+    await cluster.warm('a');
+    cluster.origin.fields = [['vary', 'accept-language']];
+    await cluster.get('/a/varied~1000', FAR);
+    const pulls = [];
+    for (const language of ['de', 'fr']) {
+      cluster.headers = ['cookie', '_ga=1', 'accept-language', language];
+      await cluster.get('/a/varied~1000', NEAR);
+      pulls.push(cluster.calls.get('replica') ?? 0);
+    }
+    expect(pulls).toEqual([1, 0]);
+  });
+
   it('causes no request of its own if no PoP has the file, or its holder has died', async () => {
     expect(await originRequestsOfTwo('/a/unknown~1000')).toEqual([1, 1]);
     cluster.stop();
