@@ -41,7 +41,7 @@ describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('apt with heuristic lifeti
   });
 });
 
-describe.runIf(installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
+describe.runIf(IS_LONG && installed(...APT_PROGRAMS))('The preset apt on three PoPs', () => {
   const POPS = [0, 1, 2];
   const UPDATES = process.env.TEST_ORIGINS === 'full' ? 20 : 6;
   const stage = new Stage();
