@@ -56,7 +56,7 @@ export interface HedgedPull {
 /** Fetches a resource from other PoPs. After `undefined` or an error, the caller falls back to the origin. */
 export interface PeerFill {
   /** Whether a connected PoP is known to store a resource. */
-  isHeld?(key16: Key16): boolean;
+  isHeld?(key16: Key16, announcedSize?: number): boolean;
   /** Returns `uncacheable` if another PoP has just requested the resource, and could not store the response. */
   fill(
     resource: Pick<Resolved, 'key' | 'key16' | 'site'>,

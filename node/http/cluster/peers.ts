@@ -86,8 +86,9 @@ export class PeerSources implements PeerFill {
     return slice ? this.#slice(miss, slice.file) : this.#whole(miss);
   }
 
-  isHeld(key16: Key16): boolean {
+  isHeld(key16: Key16, announcedSize?: number): boolean {
     const { replicas, peers } = this.#deps;
+    if (announcedSize !== undefined && replicas.sizeAtHolders(key16) !== announcedSize) return false;
     return replicas.holders(key16, peers.connected()).length > 0;
   }
 

@@ -8,6 +8,7 @@ import { backgroundRequest } from './requests.ts';
 // The next client would have to wait for the origin too (`stripping.ts`). But if a peer stores the file, that client could
 // have got it from there anyway. So it is copied now.
 //
+// - The peer must have announced the length that the client got. Its file may be the version for anonymous clients.
 // - If the peer fails, the origin is not asked. No client joins the copy, because that would lift this limit.
 // - Each copy follows a miss of a client, so the quotas of misses limit them.
 
@@ -21,7 +22,7 @@ export function copyAfterMarker(
 ): FillRequest | undefined {
   const isWanted = options.makesBackgroundRequests && length <= CHUNK_BYTES && !resolved.signed;
   // If a stored variant has not served this client, each of its requests would copy that again.
-  if (!isWanted || deps.index.has(resolved.key16) || !deps.cluster?.peers.isHeld?.(resolved.key16))
+  if (!isWanted || deps.index.has(resolved.key16) || !deps.cluster?.peers.isHeld?.(resolved.key16, length))
     return undefined;
   const outgoing = { ...backgroundRequest(via, resolved.site, resolved, []), uncollapsed: true };
   return fillFor('copy', outgoing, { source: 'plan', replication: FROM_PEERS });

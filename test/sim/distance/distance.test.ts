@@ -155,6 +155,17 @@ describe('A request with cookies that goes to the near origin', () => {
     expect(pulls).toEqual([1, 0]);
   });
 
+  it('is not followed by a copy if the holder has another response than its client got', async () => {
+    cluster = await DistantCluster.start({}, 'on');
+    await cluster.warm('a');
+    cluster.origin.pages.set('/a/photo~1', { type: 'image/png', body: 'blurred' });
+    await cluster.get('/a/photo~1', FAR);
+    cluster.origin.pages.set('/a/photo~1', { type: 'image/png', body: 'sharp, for users' });
+    cluster.headers = ['cookie', 'session=1'];
+    await cluster.get('/a/photo~1', NEAR);
+    expect([cluster.origin.requests, cluster.calls.get('replica')]).toEqual([1, undefined]);
+  });
+
   it('causes no request of its own if no PoP has the file, or its holder has died', async () => {
     expect(await originRequestsOfTwo('/a/unknown~1000')).toEqual([1, 1]);
     cluster.stop();
