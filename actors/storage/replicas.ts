@@ -425,8 +425,7 @@ export class ReplicaStore implements ReplicaIndex {
       if (write.table === 'replicas') writing.push(this.#write(write.key, write.value));
       else rows.push(write);
     try {
-      const batch = this.#tables.write(rows);
-      await (batch || writing.length > 1 ? Promise.all([...writing, batch]) : writing[0]);
+      await Promise.all([...writing, this.#tables.write(rows)]);
       if (writing.length > 0) this.writeFailure = undefined;
     } catch (error) {
       if (change.replica) this.writeFailure = codeOf(error, 'STORE_IO');

@@ -11,7 +11,7 @@ import { Recording } from './checks/samples.ts';
 import type { OpenExchange } from './exchanges.ts';
 import { cacheControlOf } from './semantics/cache-control.ts';
 import { cachePolicyOf } from './semantics/cache-policy.ts';
-import type { Fields } from './semantics/fields.ts';
+import { type Fields, linesOf } from './semantics/fields.ts';
 
 /** A reply, and what must be called once it has been sent. */
 export interface WatchedReply {
@@ -70,7 +70,7 @@ export function openWait(
   now: number,
 ): WaitEntry {
   const { reason, method, status, hasAuthorization, cookies, isCollapsed, marker, userAgent, fields } = wait;
-  const field = (name: string) => joinedLines(fields, name);
+  const field = (name: string) => linesOf(fields, name).join('\n') || undefined;
   return waits.open(
     {
       site: site.id,
@@ -87,14 +87,6 @@ export function openWait(
     },
     now,
   );
-}
-
-/** The ledger asks each response for two dozen fields, of which most are missing. */
-function joinedLines(fields: Fields, wanted: string): string | undefined {
-  let text: string | undefined;
-  for (const field of fields)
-    if (field[0] === wanted) text = text === undefined ? field[1] : `${text}\n${field[1]}`;
-  return text || undefined;
 }
 
 function reasonOf({ options, deps }: WaitContext, exchange: OpenExchange, reply: Reply): Reason {

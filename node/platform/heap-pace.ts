@@ -27,7 +27,7 @@ export class HeapPace {
     this.#totalBytes = totalBytes;
   }
 
-  /** Counts a collection that nobody has asked for. Times are monotonic ms. */
+  /** Counts a collection that V8 has started because a generation was full. Times are monotonic ms. */
   collected(kind: 'full' | 'young', now: number): void {
     if (now < this.#collectedAt[kind] + BETWEEN_MS[kind]) this.#busyUntil = now + BUSY_MS;
     this.#collectedAt[kind] = now;

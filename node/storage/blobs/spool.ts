@@ -156,7 +156,7 @@ export class Spool implements BlobWriter {
     this.#writing = undefined;
   }
 
-  /** Whether `finish` can write the waiting pieces together with the table, because nobody waits for them. */
+  /** Whether the remaining pieces are left to `finish`, which writes them with the table. Not if a reader or writer waits. */
   get #endsInOneWrite(): boolean {
     return this.#isClosed && !this.#follower && !this.#room;
   }
