@@ -15,8 +15,7 @@ export interface BurstReport {
 /** Maximum number of reports per message. */
 export const BURST_REPORTS_MAX = 32;
 
-/** Bursts of demand that a PoP has counted. */
-export const BURST_TOPIC = gossipTopic({
+const BURST_TOPIC_1 = gossipTopic({
   name: 'rising',
   id: 'rising/1',
   flood: true,
@@ -33,3 +32,6 @@ export const BURST_TOPIC = gossipTopic({
     ([, reports]) => reports.map(([key, size, expected]): BurstReport => ({ key16: key, size, expected })),
   ),
 });
+
+/** Bursts of demand that a PoP has counted. The versions differ only in that the second may bypass gossipsub. */
+export const BURST_TOPIC = gossipTopic({ ...BURST_TOPIC_1, id: 'rising/2', older: [BURST_TOPIC_1] });

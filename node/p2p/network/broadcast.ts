@@ -1,13 +1,12 @@
 import { PresageError } from '../../../protocol/core/errors.ts';
 import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import { streamProtocol } from '../../../protocol/core/ports/streams.ts';
-import { versionsOf } from '../../../protocol/core/ports/versions.ts';
 import { opaque } from '../../../protocol/core/wire/codec.ts';
 import { DIRECT_TOPICS } from './protocols.ts';
 
 const ID_BYTES_MAX = 255;
-const VERSIONS = new Map(DIRECT_TOPICS.flatMap(versionsOf).map((topic) => [topic.id, topic]));
-const MESSAGE_BYTES_MAX = Math.max(...[...VERSIONS.values()].map(({ message }) => message.maxBytes));
+const VERSIONS = new Map(DIRECT_TOPICS.map((topic) => [topic.id, topic]));
+const MESSAGE_BYTES_MAX = Math.max(...DIRECT_TOPICS.map(({ message }) => message.maxBytes));
 
 /**
  * Carries a gossip message from its author straight to another PoP, which does not forward it. The connection proves

@@ -14,7 +14,7 @@ import { CONSENSUS_PROTOCOL, CONSENSUS_TOPIC } from '../../../protocol/consensus
 import { CLAIM_PROTOCOL } from '../../../protocol/core/legacy/claims.ts';
 import type { GossipTopic } from '../../../protocol/core/ports/gossip.ts';
 import type { StreamProtocol } from '../../../protocol/core/ports/streams.ts';
-import { commonVersion } from '../../../protocol/core/ports/versions.ts';
+import { commonVersion, versionsOf } from '../../../protocol/core/ports/versions.ts';
 import { ANNOUNCEMENT_TOPIC } from '../../../protocol/demand/announcement.ts';
 import { PAST_PROTOCOL } from '../../../protocol/demand/past.ts';
 import { PUBLICATION_PROTOCOL } from '../../../protocol/demand/publication.ts';
@@ -108,13 +108,15 @@ export const TOPICS: readonly GossipTopic[] = [
   SIGNAL_TOPIC,
   SUMMARY_TOPIC,
 ];
-/** Topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. */
+/**
+ * Versions of topics with so many messages that they bypass gossipsub while their author is connected to all PoPs. A
+ * release drops those that its own list lacks, so a topic needs a new version to join this one.
+ */
 export const DIRECT_TOPICS: readonly GossipTopic[] = [
-  CONSENSUS_TOPIC,
-  CATALOGUE_TOPIC,
-  GENERATION_TOPIC,
-  REPORT_TOPIC,
-  ROUTING_TOPIC,
+  ...[CONSENSUS_TOPIC, CATALOGUE_TOPIC, GENERATION_TOPIC, REPORT_TOPIC, ROUTING_TOPIC].flatMap<GossipTopic>(
+    versionsOf,
+  ),
+  BURST_TOPIC,
 ];
 
 /**
