@@ -49,7 +49,16 @@ export class FillWriter {
     fetched: Fetched,
     described: Pick<
       Streaming,
-      'file' | 'headers' | 'names' | 'variant' | 'lifetimeMs' | 'bornAt' | 'rule' | 'isReusable' | 'end'
+      | 'file'
+      | 'originStatus'
+      | 'headers'
+      | 'names'
+      | 'variant'
+      | 'lifetimeMs'
+      | 'bornAt'
+      | 'rule'
+      | 'isReusable'
+      | 'end'
     >,
   ): Streaming {
     const { status, headers, length } = fetched.response;

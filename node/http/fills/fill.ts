@@ -185,6 +185,8 @@ export interface Streaming extends Aged {
   /** Set if the body is only the head of a file. */
   readonly file: SlicedFile | undefined;
   readonly status: number;
+  /** Differs from `status` if a head was cut from a whole file. */
+  readonly originStatus: number;
   /** Headers as the origin sent them, for the leader. */
   readonly received: Fields;
   /** Headers as they are stored, for collapsed requests. */

@@ -438,6 +438,7 @@ export class Fills {
     this.#context.partials.drop(key16);
     return this.#writer.stream(fill, request, file ? this.slicer.cutHead(file, fetched, fill) : fetched, {
       file,
+      originStatus: response.status,
       headers,
       names,
       variant,

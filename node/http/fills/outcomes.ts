@@ -243,7 +243,7 @@ export class Outcomes {
             kind: isFromPeer ? 'peer' : 'miss',
             detail: isFromPeer ? 'peer' : undefined,
             why,
-            originStatus: isFromPeer ? undefined : status,
+            originStatus: isFromPeer ? undefined : streaming.originStatus,
             isStored: true,
             isCollapsed: !leader,
             isReusable,

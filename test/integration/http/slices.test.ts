@@ -94,7 +94,8 @@ describe('Sliced files', () => {
 
   it('cuts a download above storage.maxObject into slices, with one origin request for all clients', async () => {
     await begin({ options: { maxObjectBytes: 2 * MIB } });
-    for (const { body } of await Promise.all([get(), get()])) expect(body.equals(FILM)).toBe(true);
+    for (const { body, cache } of await Promise.all([get(), get()]))
+      expect([body.equals(FILM), cache]).toEqual([true, expect.not.stringContaining('fwd-status=206')]);
     await stored(10);
     expect(origin.requests).toHaveLength(1);
   });
