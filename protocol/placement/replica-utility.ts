@@ -307,6 +307,9 @@ export class ReplicaUtility {
       // A private response must not become a co-requested file, because other clients cannot use it.
       if (shareable) known.clients.add(clientPrefix);
     }
+    // A replica would come too late for a request in this batch, which would still count as its use.
+    const isAhead = ({ resource }: ReplicationOrder) =>
+      !resources.has(this.#numbers.keyOf(resource) as Key16);
     return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
       const resource = this.#use(key16, size, site);
       // A proactive replica counts as used only if it saved a client the wait for the origin.
@@ -316,7 +319,9 @@ export class ReplicaUtility {
       this.families.requested(key16, now);
       this.#lastRequests.add(resource, now, count);
       const coRequested = (client: number) =>
-        this.#utility.visit(resource, client, now).filter((order) => this.#mayPrefetch(order));
+        this.#utility
+          .visit(resource, client, now)
+          .filter((order) => isAhead(order) && this.#mayPrefetch(order));
       return [...clients].flatMap((client) => this.#order(coRequested(client), now));
     });
   }

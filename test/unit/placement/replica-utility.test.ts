@@ -83,6 +83,17 @@ describe('ReplicaWorth', () => {
     expect(copies).toMatchObject([{ key16: key(2), kind: 'companions' }]);
   });
 
+  it('takes no credit for a co-requested file that its client has already requested', () => {
+    const stored = [1, 2];
+    const before = createUtility(100, stored);
+    for (let client = 1; client < 6; client += 1)
+      before.request(stored.map((n) => request(n, START, client)));
+    const after = createUtility(100, [1]);
+    after.restore(saved(before, START));
+    expect(after.request(stored.map((n) => request(n, START + MINUTE_MS, 9)))).toEqual([]);
+    expect(after.copies.find(({ kind }) => kind === 'companions')).toMatchObject({ bytes: 0, uses: 0 });
+  });
+
   it('restores the outcomes of replicas, counting missing ones as evicted', () => {
     const before = createUtility();
     for (const n of [1, 2, 3]) {
