@@ -19,6 +19,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   ORIGIN_REGION: 502,
   ORIGIN_REDIRECT: 502,
   ORIGIN_CORRUPT: 502,
+  ORIGIN_CHANGED: 502,
   ORIGIN_PROTOCOL: 502,
   ACTOR_STOPPED: 503,
   CANCELLED: 503,
@@ -33,6 +34,9 @@ export function refusalReply(error: PresageError, pop: string, tlsPort: number |
       : problemOf(error, pop, typeof status === 'number' ? status : undefined);
   return ownReply(response, { kind: 'none', error: error.code });
 }
+
+/** Whether only the cache has failed, so that the origin can still serve the client. */
+export const isOfCache = ({ code }: PresageError): boolean => /^(?:CONTENT|STORE)_/.test(code);
 
 /** Returns the reply to a miss whose fetch has failed. */
 export const failureReply = (error: PresageError, pop: string, why: Forwarded, detail?: string): Reply =>

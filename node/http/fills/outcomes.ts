@@ -10,7 +10,7 @@ import { heldAfterFailure, reuseOf, type Selected } from '../cache/lookup.ts';
 import { NO_BODY, type Reply, type Sent, withEnded } from '../cache/reply.ts';
 import type { Forwarded, Source } from '../cache/source.ts';
 import { ageOf, type StoredResponse } from '../cache/stored-response.ts';
-import { failureReply } from '../delivery/errors.ts';
+import { failureReply, isOfCache } from '../delivery/errors.ts';
 import { formatOf } from '../formats/formats.ts';
 import { TEXT_BYTES_MAX } from '../formats/text.ts';
 import { discard } from '../origins/bodies.ts';
@@ -255,7 +255,7 @@ export class Outcomes {
       file,
       fallback: async (error) => {
         const failure = error === undefined ? undefined : coded(error);
-        if (failure && !failure.code.startsWith('CONTENT_')) return failureReply(failure, pop, why);
+        if (failure && !isOfCache(failure)) return failureReply(failure, pop, why);
         // The bytes that this request needs were discarded before it could read them.
         this.#fills.withdraw(fill);
         return undefined;

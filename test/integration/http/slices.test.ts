@@ -2,8 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { request } from 'undici';
-import { afterEach, describe, expect, it } from 'vitest';
-import { HEAD_BYTES, sliceOf } from '../../../protocol/core/slices.ts';
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { PresageError } from '../../../protocol/core/errors.ts';
+import { key16Of } from '../../../protocol/core/ids.ts';
+import { HEAD_BYTES, sliceKey, sliceOf } from '../../../protocol/core/slices.ts';
 import { type EdgeSetting, type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { FileOrigin, MIB } from '../../support/file-origin.ts';
 
@@ -122,6 +124,28 @@ describe('Sliced files', () => {
     await edge.replication.copy(site, { key, key16 }, { source: 'plan', pace: async () => undefined, bytes });
     expect(await expectRange(0, 10)).toContain('hit');
     expect(origin.sentBytes).toBe(10 + 2 * HEAD_BYTES);
+  });
+
+  it('serves a client that has joined the failing replication of a slice', async () => {
+    await begin();
+    await expectRange(0, MIB);
+    await stored(1);
+    const { edge, site } = under;
+    const key = sliceKey({ ...sliceOf(slices()[0]!.key)!, index: 1 });
+    const joined = Promise.withResolvers<void>();
+    vi.spyOn(edge.core.context.deps.origin, 'fetch').mockImplementationOnce(async () => {
+      await joined.promise;
+      throw new PresageError('ORIGIN_UNREACHABLE');
+    });
+    const joins = vi.spyOn(edge.fills, 'join');
+    const name = { key, key16: key16Of(key, site.secret) };
+    const copy = edge.replication.copy(site, name, { source: 'plan', pace: async () => undefined });
+    await expect.poll(() => joins.mock.calls).toHaveLength(1);
+    const client = expectRange(5, MIB + 5);
+    await expect.poll(() => joins.mock.calls).toHaveLength(2);
+    joined.resolve();
+    await expect(copy).rejects.toMatchObject({ code: 'ORIGIN_UNREACHABLE' });
+    await client;
   });
 
   it('answers conditions, HEAD and unsatisfiable ranges from the head alone', async () => {

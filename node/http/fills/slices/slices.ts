@@ -14,7 +14,7 @@ import type { Resolved } from '../../admission/request.ts';
 import type { Cache } from '../../cache/cache.ts';
 import type { EdgeContext } from '../../cache/context.ts';
 import type { BodySource, Reply } from '../../cache/reply.ts';
-import { failureReply } from '../../delivery/errors.ts';
+import { failureReply, isOfCache } from '../../delivery/errors.ts';
 import type { BegunFile } from '../../messages/messages.ts';
 import { forwardRead } from '../../proxy/reads.ts';
 import { firstOf } from '../../semantics/fields.ts';
@@ -202,8 +202,9 @@ export class Slices {
       fallback: async (error) => {
         if (slicer.isRetired(file)) return head.fallback?.();
         const failure = coded(error);
-        // The origin has refused or redirected this client, which should get that response.
-        return failure.data.refusal === undefined ? failureReply(failure, context.pop, 'partial') : passOn();
+        // If the origin has refused or redirected this client, it should get that response.
+        if (isOfCache(failure) || failure.data.refusal !== undefined) return passOn();
+        return failureReply(failure, context.pop, 'partial');
       },
       // Slices have their own demand, so that for the resource concerns only the head.
       size: () => STORED_HEAD_BYTES,
