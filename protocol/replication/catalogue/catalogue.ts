@@ -658,9 +658,11 @@ export class Catalogue {
       );
       if (!victim) return false;
       this.inventory.remove(victim.id);
+      // If the store had already evicted the entry, a write would find nothing to drop. So no copy may stay behind.
+      const isGone = !this.has(victim.key16);
+      if (isGone) this.onChange(victim.key16);
       if (!this.versions.get(victim.id)) this.log.exclude(victim.id);
-      // The store had already evicted the entry, so this PoP no longer holds the replica at all.
-      else if (!this.has(victim.key16)) this.log.append(victim.id);
+      else if (isGone) this.log.append(victim.id);
     }
     return true;
   }

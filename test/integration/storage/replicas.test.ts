@@ -90,6 +90,26 @@ describe('ReplicaStore', () => {
     });
   });
 
+  it('reports a change when memory loses a response that the disk has already lost', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      const { catalogue } = pop.replicas;
+      let stored = 0;
+      const storeAnother = () =>
+        pop.fetchedSmall(resource(`a.example/${stored++}`), randomBytes(15_000).toString('hex'));
+      while (stored < 100) await storeAnother();
+      await pop.replicas.freeSpace(Number.MAX_SAFE_INTEGER, 0);
+      const held = [...catalogue.inventory].map(({ key16 }) => key16);
+      const changed = new Set<string>();
+      catalogue.onChange = (scope) => changed.add(scope);
+      while (stored < 300) await storeAnother();
+      const gone = held.filter((key16) => !catalogue.has(key16));
+      expect(gone).not.toEqual([]);
+      expect(gone.filter((key16) => !changed.has(key16))).toEqual([]);
+      await pop.close();
+    });
+  });
+
   it('serves a response for one use without unloading more valuable ones, or announcing it again', async () => {
     await withDirectory(async (directory) => {
       const pop = await open(directory);
