@@ -347,6 +347,10 @@ export class ReplicaStore implements ReplicaIndex {
     await this.commit(this.catalogue.drop(variantId(key16, variantHash(variant))));
   }
 
+  release(content: BlobHash): void {
+    this.#unused.add(content);
+  }
+
   touch(replica: Replica): void {
     const change = this.catalogue.touch(replica);
     // Peers learn of the version even if it cannot be written.
@@ -485,7 +489,7 @@ export class ReplicaStore implements ReplicaIndex {
       return change?.replica;
     } finally {
       // The blob of a refused response would otherwise stay on disk until the next start.
-      if (fetched && !fetched.body) this.#unused.add(fetched.content);
+      if (fetched && !fetched.body) this.release(fetched.content);
     }
   }
 }

@@ -223,6 +223,8 @@ export interface ReplicaIndex {
   ): Promise<Replica | undefined>;
   /** Deletes one variant (eviction or invalidation by an unsafe method). */
   drop(key16: Key16, variant: string): Promise<void>;
+  /** Gives up the blob of a response that must not be stored. Its readers can finish. */
+  release(content: BlobHash): void;
   /** Counts a use, which affects eviction and the statistics of replicated bytes. */
   touch(replica: Replica): void;
 }

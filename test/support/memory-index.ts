@@ -1,4 +1,4 @@
-import type { Key16, PopId, ResourceKey, SiteId } from '../../protocol/core/ids.ts';
+import type { BlobHash, Key16, PopId, ResourceKey, SiteId } from '../../protocol/core/ids.ts';
 import {
   type FetchedResponse,
   type FetchTicket,
@@ -17,6 +17,7 @@ import { freshen } from '../../protocol/replication/catalogue/change.ts';
 export class MemoryIndex implements ReplicaIndex, Invalidations {
   readonly replicas = new Map<Key16, Replica[]>();
   readonly touched: Replica[] = [];
+  readonly released: BlobHash[] = [];
   readonly #pop = 'pop-under-test' as PopId;
   readonly #purges: { key16: Key16; soft: boolean }[] = [];
   readonly #standings = new WeakMap<Replica, Validity>();
@@ -121,6 +122,10 @@ export class MemoryIndex implements ReplicaIndex, Invalidations {
     const rest = this.get(key16).filter((replica) => replica.variant !== variant);
     if (rest.length === 0) this.replicas.delete(key16);
     else this.replicas.set(key16, rest);
+  }
+
+  release(content: BlobHash): void {
+    this.released.push(content);
   }
 
   touch(replica: Replica): void {

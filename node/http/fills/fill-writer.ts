@@ -163,6 +163,7 @@ export class FillWriter {
     if (!isPaced && !parent)
       fetchTimes.transfer(resolved.site.id, body.length, clock.monotonic() - startedAt);
     if (beforeStore && body.fitsMemory) await beforeStore({ headers, read: () => bytesOf(body.read()) });
+    // Readers that have fallen behind the memory window need the blob, even if it is outdated.
     if (fill.invalidated && body.fitsMemory) {
       stopStoring(new PresageError('CONTENT_FENCED'));
       return aborted;
@@ -173,7 +174,7 @@ export class FillWriter {
       body.stored(content.content);
       const { status } = response;
       fill.invalidated ||= model !== undefined && model.bodyId !== bodyIdOf(file, content.content);
-      if (fill.invalidated && content.body) return undefined;
+      if (fill.invalidated) return content.body ? undefined : void index.release(content.content);
       const stored = await index.store(ticket, {
         ...content,
         variant,
@@ -196,8 +197,6 @@ export class FillWriter {
       // The main thread must see the first use of a proactive replica.
       if (parsed && source === 'client' && !fill.invalidated) this.#context.threads?.stored(parsed);
       await this.#limitVariants(resolved.key16);
-      // The invalidated response was stored only for readers that had fallen behind the memory window.
-      if (fill.invalidated && stored) await index.drop(stored.key16, stored.variant);
       return fill.invalidated ? undefined : stored;
     } catch (error) {
       stopStoring(error);

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { request } from 'undici';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { ResourceKey } from '../../../protocol/core/ids.ts';
 import { begin, digest, end, get, held, keyOf, origin, slowClient, under } from './fill-fixture.ts';
 
@@ -59,6 +59,33 @@ describe('Fills', () => {
     await pause(50);
     expect(held('/a')).toEqual([]);
   });
+
+  it.each([200_000, 20_000_000])(
+    'never offers %i bytes that a write has outdated on their way to the disk',
+    async (size) => {
+      await begin((message, response) => {
+        const body = Buffer.alloc(message.method === 'GET' ? size : 0);
+        response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': body.length }).end(body);
+      });
+      const create = under.blobs.create.bind(under.blobs);
+      const written = Promise.withResolvers<void>();
+      vi.spyOn(under.blobs, 'create').mockImplementationOnce((...args) => {
+        const writer = create(...args);
+        const finish = writer.finish.bind(writer);
+        writer.finish = async () => {
+          await (await request(`${under.url}/a`, { method: 'PUT' })).body.dump();
+          return finish().finally(written.resolve);
+        };
+        return writer;
+      });
+      const stores = vi.spyOn(under.index, 'store');
+      expect((await get('/a')).bytes).toHaveLength(size);
+      await written.promise;
+      await under.edge.fills.written();
+      expect(stores).not.toHaveBeenCalled();
+      expect(under.index.released).toHaveLength(1);
+    },
+  );
 });
 
 describe('Edge.close', () => {
