@@ -2,7 +2,7 @@ import { LRUCache } from 'lru-cache';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { Key16, SiteId } from '../../../protocol/core/ids.ts';
 import type { DemandClock } from '../../../protocol/core/ports/clock.ts';
-import type { FetchTicket, ReplicaIndex } from '../../../protocol/core/replica.ts';
+import { type FetchTicket, isParticular, type ReplicaIndex } from '../../../protocol/core/replica.ts';
 import { SLICE_BYTES } from '../../../protocol/core/slices.ts';
 import { areStorable, tagsFit } from '../../../protocol/core/wire/http-metadata.ts';
 import type { OwnAudience } from '../../../protocol/sites/audience.ts';
@@ -11,7 +11,7 @@ import { bornAtOf, type CachePolicy, whyNotStored } from '../semantics/cache-pol
 import { type Fields, firstOf } from '../semantics/fields.ts';
 import { type ContentRange, OF_MESSAGE, statedRangeIn } from '../semantics/ranges.ts';
 import { surrogateKeysOf } from '../semantics/surrogate-keys.ts';
-import { type ResponseHead, variantFor } from '../semantics/variants.ts';
+import { keyedNames, mayServeCommon, type ResponseHead, variantFor } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import { type Aged, type Fetched, storedFields } from './stored-response.ts';
 
@@ -66,7 +66,10 @@ export class PartialResponses {
   /** Returns the partial response that matches a request, of any age, unless it is purged. */
   select({ key16, site, effectiveRules }: Resolved, lines: RequestLines): PartialResponse | undefined {
     const kept = this.#kept.get(key16);
-    if (!kept || kept.variant !== variantFor(lines, { status: 200, headers: kept.headers })) return undefined;
+    if (!kept) return undefined;
+    const head = { status: 200, headers: kept.headers };
+    if (kept.variant !== variantFor(lines, head)) return undefined;
+    if (!isParticular(kept.variant) && !mayServeCommon(lines, head, keyedNames(head))) return undefined;
     // Only replicas become stale while purges may be missing.
     if (site.cutOff === 'revalidate') return undefined;
     if (kept.ticket.configHash !== effectiveRules.configHash) return undefined;

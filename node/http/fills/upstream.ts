@@ -333,9 +333,9 @@ export class Upstream {
       return this.#manifests.fetch(fill, request, stored, (method) =>
         method === 'GET' && !stored ? send([]) : this.#send(request, [], fill, method),
       );
-    // The fields of a shared response must not make a personal one look cacheable.
-    const known =
-      stored || request.uncollapsed ? undefined : partials.select(request.resolved, request.lines);
+    // A personal response may have the validator of a shared one, but must get neither its fields nor its bytes.
+    const mayBePersonal = request.uncollapsed || request.isRestored || request.lines('cookie').length > 0;
+    const known = stored || mayBePersonal ? undefined : partials.select(request.resolved, request.lines);
     return known ? fetchRest(known, send, deps.clock.now()) : send([]);
   }
 

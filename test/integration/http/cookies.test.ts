@@ -177,6 +177,34 @@ describe('A page behind a login check', () => {
   });
 });
 
+describe('A range that an anonymous client has left', () => {
+  /** Both versions have the same ETag, like files that were written in the same second. */
+  const twins =
+    (fields: object): Handler =>
+    ({ headers }, response) => {
+      const [text, control] = headers.cookie ? ['SIGNED-IN!', 'private'] : ['anonymous.', 'max-age=60'];
+      const common = { etag: '"1"', 'cache-control': control, ...fields };
+      const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
+      if (!first) return void response.writeHead(200, common).end(text);
+      const part = text.slice(Number(first), Number(last || 9) + 1);
+      const range = `bytes ${first}-${Number(first) + part.length - 1}/10`;
+      response.writeHead(206, { ...common, 'content-range': range }).end(part);
+    };
+
+  it('does not become a part of the response to a request with cookies', async () => {
+    const { get, origin } = await begin(twins({}));
+    expect(await get({ range: 'bytes=0-4' })).toBe('anony');
+    expect(await get(SIGNED_IN)).toBe('SIGNED-IN!');
+    expect(origin.seen.at(-1)?.headers).not.toHaveProperty('range');
+  });
+
+  it('does not serve cookies by which the origin varies, although a preset removes them', async () => {
+    const { get } = await begin(twins({ vary: 'Cookie' }), 'preset = "static"');
+    expect(await get({ range: 'bytes=0-4' }, '/a.bin')).toBe('anony');
+    expect(await get({ range: 'bytes=0-4', ...SIGNED_IN }, '/a.bin')).toBe('SIGNE');
+  });
+});
+
 describe('A public response for clients with cookies', () => {
   it.each([
     ['at once', open],
