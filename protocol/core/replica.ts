@@ -211,7 +211,8 @@ export interface ReplicaIndex {
   adopt(replica: Replica): Promise<Replica | undefined>;
   /**
    * Updates the header fields after a 304 (RFC 9111 §4.3.4), and advances the purge fence to the ticket. An update that
-   * `isRoutine` changes only the times of a response, and need not reach the disk at once.
+   * `isRoutine` changes only the times of a response, and need not reach the disk at once. Never rejects: if the disk
+   * fails, the update holds in memory.
    */
   refresh(
     ticket: FetchTicket,
@@ -221,7 +222,7 @@ export interface ReplicaIndex {
     receivedAt: number,
     isRoutine?: boolean,
   ): Promise<Replica | undefined>;
-  /** Deletes one variant (eviction or invalidation by an unsafe method). */
+  /** Deletes one variant. Never rejects: if the disk fails, the deletion is written once it recovers. */
   drop(key16: Key16, variant: string): Promise<void>;
   /** Gives up the blob of a response that must not be stored. Its readers can finish. */
   release(content: BlobHash): void;

@@ -161,8 +161,7 @@ export class EdgeContext {
   async lost({ key16, variant }: Replica, error: unknown): Promise<void> {
     const code = codeOf(error);
     this.deps.metrics.count('edge_lost_content_total', { code });
-    // If the write fails, the replica is still removed from memory.
-    if (!code.startsWith('STORE_')) await this.deps.index.drop(key16, variant).catch(() => undefined);
+    if (!code.startsWith('STORE_')) await this.deps.index.drop(key16, variant);
   }
 }
 

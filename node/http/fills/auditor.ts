@@ -160,8 +160,7 @@ export class Auditor {
     metrics.count('audits_total', { signer, verdict });
     if (verdict === 'forged')
       log.error('a PoP has signed a body that the origin did not send', { signer, key16 });
-    // If the write fails, the replica is still removed from memory.
-    if (original?.variant !== variant) await index.drop(key16, variant).catch(() => undefined);
+    if (original?.variant !== variant) await index.drop(key16, variant);
   }
 }
 

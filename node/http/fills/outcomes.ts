@@ -336,9 +336,7 @@ export class Outcomes {
     const { exchange, why } = miss;
     const outdated = miss.stale?.stored.replica;
     miss.stale = undefined;
-    // If the write fails, the replica is still removed from memory.
-    if (outdated)
-      await this.#context.deps.index.drop(outdated.key16, outdated.variant).catch(() => undefined);
+    if (outdated) await this.#context.deps.index.drop(outdated.key16, outdated.variant);
     if ((exchange.request.range ?? 'bytes=0-') === 'bytes=0-') return undefined;
     const source = { kind: 'miss', why, detail: 'partial' } as const;
     return this.#cache.partialReply(exchange, source) ?? forwardRead(this.#context, exchange, source);

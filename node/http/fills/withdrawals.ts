@@ -23,8 +23,7 @@ export function dropIfWithdrawn(context: EdgeContext, request: FillRequest, stat
   // Whoever has just got the stale response would get it again and again.
   const isMissingForReader = purpose === 'revalidation' && MISSING.has(status);
   if (!isMissingForReader && isPersonal(request, stored)) return;
-  // If the write fails, the replica is still removed from memory.
-  index.drop(resolved.key16, stored.replica.variant).catch(() => undefined);
+  void index.drop(resolved.key16, stored.replica.variant);
 }
 
 /** The response for a signed-in user proves nothing about the response for other clients. */

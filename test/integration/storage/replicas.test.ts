@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { standaloneNetwork } from '../../../node/cluster/standalone.ts';
+import { SegmentLog } from '../../../node/storage/segments/log.ts';
+import { PresageError } from '../../../protocol/core/errors.ts';
 import type { Key16, RegionId } from '../../../protocol/core/ids.ts';
 import { MAX_BODY_BYTES } from '../../../protocol/core/ports/entries.ts';
 import { resource, tag, url } from '../../unit/purge/invalidation/pops.ts';
@@ -86,6 +88,23 @@ describe('ReplicaStore', () => {
       for (const { key, key16 } of pages)
         expect(await textsOf(pop, key16)).toEqual([key.padEnd(20_000, '.')]);
       expect(pop.replicas.catalogue.inventory.memoryBytes).toBeLessThan(1_100_000);
+      await pop.close();
+    });
+  });
+
+  it('renews and drops a response in memory while the disk is full', async () => {
+    await withDirectory(async (directory) => {
+      const pop = await open(directory);
+      await pop.fetchedSmall(page, 'text');
+      const [replica] = pop.replicas.get(page.key16);
+      const later = replica!.receivedAt + 1;
+      const full = vi.spyOn(SegmentLog.prototype, 'flush').mockRejectedValue(new PresageError('STORE_FULL'));
+      onTestFinished(() => full.mockRestore());
+      const renewed = await pop.replicas.refresh(pop.begin(page), replica!, [], later, later);
+      expect([renewed?.receivedAt, pop.replicas.writeFailure]).toEqual([later, 'STORE_FULL']);
+      await pop.replicas.drop(page.key16, '');
+      expect(await textsOf(pop, page.key16)).toEqual([]);
+      full.mockRestore();
       await pop.close();
     });
   });

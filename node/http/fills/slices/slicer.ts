@@ -157,8 +157,7 @@ export class Slicer {
   /** Stops using a version, and deletes its stored head, so that peers do not start downloads that would be cut. */
   retire(file: SlicedFile, { site }: Resolved): void {
     this.#retired.set(idOf(file), this.#context.deps.clock.monotonic() + RETIRED_MS);
-    // If the store fails, this PoP still ignores the head.
-    this.#dropRetiredHead(key16Of(file.key, site.secret)).catch(() => undefined);
+    void this.#dropRetiredHead(key16Of(file.key, site.secret));
   }
 
   async #dropRetiredHead(key16: Key16): Promise<void> {
