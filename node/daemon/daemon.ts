@@ -319,7 +319,8 @@ async function openPlatform(
     certificateAuthority: (deps) => acmeAuthority(config, deps),
     neuralNetwork: () => trainer.parameters,
     utilization: eventLoopUtilization(),
-    yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
+    // The tick lets it follow whatever else this turn schedules, such as a response for an HTTP thread.
+    yieldTurn: () => new Promise((resolve) => process.nextTick(setImmediate, resolve)),
   };
 }
 

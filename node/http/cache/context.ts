@@ -247,7 +247,7 @@ export interface EdgeDependencies extends ResolverDeps, Pick<World, 'clock' | 'd
   readonly written?: (changes: readonly Change[]) => Promise<void>;
   /** If absent, no load is shed. */
   readonly memory?: Memory;
-  /** Resolves in the next turn of the event loop. If absent, large downloads do not take turns. */
+  /** Resolves in the next turn of the event loop. If absent, nothing makes way for other clients. */
   readonly yieldTurn?: () => Promise<void>;
   /** Records the duration of origin fetches. */
   readonly fetchTimes: FetchTimes;

@@ -92,7 +92,7 @@ export class FillWriter {
     { headers, variant, file, end }: Pick<Streaming, 'headers' | 'variant' | 'file' | 'end'>,
     body: StreamingBody,
   ): Promise<Replica | undefined> {
-    const { index, clock, fetchTimes } = this.#context.deps;
+    const { index, clock, fetchTimes, yieldTurn } = this.#context.deps;
     const startedAt = clock.monotonic();
     const check = file ? undefined : hashCheckOf(resolved.key, response);
     let isPaced = fill.pace !== undefined;
@@ -170,6 +170,8 @@ export class FillWriter {
     }
     fill.ending = true;
     try {
+      // The clients go first. Otherwise they would wait for the hash and the index.
+      await yieldTurn?.();
       const content = await writer.finish();
       body.stored(content.content);
       const { status } = response;
