@@ -130,7 +130,6 @@ describe.runIf(IS_LONG)('A PoP whose store keeps turning over', () => {
       }
     };
     await Promise.all(Array.from({ length: CLIENTS }, client));
-    expect(faults).toEqual([]);
-    expect(await daemon.stop()).toBe(0);
+    expect([faults, await daemon.stop()]).toEqual([[], 0]);
   });
 });
