@@ -338,9 +338,10 @@ export class ReplicaStore implements ReplicaIndex {
     const wasLoaded = this.get(replica.key16).some(({ variant }) => variant === replica.variant);
     const change = this.catalogue.refresh(ticket, replica, headers, requestedAt, receivedAt, this.#moment());
     // An entry contains its body, which would be written again with every request.
-    if (!isRecorded || change?.writes.length !== 1) return this.#finish(change).catch(() => change?.replica);
+    const skipsDisk = isRecorded && change?.writes.length === 1;
     // Peers may have been told a guess about a replica that was only on disk.
-    return wasLoaded ? change.replica : this.#finish({ ...change, writes: [] }).catch(() => change.replica);
+    if (skipsDisk && wasLoaded) return change.replica;
+    return this.#finish(skipsDisk ? { ...change, writes: [] } : change).catch(() => change?.replica);
   }
 
   async drop(key16: Key16, variant: string): Promise<void> {

@@ -222,7 +222,7 @@ export interface ReplicaIndex {
     receivedAt: number,
     isRoutine?: boolean,
   ): Promise<Replica | undefined>;
-  /** Deletes one variant. Never rejects: if the disk fails, the deletion is written once it recovers. */
+  /** Deletes one variant. Never rejects: a limited number of deletions wait in memory for a disk that fails. */
   drop(key16: Key16, variant: string): Promise<void>;
   /** Gives up the blob of a response that must not be stored. Its readers can finish. */
   release(content: BlobHash): void;

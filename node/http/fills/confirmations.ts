@@ -85,11 +85,9 @@ export class Confirmations {
     const ticket = index.begin(key, key16, site, configHash);
     const isConfirmed = await this.#ask(outgoing, stored).catch(() => undefined);
     if (isConfirmed === undefined) return void clock.after(RETRY_MS, forget);
-    const written = isConfirmed
-      ? index.refresh(ticket, replica, headers, requestedAt, receivedAt)
-      : index.drop(key16, variant);
-    // If the write fails, the change still applies in memory.
-    await written.then(forget, forget);
+    if (isConfirmed) await index.refresh(ticket, replica, headers, requestedAt, receivedAt);
+    else await index.drop(key16, variant);
+    forget();
   }
 
   /** Throws if the origin fails. */
