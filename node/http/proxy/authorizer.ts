@@ -108,7 +108,8 @@ function canonicalFormOf(
 /** Returns the smallest request for which the client's credentials are valid. */
 function authRequestFor({ request, resolved }: Exchange, whole: OriginRequest): OriginRequest {
   // A redirect may lead to a login page, whose success proves nothing.
-  const outgoing = { ...whole, settings: { ...resolved.effectiveRules.settings, follow: [] } };
+  const settings = { ...resolved.effectiveRules.settings, follow: [] };
+  const outgoing = { ...whole, settings, interim: undefined };
   if (request.signsNarrowing) return outgoing;
   const headers = whole.headers.filter(([name]) => !NARROWING.has(name));
   const signsMethod = isSigned(resolved.verbatim) || /^AWS/.test(request.lines('authorization')[0] ?? '');

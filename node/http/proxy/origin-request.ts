@@ -65,7 +65,6 @@ export function originRequest(
   context: Pick<EdgeContext, 'via'>,
   exchange: Exchange,
   isNeverShared: boolean,
-  interim?: OriginRequest['interim'],
 ): OriginRequest {
   const { request, resolved, permit } = exchange;
   const path = isNeverShared && !resolved.site.private ? resolved.verbatim : request.path;
@@ -80,6 +79,6 @@ export function originRequest(
     network: permit.network,
     signal: permit.signal,
     signIn: exchange.signIn,
-    interim,
+    interim: exchange.interim,
   };
 }

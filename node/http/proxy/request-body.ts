@@ -6,6 +6,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import { nativeSignal } from '../messages/cancellation.ts';
 import { whoContinues } from '../messages/expectation.ts';
 import type { OriginRequest, OriginResponse } from '../origins/origin.ts';
+import type { Fields } from '../semantics/fields.ts';
 
 /** Bytes that an upload must send within each period of the limit `request.progress`. */
 const PROGRESS_BYTES = 64 * 1024;
@@ -83,7 +84,8 @@ export class Upload {
     if (length) headers.push(['content-length', length]);
     if (this.#isHeldBack) headers.push(['expect', '100-continue']);
     const cancel = this.#isHeldBack ? clock.after(CONTINUE_MS, () => this.#continue()) : undefined;
-    const interim = (status: number) => status === 100 && this.#continue();
+    const interim = (status: number, fields: Fields) =>
+      status === 100 ? this.#continue() : this.#exchange.interim(status, fields);
     try {
       const response = await origin.fetch({ ...request, headers, interim, body: this.#body });
       // The origin may read the body while it responds.

@@ -69,10 +69,10 @@ export class Passes {
 
   /** Throws `HTTP_*` only before the origin has got the request. */
   async forward(exchange: Exchange): Promise<Reply> {
-    const { request, permit, action, interim } = exchange;
+    const { request, permit, action } = exchange;
     await permit.beforeFetch();
     if (request.isReduced && !action) request.restore();
-    const sent = originRequest(this.#context, exchange, action !== undefined, action ? undefined : interim);
+    const sent = originRequest(this.#context, exchange, action !== undefined);
     try {
       return this.#replyOf(exchange, await this.#origin.fetch(sent));
     } catch (failure) {

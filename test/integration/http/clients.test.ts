@@ -36,7 +36,9 @@ beforeEach(async () => {
         response.writeHead(200, fields).end(BODY);
         break;
       case '/hints':
-        response.writeEarlyHints({ link: HINT });
+        response.writeEarlyHints({
+          link: message.headers['if-none-match'] ? HINT.replace('style.css', 'again.css') : HINT,
+        });
         setTimeout(() => response.writeHead(200, { ...fields, 'cache-control': 'no-cache' }).end(BODY), 50);
         break;
       default:
@@ -150,10 +152,10 @@ describe.runIf(installed('chromium'))('Chromium', () => {
             [304, 'hit'],
           ]);
       }
-      // Only the early hint refers to the style sheet.
-      // A browser may ignore a hint, so the page is loaded until it follows one.
-      const load = () => browser.evaluate(`${secure}/hints`, '1').then(() => asked('/style.css'));
-      await expect.poll(load, { interval: 500 }).toBeGreaterThan(0);
+      // Only the early hints refer to style sheets. A browser may ignore a hint, so the page is loaded until it follows
+      // one that came with a revalidation.
+      const load = () => browser.evaluate(`${secure}/hints`, '1').then(() => asked('/again.css'));
+      await expect.poll(load, { interval: 200 }).toBeGreaterThan(0);
     } finally {
       await browser.close();
       await agent.close();

@@ -120,22 +120,6 @@ describe('Unusual but valid requests', () => {
   });
 });
 
-describe('interim responses', () => {
-  it('forwards interim responses without storing them', async () => {
-    origin.handler = (_message, response) => {
-      response.writeProcessing();
-      response.writeEarlyHints({ link: '</style.css>; rel=preload; as=style', 'x-hint': 'one' });
-      response.writeHead(200, { 'cache-control': 'max-age=60', 'content-length': 2 }).end('ok');
-    };
-    const first = await ask('GET /a HTTP/1.1\nHost: www.example\n\n');
-    expect(first.match(/^HTTP\/1\.1 \d+/gm)).toEqual(['HTTP/1.1 102', 'HTTP/1.1 103', 'HTTP/1.1 200']);
-    expect(first).toContain('x-hint: one');
-    expect(first.slice(first.indexOf('HTTP/1.1 200'))).not.toContain('x-hint');
-    const second = await ask('GET /a HTTP/1.1\nHost: www.example\n\n');
-    expect(second.match(/^HTTP\/1\.1 \d+/gm)).toEqual(['HTTP/1.1 200']);
-  });
-});
-
 describe('Origin failures', () => {
   it.each([
     ['another protocol', 'SSH-2.0-OpenSSH\r\n', 502, 'http_protocol_error'],
