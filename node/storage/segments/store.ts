@@ -306,12 +306,14 @@ export class SegmentStore implements Entries {
     const logs = this.#working;
     const hash = hashOf(key);
     const place = this.#table.placeOf(hash);
-    for (const log of logs) log.refuseIfFailed(DELETIONS_WAITING_MAX);
-    for (const log of logs) appendDeletion(log, hash);
+    // An entry whose deletion is refused is not served either, until the next start.
     this.#changed?.add(hash);
     if (place) this.#table.remove(place);
+    const released = place && this.#releaseBlob(place);
+    for (const log of logs) log.refuseIfFailed(DELETIONS_WAITING_MAX);
+    for (const log of logs) appendDeletion(log, hash);
     for (const log of logs) this.#evictSoon(log);
-    await Promise.all([place && this.#releaseBlob(place), ...logs.map((log) => log.flush(true))]);
+    await Promise.all([released, ...logs.map((log) => log.flush(true))]);
   }
 
   use(key: EntryKey): void {

@@ -267,6 +267,18 @@ describe('SegmentStore', () => {
     await reopened.close();
   });
 
+  it('stops serving an entry although too much waits for the disk to accept its deletion', async () => {
+    const store = await open({ budgetBytes: 2 ** 34 });
+    await store.put(PAGE, text('page'), text('old'));
+    refuses = true;
+    const backlog = Array.from({ length: 150 }, () => store.put(IMAGE, text('image'), randomBytes(60_000)));
+    await Promise.allSettled(backlog);
+    await expect(store.delete(PAGE)).rejects.toMatchObject({ code: 'STORE_IO' });
+    expect(await store.get(PAGE)).toEqual([]);
+    refuses = false;
+    await store.close();
+  });
+
   it('reports and drops damaged entries during a scan', async () => {
     const store = await open();
     const keys = Array.from({ length: 50 }, () => randomBytes(16).toString('hex') as Key16);
