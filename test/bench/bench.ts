@@ -97,7 +97,8 @@ if (help) {
 }
 const result = await run({ json, cases: positionals.slice(1), flags });
 if (json) process.stdout.write(`${JSON.stringify(result)}\n`);
-else {
+// Without its peer, a run has no ratio.
+else if (!Number.isNaN(result.ratio)) {
   const { name, unit, ours, peer, ratio, runs } = result;
   process.stdout.write(
     `${name}: ${ours} ${unit} against ${peer}, ratio ${ratio.toFixed(2)} (runs: ${runs.join(', ')})\n`,
