@@ -21,7 +21,8 @@ import type {
   ReplicaIndex,
   Validity,
 } from '../../protocol/core/replica.ts';
-import type { Estimates, SitePolicy, UtilityExplanation } from '../../protocol/placement/replica-utility.ts';
+import type { Estimates, UtilityExplanation } from '../../protocol/placement/replica-utility.ts';
+import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
 import type { PurgeSet } from '../../protocol/purge/invalidation/purge-set.ts';
 import { Catalogue } from '../../protocol/replication/catalogue/catalogue.ts';
 import type { CatalogueChange, Moment } from '../../protocol/replication/catalogue/change.ts';
@@ -144,7 +145,7 @@ export class ReplicaStore implements ReplicaIndex {
       meta: deps.database.table(META),
       ruleOf,
       refetch: (key16) => this.onDamage(key16),
-      isPurged: (replica) => this.catalogue.isPurged(replica),
+      isPurged: (replica) => this.catalogue.validity.isPurged(replica),
       drop: (id) => this.commit(this.catalogue.drop(id)),
       encrypt: (replica) => this.#encrypt(replica),
     });
@@ -167,11 +168,11 @@ export class ReplicaStore implements ReplicaIndex {
       utilityOf: (entry) =>
         index?.catalogue.kept.hasTag(entry.tag)
           ? Number.POSITIVE_INFINITY
-          : (index?.catalogue.utility.ofEntry(entry, demand.now()) ?? 0),
+          : (index?.catalogue.utility.eviction.ofEntry(entry, demand.now()) ?? 0),
       utilityOfRecord: (entry) => {
         const replica = replicaOf(entry, blobs, false);
         return replica && index
-          ? index.catalogue.utility.onDisk(index.catalogue.describe(replica), demand.now())
+          ? index.catalogue.utility.eviction.onDisk(index.catalogue.describe(replica), demand.now())
           : SPARE;
       },
       isKept: (tag) => index?.catalogue.kept.hasTag(tag) ?? false,
@@ -198,7 +199,7 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   #removed(entry: EntrySummary, reason: 'evicted' | 'damaged'): void {
-    if (reason === 'evicted') this.catalogue.utility.evicted(entry, this.#world.demand.now());
+    if (reason === 'evicted') this.catalogue.utility.eviction.evicted(entry, this.#world.demand.now());
     this.catalogue.removed(entry.tag);
     this.onAnnounce();
   }
@@ -292,15 +293,15 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   validity(replica: Replica): Validity {
-    return this.catalogue.validity(replica);
+    return this.catalogue.validity.of(replica);
   }
 
   isTrusted(replica: Replica): boolean {
-    return this.catalogue.isTrusted(replica);
+    return this.catalogue.validity.isTrusted(replica);
   }
 
   isSetAside(replica: Replica | FetchTicket): boolean {
-    return this.catalogue.isSetAside(replica);
+    return this.catalogue.validity.isSetAside(replica);
   }
 
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash?: string): FetchTicket {
@@ -308,7 +309,7 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   purgedSince(ticket: FetchTicket, tags?: readonly string[]): boolean {
-    return this.catalogue.purgedSince(ticket, tags);
+    return this.catalogue.validity.purgedSince(ticket, tags);
   }
 
   async store(ticket: FetchTicket, response: FetchedResponse): Promise<Replica | undefined> {

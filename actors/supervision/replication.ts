@@ -4,9 +4,9 @@ import { type Key16, key16Of, type ResourceKey } from '../../protocol/core/ids.t
 import type { World } from '../../protocol/core/ports/world.ts';
 import { fileKeyOf } from '../../protocol/core/slices.ts';
 import type { Location } from '../../protocol/placement/location.ts';
-import type { SitePolicy } from '../../protocol/placement/replica-utility.ts';
 import type { ReplicationKind } from '../../protocol/placement/replication-accounts.ts';
 import { exclusionOf } from '../../protocol/placement/targets.ts';
+import type { SitePolicy } from '../../protocol/placement/tracked-resources.ts';
 import type { OwnAudience } from '../../protocol/sites/audience.ts';
 import { isCanonicalKey } from '../../protocol/sites/key.ts';
 import { keyingOf } from '../../protocol/sites/keying.ts';

@@ -104,7 +104,7 @@ export function createEdge(
         reconciled,
         location: pop.location,
         passesThrough: (replica) => {
-          if (sliceOf(replica.key) || store.utility.admitsSecondReplica(replica.key16, demand.now()))
+          if (sliceOf(replica.key) || store.utility.eviction.admitsSecondReplica(replica.key16, demand.now()))
             return false;
           const stored = edge.parse(replica);
           return !stored.file && stored.fresh(demand.now() + FRESH_MS);
@@ -144,7 +144,7 @@ export function createEdge(
     audience,
     purges,
     originFailed,
-    passedOn: (slice) => store.utility.passedOn(slice, demand.now()),
+    passedOn: (slice) => store.utility.eviction.passedOn(slice, demand.now()),
     region: home,
     tracer: world.tracer,
   });

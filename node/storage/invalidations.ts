@@ -4,7 +4,7 @@ import type { Store } from './storage.ts';
 
 type Parts = Pick<Store, 'replicas' | 'purges' | 'trust' | 'notices'>;
 
-/** Watches every input of `Catalogue.validity`. A new charter counts as an update of the trust. */
+/** Watches every input of `ReplicaValidity`. A new charter counts as an update of the trust. */
 export const invalidationsOf = ({
   replicas: { catalogue },
   purges,

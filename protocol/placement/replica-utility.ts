@@ -1,21 +1,16 @@
-import { BoundedMap } from '../core/bounded-map.ts';
 import type { Key16, PopId, ResourceKey, SiteId } from '../core/ids.ts';
 import { hash32 } from '../core/math/rendezvous.ts';
-import { type EntrySummary, SPARE, tagOf } from '../core/ports/entries.ts';
 import type { Replica } from '../core/replica.ts';
-import { fileOfHead, SLICE_BYTES, type SlicePlace, sliceOf } from '../core/slices.ts';
+import { fileOfHead, sliceOf } from '../core/slices.ts';
 import { isFamily } from '../demand/publication.ts';
 import type { Summary } from '../demand/summary.ts';
 import type { Observation } from '../demand/window.ts';
 import { isShadowKey } from '../sites/shadow-rules.ts';
-import { ClusterDemand } from './cluster-demand.ts';
+import { EvictionUtility } from './eviction-utility.ts';
 import { accountOf, Families, type FamilyScope, type NewFile } from './families.ts';
 import { FetchTimes } from './fetch-times.ts';
-import { LastRequests } from './last-requests.ts';
-import type { Location } from './location.ts';
 import type { FileUse } from './location-messages.ts';
 import { type FetchSource, fetchMs, sourceOfMiss } from './miss-cost.ts';
-import { Probation } from './probation.ts';
 import { RATES, type RateSums, weightsOf } from './rate-weights.ts';
 import { ReplicaWarming, type WarmOrder } from './replica-warming.ts';
 import {
@@ -25,16 +20,21 @@ import {
   type ReplicationKind,
   type ReplicationOutcome,
 } from './replication-accounts.ts';
-import { ResourceNumbers } from './resource-numbers.ts';
-import { SecondReplicas } from './second-replicas.ts';
+import type { ResourceNumbers } from './resource-numbers.ts';
 import { SizeGuesses } from './size-guesses.ts';
-import { REPLICA_SHARE_MAX, type ReplicationExplanation, type ReplicationOrder, Utility } from './utility.ts';
 import {
-  restoreSnapshot,
-  takeSnapshot,
-  type UtilitySnapshot,
-  type UtilityState,
-} from './utility-snapshot.ts';
+  type PeerHoldings,
+  type SitePolicy,
+  type StoredReplicas,
+  TrackedResources,
+} from './tracked-resources.ts';
+import {
+  REPLICA_SHARE_MAX,
+  type ReplicationExplanation,
+  type ReplicationOrder,
+  type Utility,
+} from './utility.ts';
+import { restoreSnapshot, takeSnapshot, type UtilitySnapshot } from './utility-snapshot.ts';
 
 /** Summaries carry the sums of `RateWeights` as integers, in thousandths. */
 const MILLI = 1000;
@@ -119,43 +119,8 @@ interface Requests {
   readonly askedOrigin: boolean;
 }
 
-/** The view of the store that `ReplicaUtility` needs. */
-export interface StoredReplicas {
-  readonly budgetBytes: number;
-  has(key16: Key16): boolean;
-  /** Whether the head of a file is stored, but not all slices of its first `bytes`. */
-  lacksSlices?(key16: Key16, bytes: number): boolean;
-  random(): EntrySummary | undefined;
-}
-
-/** Half-life of the utility that a slice inherits from its file, ms. Slices of old versions must not keep it. */
-const INHERITED_HALF_LIFE_MS = 6 * 3_600_000;
-
-/** Time for which a slice that was read ahead counts as needed, ms, and the maximum number of such slices. */
-const UNREAD_MS = 10_000;
-const UNREAD_MAX = 4_096;
-
 /** A forecast does not say when in its horizon the requests come, so it keeps no response fresh that lives for less, s. */
 const ANTICIPATED_PERIOD_MIN_S = 300;
-
-/** Tells which other PoPs store a resource. */
-interface PeerHoldings {
-  holders(key16: Key16): readonly { readonly pop: PopId }[];
-  /** By their digests. */
-  likelyHolders?(tag: number): readonly PopId[];
-}
-
-/** The charter's replication settings for each site. */
-export interface SitePolicy {
-  /** Whether this PoP is a target for a site. If not, demand at other PoPs causes no replication here. */
-  isTarget(site: SiteId): boolean;
-  /** See `Site.prefetch`, which also covers co-requested files. */
-  prefetches(site: SiteId): boolean;
-  /** See `Site.originPrice`. */
-  originPriceOf(site: SiteId): number;
-  /** The PoPs with which this one divides the files. */
-  readonly location?: Location;
-}
 
 /** The expected time and size of a miss. The edge and the puller measure them, and choose their sources by them. */
 export interface Estimates {
@@ -170,10 +135,11 @@ export const newEstimates = (): Estimates => ({
 
 const UNRESTRICTED: SitePolicy = { isTarget: () => true, prefetches: () => true, originPriceOf: () => 0 };
 
-/** Ranks resources by utility, to decide which ones this PoP evicts and replicates. Times are demand time, ms. */
+/** Counts demand, and decides which resources this PoP replicates. Times are demand time, ms. */
 export class ReplicaUtility {
   readonly fetchTimes: FetchTimes;
   readonly sizeGuesses: SizeGuesses;
+  readonly eviction: EvictionUtility;
   readonly warming: ReplicaWarming;
   /** Whether an earlier run has left its counts. */
   isRestored = false;
@@ -182,32 +148,12 @@ export class ReplicaUtility {
   onStored: (replica: Replica) => void = () => undefined;
   /** Called when the forecast begins to expect requests for a stored resource, which may have expired since its last one. */
   onAnticipated: (key16: Key16) => void = () => undefined;
-  readonly #policy: SitePolicy;
   readonly #self: PopId;
   readonly #stored: StoredReplicas;
-  readonly #peers: PeerHoldings;
+  readonly #tracked: TrackedResources;
   readonly #numbers: ResourceNumbers;
-  readonly #sizes: Float64Array;
-  /** Time at which each replica was stored; 0 if unknown. */
-  readonly #storedAt: Float64Array;
-  readonly #sites: (SiteId | undefined)[] = [];
-  readonly #cluster: ClusterDemand;
-  /** Requests at all PoPs. */
-  readonly #lastRequests: LastRequests;
   readonly #utility: Utility;
   readonly #sums = new Map<PopId, RateSums>();
-  /** Utility of the last evicted replica; undefined before the first eviction. */
-  #lastEvicted: number | undefined;
-  /** Proactive replicas that were ordered and have not arrived. */
-  readonly #ordered = new Set<Key16>();
-  /** Responses stored for clients since the last batch of requests. Without their requests, they would seem worthless. */
-  readonly #uncounted = new Set<Key16>();
-  readonly #probation: Probation;
-  readonly #secondReplicas = new SecondReplicas();
-  /** Slices that a client of a location has not read yet, with the time when they were stored. */
-  readonly #unread = new BoundedMap<Key16, number>(UNREAD_MAX);
-  /** Slices that a child has begun to read, with that time. No request for them will be counted here. */
-  readonly #passedOn = new BoundedMap<Key16, number>(UNREAD_MAX);
 
   constructor(
     self: PopId,
@@ -219,46 +165,13 @@ export class ReplicaUtility {
   ) {
     this.fetchTimes = estimates.fetchTimes;
     this.sizeGuesses = estimates.sizeGuesses;
-    this.#policy = policy;
     this.#self = self;
     this.#stored = stored;
-    this.#peers = peers;
-    this.#probation = new Probation(stored.budgetBytes);
-    this.#sizes = new Float64Array(resources);
-    this.#storedAt = new Float64Array(resources);
-    this.#cluster = new ClusterDemand(resources);
-    this.#lastRequests = new LastRequests(resources);
-    this.#numbers = new ResourceNumbers(resources, (resource) => {
-      this.#cluster.forget(resource);
-      this.#lastRequests.clear(resource);
-      this.#utility.forget(resource);
-      this.#sizes[resource] = 0;
-      this.#storedAt[resource] = 0;
-      this.#sites[resource] = undefined;
-    });
-    this.#utility = new Utility({
-      pop: hash32(self),
-      capacity: resources,
-      cluster: this.#cluster,
-      surroundings: {
-        isStored: (resource) => this.#isStored(resource),
-        isPartial: (resource) => {
-          const key16 = this.#numbers.keyOf(resource);
-          return key16 !== undefined && this.isPartial(key16);
-        },
-        sizeOf: (resource) => this.#sizes[resource] ?? 0,
-        nearestPeer: (resource) => this.#nearestPeer(resource),
-        isKeptElsewhere: (resource) => this.#hasOtherOwner(resource),
-        nearestOutside: (resource) =>
-          this.#nearestPeer(resource, policy.location?.siblingsFor(this.#sites[resource])),
-        originOf: (resource) => this.#originOf(this.#sites[resource]),
-        siteOf: (resource) => hash32(this.#sites[resource] ?? ''),
-        storage: stored.budgetBytes,
-        randomStored: () => this.#randomStored(),
-      },
-    });
-    const use = (key16: Key16, size: number, site?: SiteId) => this.#use(key16, size, site);
-    this.warming = new ReplicaWarming({ ...this.#state, sites: this.#sites, use });
+    this.#tracked = new TrackedResources(self, stored, peers, resources, policy, estimates.fetchTimes);
+    this.#numbers = this.#tracked.numbers;
+    this.#utility = this.#tracked.utility;
+    this.eviction = new EvictionUtility(this.#tracked, stored.budgetBytes);
+    this.warming = new ReplicaWarming(this.#tracked);
   }
 
   /** Sums for this PoP's next summary, which show how well each rate predicted requests. */
@@ -296,7 +209,7 @@ export class ReplicaUtility {
   /** Counts requests of clients at this PoP. Returns the co-requested files to replicate. */
   request(requests: readonly Observation[]): ReplicationRequest[] {
     const now = (requests.at(-1)?.at ?? 0) / 1000;
-    this.#uncounted.clear();
+    this.eviction.counted();
     // Busy PoPs receive many requests for few resources, so each resource and client is handled once.
     const resources = new Map<Key16, Requests>();
     for (const { key16, site, size, clientPrefix, shareable, askedOrigin = false, count = 1 } of requests) {
@@ -311,13 +224,13 @@ export class ReplicaUtility {
     const isAhead = ({ resource }: ReplicationOrder) =>
       !resources.has(this.#numbers.keyOf(resource) as Key16);
     return [...resources].flatMap(([key16, { site, size, count, clients, askedOrigin }]) => {
-      const resource = this.#use(key16, size, site);
+      const resource = this.#tracked.use(key16, size, site);
       // A proactive replica counts as used only if it saved a client the wait for the origin.
-      if (askedOrigin && !this.#ordered.has(key16)) this.#utility.copies.evicted(resource);
+      if (askedOrigin && !this.#tracked.ordered.has(key16)) this.#utility.copies.evicted(resource);
       this.#utility.count(resource, now, count);
-      this.#unread.delete(key16);
+      this.eviction.read(key16);
       this.families.requested(key16, now);
-      this.#lastRequests.add(resource, now, count);
+      this.#tracked.lastRequests.add(resource, now, count);
       const coRequested = (client: number) =>
         this.#utility
           .visit(resource, client, now)
@@ -329,17 +242,9 @@ export class ReplicaUtility {
   /** Counts the requests at other PoPs of this location for files that this one keeps. */
   requestedAtSibling(uses: readonly FileUse[], now: number): void {
     for (const { key16, site, size, requests } of uses) {
-      const resource = this.#use(key16, size, site);
+      const resource = this.#tracked.use(key16, size, site);
       if (requests > 0) this.#utility.count(resource, now / 1000, requests);
     }
-  }
-
-  /** Whether to store a file that its owner in this location has sent: if it is hot, or until space gets short. */
-  admitsSecondReplica(key16: Key16, now: number): boolean {
-    if (this.#lastEvicted === undefined) return true;
-    const resource = this.#numbers.find(key16);
-    if (resource === undefined) return false;
-    return this.#asSecondReplica(resource, this.#utility.utility(resource, now / 1000), now) !== SPARE;
   }
 
   /** Adds the summary of a PoP. Returns resources to replicate because clients of that PoP request them. */
@@ -347,16 +252,16 @@ export class ReplicaUtility {
     const { pop, resources, coRequested, rateSums } = summary;
     const now = summary.to / 1000;
     const bit = hash32(pop);
-    const numbers = resources.map(({ key16, size, site }) => this.#use(key16, size, site));
+    const numbers = resources.map(({ key16, size, site }) => this.#tracked.use(key16, size, site));
     const counts = resources.map(({ regions }) => regions.reduce((sum, { count }) => sum + count, 0));
-    this.#cluster.pops = pops;
-    this.#cluster.add(
+    this.#tracked.cluster.pops = pops;
+    this.#tracked.cluster.add(
       bit,
       numbers.map((resource, i) => [resource, counts[i] ?? 0] as const),
       now,
       summary.tail.requests,
     );
-    this.#cluster.sightings.add(
+    this.#tracked.cluster.sightings.add(
       resources.map(({ kind, clients }, i) => ({
         resource: numbers[i] ?? 0,
         requests: counts[i] ?? 0,
@@ -374,15 +279,15 @@ export class ReplicaUtility {
       // counted this PoP's visits.
       this.#utility.weights.replace(weightsOf([...this.#sums.values()]));
       // A PoP without clients still stores responses for the clients of its peers.
-      this.#uncounted.clear();
+      this.eviction.counted();
       return [];
     }
     numbers.forEach((resource, i) => {
-      this.#cluster.coRequested.addVisits(resource, counts[i]);
-      this.#lastRequests.add(resource, now, counts[i] ?? 0);
+      this.#tracked.cluster.coRequested.addVisits(resource, counts[i]);
+      this.#tracked.lastRequests.add(resource, now, counts[i] ?? 0);
     });
     for (const [leader, follower, visits] of coRequested)
-      this.#cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
+      this.#tracked.cluster.coRequested.add(bit, numbers[leader] ?? 0, numbers[follower] ?? 0, visits);
     return this.#replicateForDemand(this.#utility.reported(this.#targeted(numbers), now), now);
   }
 
@@ -390,7 +295,7 @@ export class ReplicaUtility {
   expect(forecasts: readonly Forecast[], horizonMs: number, now: number): ReplicationRequest[] {
     const rates = forecasts
       .filter(({ key16 }) => !isFamily(key16))
-      .map(({ key16, site, size, rate }) => [this.#use(key16, size, site), rate] as const);
+      .map(({ key16, site, size, rate }) => [this.#tracked.use(key16, size, site), rate] as const);
     for (const resource of this.#utility.setForecasts(rates, horizonMs / 1000, now / 1000)) {
       const key16 = this.#numbers.keyOf(resource);
       if (key16 !== undefined && this.#stored.has(key16)) this.onAnticipated(key16);
@@ -416,8 +321,8 @@ export class ReplicaUtility {
       // Thousands of unwanted files would displace the counts of those that clients request.
       const resource = isNegligible
         ? this.#numbers.find(file.key16)
-        : this.#use(file.key16, file.size, file.site);
-      if (resource === undefined || !this.#policy.isTarget(file.site)) return [];
+        : this.#tracked.use(file.key16, file.size, file.site);
+      if (resource === undefined || !this.#tracked.policy.isTarget(file.site)) return [];
       const order = this.#utility.published(resource, accountOf(file.family), borrowed);
       if (!order) return [];
       this.families.ordered(file.key16, now);
@@ -431,7 +336,7 @@ export class ReplicaUtility {
     now: number,
   ): ReplicationRequest[] {
     const demand = announced.map(({ key16, size, reporter, requests, start }) => ({
-      resource: this.#use(key16, size),
+      resource: this.#tracked.use(key16, size),
       reporter: hash32(reporter),
       requests,
       start: start / 1000,
@@ -441,13 +346,13 @@ export class ReplicaUtility {
 
   /** Counts a burst that another PoP reports. Returns what to replicate. */
   burst({ key16, size, reporter, requests }: ReportedDemand, now: number): ReplicationRequest[] {
-    const order = this.#utility.burst(this.#use(key16, size), hash32(reporter), requests, now / 1000);
+    const order = this.#utility.burst(this.#tracked.use(key16, size), hash32(reporter), requests, now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 
   /** Notes that a resource has begun to rise at another PoP. Returns what to replicate. */
   rising({ key16, size, reporter }: Omit<ReportedDemand, 'requests'>, now: number): ReplicationRequest[] {
-    const order = this.#utility.rising(this.#use(key16, size), hash32(reporter), now / 1000);
+    const order = this.#utility.rising(this.#tracked.use(key16, size), hash32(reporter), now / 1000);
     return order ? this.#order([order], now / 1000) : [];
   }
 
@@ -463,19 +368,19 @@ export class ReplicaUtility {
     const periodS = periodMs / 1000;
     const isAnticipated =
       periodS >= ANTICIPATED_PERIOD_MIN_S && this.#utility.anticipated(resource) * periodS >= 1 / 2;
-    return isAnticipated || this.#lastRequests.recursWithin(resource, periodS, now / 1000);
+    return isAnticipated || this.#tracked.lastRequests.recursWithin(resource, periodS, now / 1000);
   }
 
   /** Returns what to prefetch because a client received content that refers to `part`. */
   part(part: Part, now: number): ReplicationRequest[] {
     const { key16, kind, site } = part;
-    const order = this.#utility.part(this.#use(key16, 0, site), kind, hash32(site));
+    const order = this.#utility.part(this.#tracked.use(key16, 0, site), kind, hash32(site));
     return this.#order(order ? [order] : [], now / 1000).map((request) => ({ ...request, part }));
   }
 
   /** Returns what to replicate because a client follows a request sequence. */
   inSequence({ key16, site, size, reporter, chance }: SequenceFile, now: number): ReplicationRequest[] {
-    const order = this.#utility.inSequence(this.#use(key16, size, site), hash32(reporter), chance);
+    const order = this.#utility.inSequence(this.#tracked.use(key16, size, site), hash32(reporter), chance);
     return order ? this.#order([order], now / 1000) : [];
   }
 
@@ -489,7 +394,7 @@ export class ReplicaUtility {
 
   /** Whether a replica of the resource was ordered and has not arrived yet. */
   isOrdered(key16: Key16): boolean {
-    return this.#ordered.has(key16);
+    return this.#tracked.ordered.has(key16);
   }
 
   /** Whether the resource was replicated, and no request for it has been counted yet. */
@@ -501,14 +406,14 @@ export class ReplicaUtility {
   /** Expected time to the first byte if the resource were not stored here, ms. */
   missMs(key16: Key16, site: SiteId): number {
     const resource = this.#numbers.find(key16);
-    const peer = resource === undefined ? undefined : this.#nearestPeer(resource);
-    const size = resource === undefined ? 0 : (this.#sizes[resource] ?? 0);
-    return sourceOfMiss(peer, this.#originOf(site), size).firstByteMs;
+    const peer = resource === undefined ? undefined : this.#tracked.nearestPeer(resource);
+    const size = resource === undefined ? 0 : (this.#tracked.sizes[resource] ?? 0);
+    return sourceOfMiss(peer, this.#tracked.originOf(site), size).firstByteMs;
   }
 
-  /** Whether the resource is a sliced file that replication could complete. */
+  /** See `TrackedResources.isPartial`. */
   isPartial(key16: Key16): boolean {
-    return this.#stored.lacksSlices?.(key16, REPLICA_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+    return this.#tracked.isPartial(key16);
   }
 
   /**
@@ -523,35 +428,36 @@ export class ReplicaUtility {
 
   /** Records that an ordered replica was stored. `copiedBytes` includes the slices that were replicated with a head. */
   copied(key16: Key16, size: number, now: number, copiedBytes = size): void {
-    this.#ordered.delete(key16);
+    this.#tracked.ordered.delete(key16);
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return;
-    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
+    this.#tracked.sizes[resource] = Math.max(this.#tracked.sizes[resource] ?? 0, size);
     this.#utility.arrived(resource, now / 1000, copiedBytes);
   }
 
   /** Records that a replication failed. */
   notReplicated(key16: Key16): void {
-    this.#ordered.delete(key16);
+    this.#tracked.ordered.delete(key16);
     const resource = this.#numbers.find(key16);
     if (resource !== undefined) this.#utility.copies.cancelled(resource);
   }
 
   /** Returns the state to keep across restarts. See `takeSnapshot`. */
   save(now: number): Generator<undefined, UtilitySnapshot> {
-    return takeSnapshot(this.#state, now / 1000);
+    return takeSnapshot(this.#tracked, now / 1000);
   }
 
   /** Continues from a snapshot. Throws `STORE_CORRUPT` and changes nothing if it is damaged. */
   restore(saved: unknown): void {
-    const { unused } = restoreSnapshot(this.#state, saved);
+    const { unused } = restoreSnapshot(this.#tracked, saved);
     this.isRestored = true;
-    for (const { resource } of unused) if (!this.#isStored(resource)) this.#utility.copies.evicted(resource);
+    for (const { resource } of unused)
+      if (!this.#tracked.isStored(resource)) this.#utility.copies.evicted(resource);
   }
 
   /** Cancels all open replication orders. */
   cancelOrders(): void {
-    for (const key16 of this.#ordered) this.notReplicated(key16);
+    for (const key16 of this.#tracked.ordered) this.notReplicated(key16);
   }
 
   /** Returns the factors of a resource's utility, or undefined if it is not tracked. */
@@ -559,9 +465,9 @@ export class ReplicaUtility {
     const resource = this.#numbers.find(key16);
     if (resource === undefined) return undefined;
     const copy = this.#utility.explainReplication(resource, now / 1000);
-    const bytes = this.#sizes[resource] ?? 0;
-    const origin = this.#originOf(this.#sites[resource]);
-    const peer = this.#nearestPeer(resource);
+    const bytes = this.#tracked.sizes[resource] ?? 0;
+    const origin = this.#tracked.originOf(this.#tracked.sites[resource]);
+    const peer = this.#tracked.nearestPeer(resource);
     return {
       requestsPerHour: 3_600 * this.#utility.expected(resource, now / 1000),
       savedMs: this.#utility.savedMs(resource),
@@ -572,139 +478,29 @@ export class ReplicaUtility {
         source: sourceOfMiss(peer, origin, bytes).kind,
       },
       utility: this.#utility.savedPerByte(resource, now / 1000),
-      lastEvicted: this.#lastEvicted,
+      lastEvicted: this.eviction.lastEvicted,
       copy: copy.refusal === 'stored' ? undefined : copy,
     };
   }
 
-  /** Latency that a stored byte of an entry saves, ms per second. */
-  ofEntry(entry: EntrySummary, now: number): number {
-    const { tag } = entry;
-    const resource = this.#numbers.withTag(tag);
-    if (resource !== undefined)
-      return this.#inLocation(resource, this.#utility.utility(resource, now / 1000), now);
-    // The other PoPs of a location rely on the owner.
-    const siblings = this.#policy.location?.siblingsFor(undefined) ?? [];
-    const holders = this.#peers.likelyHolders?.(tag).filter((pop) => !siblings.includes(pop)) ?? [];
-    const peer = this.fetchTimes.nearest(holders);
-    return this.#untracked(tag, this.#utility.savedPerByteOf(entry, peer, this.#originOf(undefined)));
-  }
-
-  /** Latency that a stored byte of a replica saves, ms per second; 0 if its resource is not tracked. */
-  of(
-    { key16, slice }: { readonly key16: Key16; readonly slice?: SlicePlace | undefined },
-    now: number,
-  ): number {
-    if (this.#uncounted.has(key16)) return Number.MAX_VALUE;
-    const resource = this.#numbers.find(key16);
-    const own = resource === undefined ? 0 : this.#utility.utility(resource, now / 1000);
-    const utility = slice ? own + this.#inherited(slice, now) : own;
-    return resource === undefined
-      ? this.#untracked(tagOf(key16), utility)
-      : this.#inLocation(resource, utility, now);
-  }
-
-  /** Like `of`, for eviction. A file on probation keeps its place on disk, but displaces nothing from memory. */
-  onDisk(replica: Parameters<ReplicaUtility['of']>[0], now: number): number {
-    return this.#probation.has(replica.key16, now) ? Number.MAX_VALUE : this.of(replica, now);
-  }
-
-  #untracked(tag: number, utility: number): number {
-    return this.#policy.location?.otherOwnerOf(tag, undefined) ? SPARE : utility;
-  }
-
-  /** Lowers the utility of a replica if its owner in this location has it too. */
-  #inLocation(resource: number, utility: number, now: number): number {
-    const key16 = this.#hasOtherOwner(resource) && this.#numbers.keyOf(resource);
-    if (!key16 || this.#policy.location?.retained.has(key16)) return utility;
-    const isAwaited = now < (this.#unread.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
-    return isAwaited ? utility : this.#asSecondReplica(resource, utility, now);
-  }
-
-  #asSecondReplica(resource: number, utility: number, now: number): number {
-    return this.#secondReplicas.utilityOf(utility, this.#utility.lastHour(resource, now / 1000));
-  }
-
-  #hasOtherOwner(resource: number): boolean {
-    const { location } = this.#policy;
-    const key16 = location?.siblings.length ? this.#numbers.keyOf(resource) : undefined;
-    return key16 !== undefined && location?.otherOwnerOf(tagOf(key16), this.#sites[resource]) !== undefined;
-  }
-
-  /**
-   * Returns the utility that a slice has from the demand for its file. The later the slice, the fewer clients reach it.
-   */
-  #inherited({ file, index, receivedAt }: SlicePlace, now: number): number {
-    const resource = this.#numbers.find(file);
-    if (resource === undefined) return 0;
-    const perByte = this.#utility.utility(resource, now / 1000);
-    if (perByte === Number.POSITIVE_INFINITY) return perByte;
-    const share = 2 ** (Math.min(0, receivedAt - now) / INHERITED_HALF_LIFE_MS) / (index + 1);
-    return share * perByte * Math.min(1, (this.#sizes[resource] ?? 0) / SLICE_BYTES);
-  }
-
   stored(replica: Replica, now: number): void {
-    const { key, key16, size, site, source, status } = replica;
+    const { key, key16, size, site, status } = replica;
     // A shadow entry never has demand, so once it is tracked it has no utility, and is evicted first.
     if (isShadowKey(key)) {
-      this.#use(key16, size, site);
+      this.#tracked.use(key16, size, site);
       return;
     }
     if (status < 300 && !sliceOf(key)) this.sizeGuesses.record(key, fileOfHead(replica)?.size ?? size);
-    const resource = this.#use(key16, size, site);
-    this.#storedAt[resource] = now;
-    if (!this.#hasOtherOwner(resource)) this.#probation.add(key16, size, now);
-    const isAwaited = now > (this.#passedOn.get(key16) ?? Number.NEGATIVE_INFINITY) + UNREAD_MS;
-    if (source === 'client' && isAwaited) this.#uncounted.add(key16);
-    // A client may have read the slice while it arrived.
-    const isUnread = isAwaited && 1000 * this.#utility.counts.silence(resource, now / 1000) > UNREAD_MS;
-    if (this.#policy.location?.siblings.length && isUnread && sliceOf(key)) this.#unread.set(key16, now);
+    this.eviction.stored(replica, now);
     this.onStored(replica);
-  }
-
-  /** Ends the protection of a slice that was fetched for a child, which counts the request itself. */
-  passedOn(key16: Key16, now: number): void {
-    this.#passedOn.set(key16, now);
-    this.#uncounted.delete(key16);
-    this.#unread.delete(key16);
-  }
-
-  evicted(entry: EntrySummary, now: number): void {
-    const resource = this.#numbers.withTag(entry.tag);
-    if (resource === undefined) {
-      // In a large store, these are nearly all evictions. They show how long a replica would stay.
-      const utility = this.ofEntry(entry, now);
-      this.#lastEvicted = Math.max(0, utility);
-      if (utility !== SPARE) this.#utility.retention.evicted(entry.idleMs / 1000, utility, now / 1000);
-      return;
-    }
-    this.#lastEvicted = this.#utility.savedPerByte(resource, now / 1000);
-    const utility = this.#inLocation(resource, this.#lastEvicted, now);
-    // A spare replica is evicted first, so its age does not show how long others stay.
-    if (utility === SPARE) {
-      this.#utility.copies.evicted(resource);
-      return;
-    }
-    this.#secondReplicas.evicted(utility);
-    this.#utility.evicted(resource, (this.#storedAt[resource] || now - entry.idleMs) / 1000, now / 1000);
-  }
-
-  get #state(): UtilityState {
-    return { numbers: this.#numbers, sizes: this.#sizes, cluster: this.#cluster, utility: this.#utility };
-  }
-
-  #use(key16: Key16, size: number, site?: SiteId): number {
-    const resource = this.#numbers.use(key16);
-    this.#sizes[resource] = Math.max(this.#sizes[resource] ?? 0, size);
-    if (site !== undefined) this.#sites[resource] = site;
-    return resource;
   }
 
   /** Returns the resources of the sites for which this PoP is a target. */
   #targeted(resources: readonly number[]): number[] {
-    const sites = new Set(resources.map((resource) => this.#sites[resource]));
-    for (const site of sites) if (site !== undefined && !this.#policy.isTarget(site)) sites.delete(site);
-    return resources.filter((resource) => sites.has(this.#sites[resource]));
+    const sites = new Set(resources.map((resource) => this.#tracked.sites[resource]));
+    for (const site of sites)
+      if (site !== undefined && !this.#tracked.policy.isTarget(site)) sites.delete(site);
+    return resources.filter((resource) => sites.has(this.#tracked.sites[resource]));
   }
 
   /** Places the orders one by one, because each lowers the trust in the next. */
@@ -720,7 +516,10 @@ export class ReplicaUtility {
     if (key16 !== undefined && this.warming.queued.has(key16)) return true;
     // Warming knows only recent requests, and some sites purge all day.
     if (kind === 'forecast') return false;
-    return this.warming.isJustPurged(this.#sites[resource], 1000 * now) && !this.#nearestPeer(resource);
+    return (
+      this.warming.isJustPurged(this.#tracked.sites[resource], 1000 * now) &&
+      !this.#tracked.nearestPeer(resource)
+    );
   }
 
   #order(orders: readonly ReplicationOrder[], now: number): ReplicationRequest[] {
@@ -728,40 +527,16 @@ export class ReplicaUtility {
       const { resource, kind, chance } = order;
       const key16 = this.#numbers.keyOf(resource);
       // Two PoPs may have announced the same resource.
-      if (key16 === undefined || this.#ordered.has(key16)) return [];
-      this.#ordered.add(key16);
+      if (key16 === undefined || this.#tracked.ordered.has(key16)) return [];
+      this.#tracked.ordered.add(key16);
       this.#utility.copied(order, now);
-      const size = this.#sizes[resource] ?? 0;
+      const size = this.#tracked.sizes[resource] ?? 0;
       return [{ key16, kind, size, value: Math.ceil((MILLI * chance * 2 ** 20) / (size + 1)) }];
     });
   }
 
   #mayPrefetch({ resource }: ReplicationOrder): boolean {
-    const site = this.#sites[resource];
-    return site === undefined || this.#policy.prefetches(site);
-  }
-
-  #isStored(resource: number): boolean {
-    const key16 = this.#numbers.keyOf(resource);
-    return key16 === undefined || this.#ordered.has(key16) || this.#stored.has(key16);
-  }
-
-  #nearestPeer(resource: number, except: readonly PopId[] = []): FetchSource | undefined {
-    const key16 = this.#numbers.keyOf(resource);
-    if (!key16) return undefined;
-    const holders = this.#peers.holders(key16).map(({ pop }) => pop);
-    holders.push(...(this.#peers.likelyHolders?.(tagOf(key16)) ?? []));
-    return this.fetchTimes.nearest(
-      except.length > 0 ? holders.filter((pop) => !except.includes(pop)) : holders,
-    );
-  }
-
-  #originOf(site: SiteId | undefined): FetchSource {
-    return this.fetchTimes.origin(site, site === undefined ? 0 : this.#policy.originPriceOf(site));
-  }
-
-  #randomStored(): number | undefined {
-    const entry = this.#stored.random();
-    return entry && this.#numbers.withTag(entry.tag);
+    const site = this.#tracked.sites[resource];
+    return site === undefined || this.#tracked.policy.prefetches(site);
   }
 }

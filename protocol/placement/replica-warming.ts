@@ -3,8 +3,8 @@ import { SPEEDS } from './decaying-counts.ts';
 import { type LearnedDemand, type ServedResource, TRANSFERRED_MAX } from './demand-transfer.ts';
 import { weightsOf } from './rate-weights.ts';
 import type { WarmKind } from './replication-accounts.ts';
+import type { TrackedResources } from './tracked-resources.ts';
 import type { ReplicationOrder } from './utility.ts';
-import type { UtilityState } from './utility-snapshot.ts';
 
 /** Time after a purge in which summaries and forecasts still show the requests before it, ms. */
 const AFTER_PURGE_MS = 120_000;
@@ -17,27 +17,21 @@ export interface WarmOrder extends Pick<ReplicationOrder, 'chance'> {
   readonly size: number;
 }
 
-interface WarmingState extends UtilityState {
-  readonly sites: readonly (SiteId | undefined)[];
-  /** Tracks a resource, and returns its number. */
-  use(key16: Key16, size: number, site?: SiteId): number;
-}
-
 /** The part of `ReplicaUtility` that serves warming, after a purge and at a new PoP. Times are demand time, ms. */
 export class ReplicaWarming {
   /** Resources that wait to be chosen or fetched. Replicating them for demand would preempt that, and cost trust. */
   readonly queued = new Set<Key16>();
-  readonly #state: WarmingState;
+  readonly #tracked: TrackedResources;
   readonly #sitesPurgedAt = new Map<SiteId, number>();
 
-  constructor(state: WarmingState) {
-    this.#state = state;
+  constructor(tracked: TrackedResources) {
+    this.#tracked = tracked;
   }
 
   /** Records that a purge has removed a replica, or made it stale. Returns whether its demand is known. */
   purged(key16: Key16, now: number): boolean {
-    const resource = this.#state.numbers.find(key16);
-    if (resource !== undefined) this.#state.utility.purged(resource, now / 1000);
+    const resource = this.#tracked.numbers.find(key16);
+    if (resource !== undefined) this.#tracked.utility.purged(resource, now / 1000);
     return resource !== undefined;
   }
 
@@ -52,19 +46,19 @@ export class ReplicaWarming {
   }
 
   isLikely(key16: Key16, now: number): boolean {
-    const resource = this.#state.numbers.find(key16);
-    return resource !== undefined && this.#state.utility.isWorthWarming(resource, now / 1000);
+    const resource = this.#tracked.numbers.find(key16);
+    return resource !== undefined && this.#tracked.utility.isWorthWarming(resource, now / 1000);
   }
 
   /** Yields the resources that were requested most recently. */
   *recent(): Generator<Key16> {
-    const { numbers } = this.#state;
+    const { numbers } = this.#tracked;
     for (const resource of numbers.recent()) yield numbers.keyOf(resource)!;
   }
 
   /** See `Utility.warm`. `candidates`: the size of each replica, or 0 for that of the response. */
   choose(kind: WarmKind, candidates: ReadonlyMap<Key16, number>, now: number): WarmOrder[] {
-    const { numbers, sizes, utility } = this.#state;
+    const { numbers, sizes, utility } = this.#tracked;
     const keyOf = (resource: number) => numbers.keyOf(resource)!;
     const sizeOf = (resource: number) => candidates.get(keyOf(resource)) || (sizes[resource] ?? 0);
     const resources = [...candidates.keys()].flatMap((key16) => numbers.find(key16) ?? []);
@@ -75,7 +69,7 @@ export class ReplicaWarming {
 
   /** Returns the most requested resources, for a new PoP. */
   demand(isAllowed: (site: SiteId) => boolean, nowMs: number): LearnedDemand {
-    const { numbers, sizes, sites, cluster, utility } = this.#state;
+    const { numbers, sizes, sites, cluster, utility } = this.#tracked;
     const now = nowMs / 1000;
     const [all, own] = [new Float64Array(SPEEDS), new Float64Array(SPEEDS)];
     const ranked = [...numbers.recent()].flatMap((resource) => {
@@ -106,7 +100,7 @@ export class ReplicaWarming {
 
   /** Returns the resources with the most expected requests here, for a PoP that takes over clients. */
   served(isWanted: (key16: Key16, site: SiteId) => boolean, now: number): ServedResource[] {
-    const { numbers, sizes, sites, utility } = this.#state;
+    const { numbers, sizes, sites, utility } = this.#tracked;
     return [...numbers.recent()]
       .flatMap((resource) => {
         const key16 = numbers.keyOf(resource)!;
@@ -120,19 +114,24 @@ export class ReplicaWarming {
 
   /** Expects the requests of clients that move here. Returns what to fetch for them. */
   inherit(served: readonly ServedResource[], now: number): WarmOrder[] {
-    const { utility, use } = this.#state;
+    const { utility } = this.#tracked;
     for (const { key16, site, size, rate } of served.toReversed())
-      utility.inherit(use(key16, size, site), rate, now / 1000);
+      utility.inherit(this.#tracked.use(key16, size, site), rate, now / 1000);
     return this.choose('handover', new Map(served.map(({ key16 }) => [key16, 0])), now);
   }
 
   /** Takes over the demand that a cluster of `pops` had before this PoP joined. */
   learn({ weights, resources }: LearnedDemand, pops: number, now: number): void {
-    const { cluster, utility, use } = this.#state;
+    const { cluster, utility } = this.#tracked;
     utility.weights.replace(Float64Array.from(weights));
     cluster.pops = pops;
     // If there are more resources than this PoP can track, the last ones stay.
     for (const { key16, size, silence, counts } of resources.toReversed())
-      cluster.counts.restore(use(key16, size), now / 1000, Float32Array.of(silence, ...counts), 0);
+      cluster.counts.restore(
+        this.#tracked.use(key16, size),
+        now / 1000,
+        Float32Array.of(silence, ...counts),
+        0,
+      );
   }
 }

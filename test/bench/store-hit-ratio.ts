@@ -97,7 +97,7 @@ async function replay(trace: Trace, pop: number, budget: number, dataDir: string
     // As in the daemon, a response that cannot be stored is a miss the next time.
     else await storeResponse(store, key, size).catch(() => undefined);
     if (exact.sizes.has(key16)) hits.exact += 1;
-    else exact.store(key16, size, (stored) => utility.of({ key16: stored }, now));
+    else exact.store(key16, size, (stored) => utility.eviction.of({ key16: stored }, now));
   }
   for (const part of [store.replicas, store.blobs, store.database]) await part.close();
   return hits;

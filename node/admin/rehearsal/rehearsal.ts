@@ -192,7 +192,7 @@ class Run {
     const [plays, lost]: [Play[], Play[]] = [[], []];
     for (const replica of bySite.get(old.id) ?? []) {
       await this.#step();
-      if (store.replicas.catalogue.isPurged(replica)) continue;
+      if (store.replicas.catalogue.validity.isPurged(replica)) continue;
       const [was, is] = [
         new StoredResponse(replica, heuristic, old),
         new StoredResponse(replica, heuristic, next),

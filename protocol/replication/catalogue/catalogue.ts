@@ -15,17 +15,15 @@ import {
   type PurgeFence,
   type Replica,
   SHARING_RULES,
-  type Validity,
 } from '../../core/replica.ts';
 import { fileOfHead, sliceCount, sliceKey } from '../../core/slices.ts';
-import { type Estimates, ReplicaUtility, type SitePolicy } from '../../placement/replica-utility.ts';
+import { type Estimates, ReplicaUtility } from '../../placement/replica-utility.ts';
+import type { SitePolicy } from '../../placement/tracked-resources.ts';
 import { type IssuedPurge, key16OfPurge } from '../../purge/invalidation/purge.ts';
 import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
 import { Stems } from '../../purge/invalidation/stems.ts';
-import type { Stamped } from '../../sites/periods.ts';
 import { isShadowKey } from '../../sites/shadow-rules.ts';
 import { SOURCES_MAX } from '../provenance/signature.ts';
-import type { Trust } from '../provenance/trust.ts';
 import { type CatalogueChange, Draft, freshen, isOutdated, type Moment, mergeFences } from './change.ts';
 import { HeldReplica, plainReplica } from './held-replica.ts';
 import { type Holder, HoldingsLog, PeerHoldings } from './holdings.ts';
@@ -33,6 +31,7 @@ import { Inventory } from './inventory.ts';
 import { KeptReplicas } from './kept.ts';
 import type { CatalogueRow } from './messages.ts';
 import type { ReplicationStatus, ResourceMetadata } from './metadata.ts';
+import { ReplicaValidity, type ValidityOptions } from './validity.ts';
 import {
   key16OfVariant,
   type VariantId,
@@ -44,7 +43,7 @@ import {
 } from './versions.ts';
 
 // The catalogue is the cache index of a PoP, and its view of the peers' caches. A miss needs to know which peer has the
-// file without querying them all, and a hit needs to know whether its replica is purged or outdated.
+// file without querying them all, and a hit needs to know whether its replica is purged or outdated (`validity.ts`).
 //
 // A fetches /app.js, stores it and gossips its version (`exchange.ts`). On a miss, B finds A among the `holders`, pulls
 // the replica and adopts it. Later, C gets different content from the origin and announces a newer version. A and B
@@ -56,10 +55,8 @@ import {
 // - Methods change memory synchronously. Those that also affect the disk return a `CatalogueChange` that the caller
 //   commits.
 
-export interface CatalogueOptions {
+export interface CatalogueOptions extends ValidityOptions {
   readonly self: PopId;
-  readonly purges: PurgeSet;
-  readonly trust: Trust;
   readonly sitePolicy?: SitePolicy | undefined;
   readonly estimates?: Estimates | undefined;
   readonly clock: HybridClock;
@@ -68,10 +65,6 @@ export interface CatalogueOptions {
   /** Memory for loaded replicas. */
   readonly memoryBytes: number;
   readonly entries: Pick<Entries, 'capacity' | 'countOf' | 'hasBlob' | 'random'>;
-  /** Whether purges are reconciled with the peers. */
-  readonly reconciled: () => boolean;
-  /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
-  readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
   /** Number of this process run. Increases with each start. */
   readonly incarnation: number;
   readonly random: Random;
@@ -100,6 +93,7 @@ export class Catalogue {
   readonly log: HoldingsLog;
   readonly peers = new PeerHoldings();
   readonly versions: Versions;
+  readonly validity: ReplicaValidity;
   readonly #options: CatalogueOptions;
   readonly #purges: PurgeSet;
   readonly inventory = new Inventory();
@@ -136,6 +130,7 @@ export class Catalogue {
     );
     this.kept = new KeptReplicas(budgetBytes, entries.capacity);
     this.versions = new Versions((id) => this.inventory.find(id) !== undefined, options.maxVersions);
+    this.validity = new ReplicaValidity(options, this.versions);
     this.log = new HoldingsLog(options.incarnation, (id) => this.#row(id));
   }
 
@@ -158,82 +153,14 @@ export class Catalogue {
     return Array.from({ length }, (_, index) => {
       const key16 = key16Of(sliceKey({ file, index }), site.secret);
       return (
-        this.has(key16) && this.get(key16).every((held) => this.#purged(held) !== 'gone' && !held.isSetAside)
+        this.has(key16) &&
+        this.get(key16).every((held) => this.validity.byPurges(held) !== 'gone' && !held.isSetAside)
       );
     });
   }
 
-  validity(replica: Replica): Validity {
-    const held = replica instanceof HeldReplica ? replica : undefined;
-    if (held?.dropped) return 'gone';
-    const purged = held ? this.#purged(held) : this.#purges.covers(replica.fence, replica);
-    if (purged === 'gone') return 'gone';
-    // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
-    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentConfigHash(replica) ? 'stale' : 'gone';
-    if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
-    if (held ? held.isSetAside : this.isSetAside(replica)) return 'stale';
-    if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
-    return 'valid';
-  }
-
-  /** See `ReplicaIndex.isTrusted`. */
-  isTrusted(replica: Replica): boolean {
-    if (!(replica instanceof HeldReplica)) return this.#options.trust.accepts(replica);
-    this.#followCharter(replica);
-    return replica.isTrusted;
-  }
-
-  isSetAside(response: Stamped): boolean {
-    return this.#options.trust.periods.isSetAside(response);
-  }
-
-  /** Whether a replica is gone for good. One that only the rules exclude returns with the earlier rules. */
-  isPurged(replica: Replica): boolean {
-    return this.#purges.covers(replica.fence, replica) === 'gone';
-  }
-
-  #followCharter(held: HeldReplica): void {
-    const { trust } = this.#options;
-    if (held.trustGeneration === trust.generation) return;
-    held.trustGeneration = trust.generation;
-    held.isTrusted = trust.accepts(held);
-    held.isSetAside = trust.periods.isSetAside(held);
-    if (trust.periods.aliasesOf(held).length === (held.handle.aliases?.length ?? 0)) return;
-    // This finds the purges that are forgotten, and the next check all others.
-    this.#purged(held);
-    held.handle = this.#purges.handle(held);
-    held.checkedAt = -1;
-  }
-
-  /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
-  #purged(held: HeldReplica): Validity {
-    this.#followCharter(held);
-    const { ordinal } = this.#purges;
-    if (held.checkedAt !== ordinal) {
-      const since = Math.max(0, held.checkedAt);
-      const found = this.#purges.check(held.fence, held.handle, since);
-      if (held.purged !== 'gone' && found !== 'valid') held.purged = found;
-      held.checkedAt = ordinal;
-    }
-    return held.purged;
-  }
-
-  #outdated(replica: Replica): boolean {
-    const id = variantId(replica.key16, variantHash(replica.variant));
-    return isOutdated(replica, this.versions.get(id));
-  }
-
   begin(key: ResourceKey, key16: Key16, site: SiteId, configHash = ''): FetchTicket {
     return { key, key16, site, ordinal: this.#purges.ordinal, configHash };
-  }
-
-  /** See `ReplicaIndex.purgedSince`. */
-  purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
-    const { key, key16, site, ordinal, requestedAt } = ticket;
-    if (this.#purges.writes.isReportedAfter(key16, requestedAt) || this.isSetAside(ticket)) return true;
-    if (ordinal >= this.#purges.ordinal) return false;
-    const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
-    return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
   }
 
   /**
@@ -302,13 +229,13 @@ export class Catalogue {
     const draft = new Draft();
     const existing = this.inventory.find(id);
     if (existing && existing.content === replica.content && existing.receivedAt >= replica.receivedAt) {
-      if (this.validity(existing) === 'valid') {
+      if (this.validity.of(existing) === 'valid') {
         draft.replica = existing;
         return draft;
       }
     }
     if (!replica.body && replica.size > this.#options.budgetBytes) return draft;
-    if (this.isTrusted(replica) && !this.#isUnannounced(replica, id))
+    if (this.validity.isTrusted(replica) && !this.#isUnannounced(replica, id))
       this.#merge(id, versionOf(replica), draft);
     this.#put(new HeldReplica(replica, handle), now.demand, draft);
     return draft;
@@ -342,7 +269,7 @@ export class Catalogue {
     const id = variantId(replica.key16, variantHash(replica.variant));
     // A replica that has left memory meanwhile may still be stored.
     const existing = this.inventory.find(id) ?? (replica instanceof HeldReplica ? replica : undefined);
-    if (!existing || existing.content !== replica.content || this.validity(existing) === 'gone')
+    if (!existing || existing.content !== replica.content || this.validity.of(existing) === 'gone')
       return undefined;
     if (!existing.body && !this.#options.entries.hasBlob(id, existing.content)) return undefined;
     if ((existing.configHash ?? '') !== ticket.configHash || !this.#isRenewable(existing, replica))
@@ -382,7 +309,7 @@ export class Catalogue {
   #isRenewable(existing: HeldReplica, revalidated: Replica): boolean {
     const sources = existing.provenance?.sources.map(({ pop }) => pop) ?? [];
     const hasAllSources = revalidated.provenance?.sources.every(({ pop }) => sources.includes(pop)) ?? true;
-    return hasAllSources && sources.length < SOURCES_MAX && this.isTrusted(existing);
+    return hasAllSources && sources.length < SOURCES_MAX && this.validity.isTrusted(existing);
   }
 
   drop(id: VariantId): CatalogueChange {
@@ -436,7 +363,7 @@ export class Catalogue {
   sweepStored(replica: Replica): CatalogueChange {
     const draft = new Draft();
     const held = this.describe(replica);
-    const validity = this.inventory.find(held.id) ? 'valid' : this.#purged(held);
+    const validity = this.inventory.find(held.id) ? 'valid' : this.validity.byPurges(held);
     if (validity !== 'valid') this.onPurged(held);
     if (validity === 'gone') this.#delete(held.id, draft);
     return draft;
@@ -444,11 +371,11 @@ export class Catalogue {
 
   #applyPurges(held: HeldReplica, draft: Draft): void {
     if (this.inventory.find(held.id) !== held) return;
-    const validity = this.#purged(held);
+    const validity = this.validity.byPurges(held);
     if (validity === 'gone' || (validity === 'stale' && !held.withdrawn)) this.onPurged(held);
     if (validity === 'gone') this.#delete(held.id, draft);
     // Peers do not know the surrogate keys, so they cannot work out that this replica needs revalidation.
-    else if (this.#isOffered(held) === held.withdrawn) {
+    else if (this.validity.isOffered(held) === held.withdrawn) {
       held.withdrawn = !held.withdrawn;
       draft.addAnnouncement(held.id);
     }
@@ -485,7 +412,7 @@ export class Catalogue {
   }
 
   metadataOf(key16: Key16): ResourceMetadata {
-    const held = this.get(key16).find((replica) => !replica.dropped && this.validity(replica) !== 'gone');
+    const held = this.get(key16).find((replica) => !replica.dropped && this.validity.of(replica) !== 'gone');
     const newest = this.versions.get(held?.id ?? key16);
     return {
       key: held?.key,
@@ -512,7 +439,7 @@ export class Catalogue {
     const held = new HeldReplica(replica, this.#purges.handle(replica));
     const known = this.inventory.find(held.id);
     if (known) return known;
-    if (this.#purged(held) === 'gone') return undefined;
+    if (this.validity.byPurges(held) === 'gone') return undefined;
     // There are too many small responses to track a version for each.
     const newest = this.versions.get(held.id);
     const isUnannounced = held.body !== undefined && !newest;
@@ -520,11 +447,12 @@ export class Catalogue {
     const isNewer = !isUnannounced && !isKnown && this.versions.merge(held.id, versionOf(replica));
     held.outdated = isOutdated(held, this.versions.get(held.id));
     const announced = isUnannounced ? undefined : this.#row(held.id).held;
-    this.#load(held, demandNow, isForOneUse ? this.utility.of(held, demandNow) : undefined);
+    this.#load(held, demandNow, isForOneUse ? this.utility.eviction.of(held, demandNow) : undefined);
     if (isUnannounced) return held;
     this.log.include(held.id);
     // Announce the replica again only if `#holding` guessed wrong, or if a crash lost its version.
-    const isMisstated = announced?.content !== held.content || held.fence.size > 0 || !this.#isOffered(held);
+    const isMisstated =
+      announced?.content !== held.content || held.fence.size > 0 || !this.validity.isOffered(held);
     // The row of a replica that has not stayed in memory would be another guess.
     if (isNewer || (isMisstated && this.inventory.find(held.id))) this.log.append(held.id);
     return held;
@@ -539,7 +467,7 @@ export class Catalogue {
   /** Returns 0 unless a replica of the blob is in memory. */
   utilityOfBlob(content: BlobHash, demandNow: number): number {
     const [held] = this.inventory.withBlob(content);
-    return held ? this.utility.of({ key16: held.key16 }, demandNow) : 0;
+    return held ? this.utility.eviction.of({ key16: held.key16 }, demandNow) : 0;
   }
 
   /** Returns a site that has a blob, as far as the replicas in memory tell. */
@@ -571,14 +499,10 @@ export class Catalogue {
       const { size, fence } = held;
       // A whole file and the head of its slices are one version with two hashes. Peers compare with the version's.
       const { content } = version && !held.outdated ? version : held;
-      return this.#isOffered(held) ? { held: { content, size, fence } } : {};
+      return this.validity.isOffered(held) ? { held: { content, size, fence } } : {};
     }
     if (!version || this.#options.entries.countOf(key16OfVariant(id)) === 0) return {};
     return { held: { content: version.content, size: version.size, fence: NO_FENCE } };
-  }
-
-  #isOffered(held: HeldReplica): boolean {
-    return this.#purged(held) === 'valid' && held.isTrusted && !held.isSetAside;
   }
 
   #note(id: VariantId, seen: Omit<Version, 'stamp'>, now: Moment, draft: Draft): Version {
@@ -654,7 +578,7 @@ export class Catalogue {
   #freeMemory(demandNow: number, utility: number): boolean {
     while (this.inventory.memoryBytes > this.#options.memoryBytes) {
       const victim = this.inventory.displacedBy(utility, this.#options.random, (held) =>
-        this.utility.of(held, demandNow),
+        this.utility.eviction.of(held, demandNow),
       );
       if (!victim) return false;
       this.inventory.remove(victim.id);

@@ -94,7 +94,7 @@ it('stores shadows without worth or content, and purges them with their URL', as
   expect(shadow.provenance).toBeDefined();
   expect(new TextDecoder().decode(shadow.body)).not.toContain(body);
   const utilityOf = (tag: number, bytes: number) =>
-    store.utility.ofEntry({ tag, bytes, uses: 0, idleMs: 0 }, edge.core.context.deps.demand.now());
+    store.utility.eviction.ofEntry({ tag, bytes, uses: 0, idleMs: 0 }, edge.core.context.deps.demand.now());
   const ofUnusedResponse = utilityOf(1, MAX_BODY_BYTES);
   expect(utilityOf(tagOf(shadow.key16), shadow.size)).toBeLessThan(ofUnusedResponse);
   expect(shadow.handle.scopes).toContain(key16Of(KEY, site().secret));

@@ -64,7 +64,7 @@ describe('A forecast for files without recent requests', () => {
   it('replicates an evicted file again only if the forecast has risen', () => {
     const { utility, clock, forecast } = createPop();
     forecast();
-    utility.evicted({ tag: tagOf(FILES[0]!), bytes: 1_000, uses: 1, idleMs: 0 }, clock.now);
+    utility.eviction.evicted({ tag: tagOf(FILES[0]!), bytes: 1_000, uses: 1, idleMs: 0 }, clock.now);
     expect([forecast(), forecast(70)]).toEqual([499, 500]);
   });
 

@@ -34,7 +34,9 @@ describe('A store that old small files have filled', () => {
     const files = [0, 1, 2, 3];
     for (const file of files) store(file, 4e6, NOW);
     const keptAt = (now: number) =>
-      files.filter((file) => utility.onDisk({ key16: keyOf(file) }, now) > utility.ofEntry(OLD, now));
+      files.filter(
+        (file) => utility.eviction.onDisk({ key16: keyOf(file) }, now) > utility.eviction.ofEntry(OLD, now),
+      );
     expect([keptAt(NOW + 600_000), keptAt(NOW + 7_200_000)]).toEqual([[2, 3], []]);
   });
 
@@ -44,9 +46,9 @@ describe('A store that old small files have filled', () => {
     utility.expect([{ key16: keyOf(1), site, size: 3_000, rate: 0.001 }], 1_000, NOW);
     utility.cancelOrders();
     store(0, 20e6, NOW - 1_000);
-    utility.evicted({ tag: tagOf(keyOf(0)), bytes: 20e6, uses: 1, idleMs: 0 }, NOW);
+    utility.eviction.evicted({ tag: tagOf(keyOf(0)), bytes: 20e6, uses: 1, idleMs: 0 }, NOW);
     expect(chance()).toBeLessThan(0.01);
-    for (let turn = 0; turn < 200; turn += 1) utility.evicted(OLD, NOW);
+    for (let turn = 0; turn < 200; turn += 1) utility.eviction.evicted(OLD, NOW);
     expect(chance()).toBeGreaterThan(0.5);
   });
 });

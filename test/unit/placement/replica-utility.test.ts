@@ -57,7 +57,7 @@ describe('ReplicaWorth', () => {
     const utility = createUtility();
     utility.request([1, 2].map((n) => request(n, START)));
     const of = (index: number, receivedAt = START) =>
-      utility.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
+      utility.eviction.of({ key16: key(2), slice: { file: key(1), index, receivedAt } }, START);
     expect(of(0)).toBeGreaterThan(of(9));
     expect(of(9)).toBeGreaterThan(of(0, START - 48 * 60 * MINUTE_MS));
   });
@@ -69,8 +69,8 @@ describe('ReplicaWorth', () => {
     after.restore(saved(before, START + MINUTE_MS));
     const later = START + 60 * MINUTE_MS;
     for (const n of [1, 2])
-      expect(after.of(replicaOf(n), later)).toBeCloseTo(before.of(replicaOf(n), later), 8);
-    expect(after.of(replicaOf(1), later)).toBeGreaterThan(after.of(replicaOf(2), later));
+      expect(after.eviction.of(replicaOf(n), later)).toBeCloseTo(before.eviction.of(replicaOf(n), later), 8);
+    expect(after.eviction.of(replicaOf(1), later)).toBeGreaterThan(after.eviction.of(replicaOf(2), later));
   });
 
   it('restores co-requested files after a restart', () => {
@@ -114,8 +114,8 @@ describe('ReplicaWorth', () => {
     for (let n = 0; n < 50; n += 1) before.request([request(n, START + n)]);
     const after = createUtility(10);
     after.restore(saved(before, START + MINUTE_MS));
-    expect(after.of(replicaOf(49), START + MINUTE_MS)).toBeGreaterThan(0);
-    expect(after.of(replicaOf(0), START + MINUTE_MS)).toBe(0);
+    expect(after.eviction.of(replicaOf(49), START + MINUTE_MS)).toBeGreaterThan(0);
+    expect(after.eviction.of(replicaOf(0), START + MINUTE_MS)).toBe(0);
   });
 
   it('rejects a damaged snapshot without changing its state', () => {
@@ -130,7 +130,7 @@ describe('ReplicaWorth', () => {
       { ...snapshot, stay: Number.NaN },
     ])
       expect(() => after.restore(damaged)).toThrow(expect.objectContaining({ code: 'STORE_CORRUPT' }));
-    expect(after.of(replicaOf(1), START)).toBe(0);
+    expect(after.eviction.of(replicaOf(1), START)).toBe(0);
   });
 
   it('orders only one replica of a resource that two PoPs announced', () => {
@@ -151,8 +151,8 @@ describe('ReplicaWorth', () => {
   it('ranks by measured latency as soon as there is a measurement', () => {
     const utility = createUtility();
     utility.request([request(1, START)]);
-    const assumed = utility.of(replicaOf(1), START);
+    const assumed = utility.eviction.of(replicaOf(1), START);
     utility.fetchTimes.firstByte(SITE, 2_000);
-    expect(utility.of(replicaOf(1), START)).toBeGreaterThan(3 * assumed);
+    expect(utility.eviction.of(replicaOf(1), START)).toBeGreaterThan(3 * assumed);
   });
 });

@@ -22,7 +22,7 @@ export class ReplicaChecker implements Checker {
       for (const replica of catalogue.inventory) {
         bytes += bytesOf(replica);
         const revoked = replica.provenance?.sources.find(({ pop }) => !running.network?.certificateOf(pop));
-        if (revoked && catalogue.validity(replica) === 'valid')
+        if (revoked && catalogue.validity.of(replica) === 'valid')
           throw new Broken(
             this.name,
             `PoP ${index} still serves ${replica.key} from the revoked ${revoked.name}`,

@@ -94,7 +94,7 @@ it('A fetch is not shared after a write through a peer, or after a move of its s
   const { catalogue, purges, trust } = new Fixture();
   const ticket = catalogue.begin(page.key, page.key16, page.site);
   const outdated = () =>
-    [1, 3, 5].map((requestedAt) => catalogue.purgedSince({ ...ticket, requestedAt }, []));
+    [1, 3, 5].map((requestedAt) => catalogue.validity.purgedSince({ ...ticket, requestedAt }, []));
   purges.writes.reported(page.key16, 2);
   expect(outdated()).toEqual([true, false, false]);
   for (const origin of ['http://a.test', 'http://b.test']) {
@@ -117,9 +117,9 @@ describe('Config hashes of replicas', () => {
     const fixture = new Fixture();
     const held = fixture.fetch(page, 'one', { configHash: activate(fixture, DANGEROUS) })!;
     activate(fixture, { ...DANGEROUS, lifetime: '1h' });
-    expect(fixture.catalogue.validity(held)).toBe('valid');
+    expect(fixture.catalogue.validity.of(held)).toBe('valid');
     const configHash = activate(fixture, { lifetime: '1h' });
-    expect(fixture.catalogue.validity(held)).toBe('gone');
+    expect(fixture.catalogue.validity.of(held)).toBe('gone');
     const ticket = fixture.catalogue.begin(page.key, page.key16, page.site, configHash);
     expect(fixture.catalogue.refresh(ticket, held, [], 2_000, 2_000, at(2_000))).toBeUndefined();
     expect(fixture.catalogue.adopt(held, at(2_000))).toBeUndefined();
@@ -177,16 +177,16 @@ describe('Catalogue versions', () => {
         at(6_000),
       );
     learn('old', 5_000);
-    expect(catalogue.validity(held)).toBe('valid');
+    expect(catalogue.validity.of(held)).toBe('valid');
     expect(learn('from the future', 6_000 + 600_000).early).toHaveLength(1);
-    expect(catalogue.validity(held)).toBe('valid');
+    expect(catalogue.validity.of(held)).toBe('valid');
     expect(learn('new', 5_500).early).toEqual([]);
-    expect(catalogue.validity(held)).toBe('stale');
+    expect(catalogue.validity.of(held)).toBe('stale');
     expect(catalogue.adopt({ ...held, receivedAt: 9_000 }, at(9_000))).toBeUndefined();
     // If the origin confirms the old content, it becomes the newest version.
     const { key, key16, site } = page;
     const change = catalogue.refresh(catalogue.begin(key, key16, site), held, [], 9_000, 9_000, at(9_000));
-    expect(catalogue.validity(change!.replica!)).toBe('valid');
+    expect(catalogue.validity.of(change!.replica!)).toBe('valid');
     expect(change!.replica!.version.time).toBeGreaterThan(5_500);
   });
 
@@ -234,7 +234,7 @@ describe('Catalogue with purges', () => {
     const begin = () => catalogue.begin(key, key16, site);
     const held = fetch(page, 'x')!;
     purgeAt(purges, url(key), { soft: true, time: 10 });
-    expect(catalogue.validity(held)).toBe('stale');
+    expect(catalogue.validity.of(held)).toBe('stale');
     const early = begin();
     purgeAt(purges, url(key), { soft: true, time: 20 });
     expect(catalogue.refresh(early, held, [], 1, 1, at(1))).toBeUndefined();
@@ -249,10 +249,10 @@ describe('Catalogue with purges', () => {
       1,
       at(1),
     );
-    expect(catalogue.validity(renewed!.replica!)).toBe('valid');
+    expect(catalogue.validity.of(renewed!.replica!)).toBe('valid');
     expect(renewed!.replica!.headers.map(([name]) => name)).toEqual(['etag', 'age']);
     purgeAt(purges, url(key), { time: 30 });
-    expect(catalogue.validity(renewed!.replica!)).toBe('gone');
+    expect(catalogue.validity.of(renewed!.replica!)).toBe('gone');
     expect(catalogue.refresh(begin(), renewed!.replica!, [], 2, 2, at(2))).toBeUndefined();
   });
 
@@ -260,9 +260,9 @@ describe('Catalogue with purges', () => {
     const { fixture, catalogue, fetch } = bound(new Fixture());
     const held = fetch(page, 'x')!;
     fixture.reconciled = false;
-    expect(catalogue.validity(held)).toBe('stale');
+    expect(catalogue.validity.of(held)).toBe('stale');
     fixture.reconciled = true;
-    expect(catalogue.validity(held)).toBe('valid');
+    expect(catalogue.validity.of(held)).toBe('valid');
   });
 
   it('adopts a replica only if its fence covers all known purges', () => {
@@ -273,7 +273,7 @@ describe('Catalogue with purges', () => {
     there.purges.apply(purge);
     const fenced = there.fetch(page, 'x')!;
     expect(here.catalogue.adopt(fenced, at(2_000))?.replica).toBeDefined();
-    expect(here.catalogue.validity(here.catalogue.get(page.key16)[0]!)).toBe('valid');
+    expect(here.catalogue.validity.of(here.catalogue.get(page.key16)[0]!)).toBe('valid');
   });
 
   it('sweeps in smaller steps when prefixes of many lengths must be matched', () => {
@@ -322,16 +322,16 @@ describe('Catalogue storage', () => {
       fetch(sized(i), `body ${i}`, { size: 1_000 });
       for (let n = 0; n < 10; n += 1) if (i !== 3) request(i, 1_000 + n);
     }
-    const utilityOf = (i: number) => catalogue.utility.of(sized(i), 2_000);
+    const utilityOf = (i: number) => catalogue.utility.eviction.of(sized(i), 2_000);
     expect(utilityOf(3)).toBeLessThan(Math.min(...[1, 2, 4].map(utilityOf)));
   });
 
   it('keeps a new response until its request has been counted', () => {
     const { catalogue, fetch } = bound(new Fixture());
     const replica = fetch(page, 'new')!;
-    expect(catalogue.utility.of(replica, 1_000)).toBe(Number.MAX_VALUE);
+    expect(catalogue.utility.eviction.of(replica, 1_000)).toBe(Number.MAX_VALUE);
     catalogue.utility.request([]);
-    expect(catalogue.utility.of(replica, 1_000)).toBeCloseTo(0);
+    expect(catalogue.utility.eviction.of(replica, 1_000)).toBeCloseTo(0);
   });
 
   it('rejects a response above the budget and limits the variants of a resource', () => {
@@ -518,7 +518,7 @@ describe('Version gossip', () => {
       const version = { content: hashOf('false'), size: 1, validator: '', stamp: stampOf(5_000 + n) };
       const delta = { incarnation: 1, after: n, upTo: n + 1, rows: [{ id: held.key16, version }] };
       exchange.step({ type: 'gossip', author: popOf(2), delta }, at(6_000));
-      if (catalogue.validity(held) === 'stale') outdated += 1;
+      if (catalogue.validity.of(held) === 'stale') outdated += 1;
     }
     return outdated;
   }

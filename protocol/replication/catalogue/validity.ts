@@ -1,0 +1,107 @@
+import type { SiteId } from '../../core/ids.ts';
+import type { FetchTicket, Replica, Validity } from '../../core/replica.ts';
+import type { PurgeSet } from '../../purge/invalidation/purge-set.ts';
+import type { Stamped } from '../../sites/periods.ts';
+import type { Trust } from '../provenance/trust.ts';
+import { isOutdated } from './change.ts';
+import { HeldReplica } from './held-replica.ts';
+import { type Versions, variantHash, variantId } from './versions.ts';
+
+export interface ValidityOptions {
+  readonly purges: PurgeSet;
+  readonly trust: Trust;
+  /** Whether purges are reconciled with the peers. */
+  readonly reconciled: () => boolean;
+  /** Returns a site's `cutOff` rule, which applies while purges are not reconciled. */
+  readonly cutOff: (site: SiteId) => 'serve-stale' | 'revalidate';
+}
+
+/**
+ * Tells whether a replica may be served, by the purges, the charter and the newest version. A replica in memory keeps
+ * the results, so a hit checks only what has changed since the last one.
+ */
+export class ReplicaValidity {
+  readonly #options: ValidityOptions;
+  readonly #purges: PurgeSet;
+  readonly #versions: Versions;
+
+  constructor(options: ValidityOptions, versions: Versions) {
+    this.#options = options;
+    this.#purges = options.purges;
+    this.#versions = versions;
+  }
+
+  of(replica: Replica): Validity {
+    const held = replica instanceof HeldReplica ? replica : undefined;
+    if (held?.dropped) return 'gone';
+    const purged = held ? this.byPurges(held) : this.#purges.covers(replica.fence, replica);
+    if (purged === 'gone') return 'gone';
+    // A rule that the operator has taken back may have stored a personal page, which must not be served even on error.
+    if (!this.isTrusted(replica)) return this.#options.trust.hasCurrentConfigHash(replica) ? 'stale' : 'gone';
+    if (purged === 'stale' || (held ? held.outdated : this.#outdated(replica))) return 'stale';
+    if (held ? held.isSetAside : this.isSetAside(replica)) return 'stale';
+    if (!this.#options.reconciled() && this.#options.cutOff(replica.site) === 'revalidate') return 'stale';
+    return 'valid';
+  }
+
+  /** See `ReplicaIndex.isTrusted`. */
+  isTrusted(replica: Replica): boolean {
+    if (!(replica instanceof HeldReplica)) return this.#options.trust.accepts(replica);
+    this.#followCharter(replica);
+    return replica.isTrusted;
+  }
+
+  isSetAside(response: Stamped): boolean {
+    return this.#options.trust.periods.isSetAside(response);
+  }
+
+  /** Whether a replica is gone for good. One that only the rules exclude returns with the earlier rules. */
+  isPurged(replica: Replica): boolean {
+    return this.#purges.covers(replica.fence, replica) === 'gone';
+  }
+
+  /** See `ReplicaIndex.purgedSince`. */
+  purgedSince(ticket: FetchTicket, tags: readonly string[] | undefined): boolean {
+    const { key, key16, site, ordinal, requestedAt } = ticket;
+    if (this.#purges.writes.isReportedAfter(key16, requestedAt) || this.isSetAside(ticket)) return true;
+    if (ordinal >= this.#purges.ordinal) return false;
+    const handle = this.#purges.handle({ key, key16, site, tags: tags ?? [] });
+    return this.#purges.purgedSince(ordinal, handle, tags !== undefined);
+  }
+
+  /** Returns the validity according to purges alone. Checks only the purges applied since the last call. */
+  byPurges(held: HeldReplica): Validity {
+    this.#followCharter(held);
+    const { ordinal } = this.#purges;
+    if (held.checkedAt !== ordinal) {
+      const since = Math.max(0, held.checkedAt);
+      const found = this.#purges.check(held.fence, held.handle, since);
+      if (held.purged !== 'gone' && found !== 'valid') held.purged = found;
+      held.checkedAt = ordinal;
+    }
+    return held.purged;
+  }
+
+  /** Whether peers may pull a replica. */
+  isOffered(held: HeldReplica): boolean {
+    return this.byPurges(held) === 'valid' && held.isTrusted && !held.isSetAside;
+  }
+
+  #followCharter(held: HeldReplica): void {
+    const { trust } = this.#options;
+    if (held.trustGeneration === trust.generation) return;
+    held.trustGeneration = trust.generation;
+    held.isTrusted = trust.accepts(held);
+    held.isSetAside = trust.periods.isSetAside(held);
+    if (trust.periods.aliasesOf(held).length === (held.handle.aliases?.length ?? 0)) return;
+    // This finds the purges that are forgotten, and the next check all others.
+    this.byPurges(held);
+    held.handle = this.#purges.handle(held);
+    held.checkedAt = -1;
+  }
+
+  #outdated(replica: Replica): boolean {
+    const id = variantId(replica.key16, variantHash(replica.variant));
+    return isOutdated(replica, this.#versions.get(id));
+  }
+}
