@@ -126,7 +126,10 @@ export class Exchanges {
       permit: this.quotas.admit(client),
       hasBody: hasBody(message),
       pipeBody: (destination) => void message.pipe?.(destination),
-      interim: (status, fields) => sendInterim(response, status, fields),
+      interim(status, fields) {
+        // nginx, Varnish and Traffic Server can take 102 or 103 for the final response.
+        if (status === 100 || !request.isFromFront) sendInterim(response, status, fields);
+      },
       message,
       response,
       pendingLease,

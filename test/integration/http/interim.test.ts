@@ -2,6 +2,8 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { type EdgeUnderTest, startEdge } from '../../support/edge-under-test.ts';
 import { type OriginUnderTest, rawExchange, startOrigin } from './origin.ts';
 
+const HELD_BACK = 'Expect: 100-continue\nTransfer-Encoding: chunked\n\n1\na\n0\n\n';
+
 let origin: OriginUnderTest;
 let under: EdgeUnderTest;
 afterEach(async () => {
@@ -9,13 +11,13 @@ afterEach(async () => {
   await origin.close();
 });
 
-async function start(cacheControl: string, site = {}, threads = 0) {
+async function start(cacheControl: string, site = {}, threads = 0, trusted: string[] = []) {
   origin = await startOrigin((_message, response) => {
     response.writeProcessing();
     response.writeEarlyHints({ link: '</style.css>; rel=preload; as=style', 'x-hint': 'one' });
     response.writeHead(200, { 'cache-control': cacheControl, etag: '"1"', 'content-length': 2 }).end('ok');
   });
-  under = await startEdge({ origin: origin.url, site, threads });
+  under = await startEdge({ origin: origin.url, site, threads, options: { trusted } });
 }
 
 const ask = (method = 'GET', rest = '\n') =>
@@ -45,12 +47,17 @@ describe('Interim responses', () => {
       for (let round = 0; round < 3; round++)
         expect(statusesOf(await ask(method, rest))).toEqual([102, 103, 200]);
     });
+
+    it('do not go to a front, except for the 100 that it waits for', async () => {
+      await start('private', {}, threads, ['127.0.0.1/32']);
+      for (let round = 0; round < 3; round++) expect(statusesOf(await ask())).toEqual([200]);
+      expect(statusesOf(await ask('POST', HELD_BACK))).toEqual([100, 200]);
+    });
   });
 
   it('follow the one 100 that asks for a body', async () => {
     await start('private');
-    const answer = await ask('POST', 'Expect: 100-continue\nTransfer-Encoding: chunked\n\n1\na\n0\n\n');
-    expect(statusesOf(answer)).toEqual([100, 102, 103, 200]);
+    expect(statusesOf(await ask('POST', HELD_BACK))).toEqual([100, 102, 103, 200]);
   });
 
   it('of a question about access stay with the PoP', async () => {

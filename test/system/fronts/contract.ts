@@ -86,6 +86,16 @@ function testCaching(kind: FrontKind): void {
     }
   });
 
+  it.each([
+    ['GET', 'max-age=60'],
+    ['GET', 'private'],
+    ['POST', 'private'],
+  ])('answer a %s with %s although the origin sends interim responses', async (method, cacheControl) => {
+    const page = rig.site.add({ hasInterim: true, headers: { 'cache-control': cacheControl } });
+    for (let round = 0; round < 3; round++)
+      expect(await rig.fronts[0].get(page, { method })).toMatchObject({ status: 200, version: 1 });
+  });
+
   if (kind !== 'lease')
     it('recall a page after a POST to it', async () => {
       const [[front], page] = [rig.fronts, rig.site.add()];

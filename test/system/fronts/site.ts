@@ -11,6 +11,8 @@ export interface Page {
   size: number;
   headers: Record<string, string>;
   requests: number;
+  /** Whether 102 and 103 come before each response. */
+  hasInterim?: boolean;
   /** Delays responses, which keep the version that was current at their request. */
   gate?: Promise<void>;
 }
@@ -23,6 +25,10 @@ export async function startSite() {
     if (!page) return void response.writeHead(404).end();
     page.requests += 1;
     const { path, version, status, size, headers } = page;
+    if (page.hasInterim) {
+      response.writeProcessing();
+      response.writeEarlyHints({ link: '</style.css>; rel=preload; as=style' });
+    }
     await page.gate;
     const isZipped =
       headers.vary === 'accept-encoding' && request.headers['accept-encoding']?.includes('gzip');
