@@ -10,8 +10,6 @@ import type { Stream, StreamWriter } from './stream.ts';
 
 /** Unsent body bytes at which the writer should wait for `drain`. */
 const UNSENT_MAX = 32 * 1024;
-/** Maximum number of unsent interim responses, which have no backpressure. Further ones are dropped. */
-const INTERIM_MAX = 8;
 
 /** A response that is written piece by piece to an HTTP/2 stream. The pieces are queued without a copy. */
 export class Http2Response extends EventEmitter implements HttpResponse, StreamWriter {
@@ -128,8 +126,7 @@ export class Http2Response extends EventEmitter implements HttpResponse, StreamW
   }
 
   #writeInterim(status: number, fields: readonly string[]): void {
-    if (!this.headersSent && this.#stream.queue.length < INTERIM_MAX)
-      this.#send(TYPE.headers, 0, responseBlock(fields, status));
+    if (!this.headersSent) this.#send(TYPE.headers, 0, responseBlock(fields, status));
   }
 
   #send(type: number, flags: number, payload: Uint8Array): void {

@@ -123,6 +123,7 @@ describe('Unusual but valid requests', () => {
 describe('Origin failures', () => {
   it.each([
     ['another protocol', 'SSH-2.0-OpenSSH\r\n', 502, 'http_protocol_error'],
+    ['endless empty lines', '\r\n'.repeat(50_000), 502, 'http_response_header_section_size'],
     [
       'a header with a line end in its value',
       'HTTP/1.1 200 OK\r\nX: a\rSet-Cookie: b=c\r\n\r\n',

@@ -21,7 +21,11 @@ async function start(cacheControl: string, site = {}, threads = 0, trusted: stri
 }
 
 const ask = (method = 'GET', rest = '\n') =>
-  rawExchange(under.port, `${method} /a HTTP/1.1\nHost: 127.0.0.1\n${rest}`.replaceAll('\n', '\r\n'), 150);
+  rawExchange(
+    under.port,
+    `${method} /a HTTP/1.1\nHost: 127.0.0.1\nConnection: close\n${rest}`.replaceAll('\n', '\r\n'),
+    20_000,
+  );
 const statusesOf = (text: string) => text.match(/(?<=^HTTP\/1\.1 )\d+/gm)?.map(Number);
 
 describe('Interim responses', () => {
@@ -58,6 +62,19 @@ describe('Interim responses', () => {
   it('follow the one 100 that asks for a body', async () => {
     await start('private');
     expect(statusesOf(await ask('POST', HELD_BACK))).toEqual([100, 102, 103, 200]);
+  });
+
+  it.each([
+    [100, 200],
+    [10_000, 502],
+  ])('are limited: after %i, the response has the status %i', async (count, status) => {
+    await start('private');
+    origin.handler = (_message, response) => {
+      for (let sent = 0; sent < count; sent++) response.writeProcessing();
+      response.end('ok');
+    };
+    const statuses = statusesOf(await ask());
+    expect([statuses?.[99], statuses?.at(-1)]).toEqual([102, status]);
   });
 
   it('of a question about access stay with the PoP', async () => {

@@ -39,6 +39,8 @@ export class ResponseParser {
   /** Whether the size of the current chunk ended in CRLF, and whether its data so far ends in CR. */
   #sizeHadCr = false;
   #dataEndsInCr = false;
+  /** Length of the interim responses and empty lines before the final head. No client's pace slows them down. */
+  #earlyBytes = 0;
 
   /** @param offered protocols to which the origin may switch, which ends the response */
   constructor(isForHead: boolean, sink: ResponseSink, offered: readonly string[] = []) {
@@ -119,6 +121,9 @@ export class ResponseParser {
       if (this.#expected === 'trailers') this.#end(parseTrailers(lines));
       // Some servers send an empty line after a body.
       else if (lines !== '') this.#beginBody(parseHead(lines));
+      if (this.#expected === 'head') this.#earlyBytes += text.length;
+      if (this.#earlyBytes > TEXT_MAX)
+        throw malformed('too much comes before the response', 'http_response_header_section_size');
     }
   }
 
