@@ -7,7 +7,7 @@ import { connect as connectTls } from 'node:tls';
 import type { Worker } from 'node:worker_threads';
 import type { Client } from 'undici';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { chooseAddresses } from '../../node/http/threads/addresses.ts';
+import { withAddresses } from '../../node/http/threads/addresses.ts';
 import { key16Of, type ResourceKey } from '../../protocol/core/ids.ts';
 import { ONE } from '../integration/http/certificates.ts';
 import { type OriginUnderTest, startOrigin } from '../integration/http/origin.ts';
@@ -18,6 +18,11 @@ import { connectToEachThread, get } from '../support/thread-clients.ts';
 const PER_CLIENT = 64;
 const FRESH = { 'cache-control': 'max-age=3600' };
 const INSECURE = { rejectUnauthorized: false };
+
+const withPort = (port: number, listen: (port: number) => Promise<unknown>) =>
+  withAddresses([{ host: '127.0.0.1', port, secure: false }], [], ([binding]) =>
+    listen((binding!.bound as { port: number }).port),
+  );
 
 describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => {
   const workers: Worker[] = [];
@@ -238,9 +243,12 @@ describe.skipIf(process.platform !== 'linux')('An edge with two threads', () => 
   });
 
   it('does not share its port with the threads of another daemon', async () => {
-    await expect(
-      chooseAddresses([{ host: '127.0.0.1', port: under.port, secure: false }], []),
-    ).rejects.toThrow('EADDRINUSE');
+    await expect(withPort(under.port, async () => undefined)).rejects.toThrow('EADDRINUSE');
+  });
+
+  it('keeps a port that it has chosen from other sockets until the threads listen', async () => {
+    const rival = withPort(0, (port) => withPort(port, async () => undefined));
+    await expect(rival).rejects.toThrow('EADDRINUSE');
   });
 
   it('retires the connections of all threads', async () => {

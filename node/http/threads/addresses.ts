@@ -10,19 +10,21 @@ export interface Binding {
 
 /** Whether the system can distribute the connections of one port among several sockets. macOS and Windows cannot. */
 export const canSharePorts = (): Promise<boolean> =>
-  probe([{ host: '127.0.0.1', port: 0, secure: false }], true).then(
+  whileBound([{ host: '127.0.0.1', port: 0, secure: false }], true, async () => undefined).then(
     () => true,
     () => false,
   );
 
 /**
- * Chooses one port for all threads in place of port 0, and throws the system error if a new address is in use. The
- * threads would not notice a second daemon, because their sockets allow sharing.
+ * Calls `listen` with the addresses for the threads. Throws the system error if a new one is in use: the threads would not
+ * notice a second daemon, because their sockets allow sharing. Port 0 becomes one port for all threads, which stays
+ * bound during the call, or the system could give it to another socket first.
  */
-export async function chooseAddresses(
+export async function withAddresses<T>(
   specs: readonly ListenerSpec[],
   open: readonly Binding[],
-): Promise<Binding[]> {
+  listen: (bindings: readonly Binding[]) => Promise<T>,
+): Promise<T> {
   const unmatched = new Set(open);
   const held = specs.map((wanted) => {
     if (wanted.kept) return wanted;
@@ -30,14 +32,24 @@ export async function chooseAddresses(
     if (kept) unmatched.delete(kept);
     return kept?.bound ?? (open.some(({ bound }) => overlap(bound, wanted)) ? wanted : undefined);
   });
-  const free = await probe(specs.filter((_, at) => !held[at]));
-  return specs.map((wanted, at) => ({ wanted, bound: held[at] ?? free.shift() ?? wanted }));
+  const added = specs.filter((_, at) => !held[at]);
+  const withFixedPort = added.filter((spec) => !hasAnyPort(spec));
+  return whileBound(added.filter(hasAnyPort), true, async (chosen) => {
+    const fixed = await whileBound(withFixedPort, false, async (bound) => bound);
+    const next = (wanted: ListenerSpec) => (hasAnyPort(wanted) ? chosen : fixed).shift() ?? wanted;
+    return listen(specs.map((wanted, at) => ({ wanted, bound: held[at] ?? next(wanted) })));
+  });
 }
 
-/** Binds the addresses for an instant, and returns them as bound. */
-async function probe(specs: readonly ListenerSpec[], reusePort = false): Promise<ListenerSpec[]> {
+const hasAnyPort = (spec: ListenerSpec): boolean => 'port' in spec && spec.port === 0;
+
+/** Keeps the addresses bound while `use` runs, which gets them as bound. */
+async function whileBound<T>(
+  specs: readonly ListenerSpec[],
+  reusePort: boolean,
+  use: (bound: ListenerSpec[]) => Promise<T>,
+): Promise<T> {
   const acceptors = new Acceptors({ accept: (socket) => socket.destroy(), failed: () => undefined });
   const bound = await acceptors.replace(specs, reusePort);
-  await acceptors.replace([]);
-  return bound;
+  return use(bound).finally(() => acceptors.replace([]));
 }

@@ -6,7 +6,7 @@ import type { ListenerSpec } from '../../config/listeners.ts';
 import { formsMemory } from '../delivery/shared-forms.ts';
 import type { EdgeCore } from '../edge.ts';
 import type { ListenerGroup, ListenerPlan, ThreadState } from '../listeners/listeners.ts';
-import { type Binding, canSharePorts, chooseAddresses } from './addresses.ts';
+import { type Binding, canSharePorts, withAddresses } from './addresses.ts';
 import { ChangeCounters } from './change-counters.ts';
 import { connectionTable, countsOf, totalsOf } from './connection-counts.ts';
 import { PassedUrls, passedMemory } from './passed-urls.ts';
@@ -125,8 +125,11 @@ export class HttpThreads implements ListenerGroup {
     return sum(this.#supervisors.map(({ state }) => state.busy)) / this.#supervisors.length;
   }
 
-  async apply({ listeners, tls }: ListenerPlan): Promise<ListenerSpec[]> {
-    const bindings = await chooseAddresses(listeners, this.#bindings);
+  apply(plan: ListenerPlan): Promise<ListenerSpec[]> {
+    return withAddresses(plan.listeners, this.#bindings, (bindings) => this.#listen(plan, bindings));
+  }
+
+  async #listen({ listeners, tls }: ListenerPlan, bindings: readonly Binding[]): Promise<ListenerSpec[]> {
     // With common keys, a client can resume its TLS session in any thread.
     const plan = { listeners, tls: tls && { ...tls, ticketKeys: randomBytes(TICKET_KEYS_BYTES) } };
     try {
