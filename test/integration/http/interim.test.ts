@@ -31,11 +31,13 @@ const statusesOf = (text: string) => text.match(/(?<=^HTTP\/1\.1 )\d+/gm)?.map(N
 describe('Interim responses', () => {
   it('reach the client of a miss, and are not stored', async () => {
     await start('max-age=60');
-    const first = await ask();
+    // Only a connection that stays open takes the fast path.
+    const get = () => rawExchange(under.port, 'GET /a HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n', 150);
+    const first = await get();
     expect(statusesOf(first)).toEqual([102, 103, 200]);
     expect(first).toContain('x-hint: one');
     expect(first.slice(first.indexOf('HTTP/1.1 200'))).not.toContain('x-hint');
-    expect(statusesOf(await ask())).toEqual([200]);
+    expect(statusesOf(await get())).toEqual([200]);
   });
 
   describe.each([0, 1])('with %i threads', (threads) => {
