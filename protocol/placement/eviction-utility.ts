@@ -32,11 +32,11 @@ export class EvictionUtility {
   /** Slices that a child has begun to read, with that time. No request for them will be counted here. */
   readonly #passedOn = new BoundedMap<Key16, number>(UNREAD_MAX);
 
-  constructor(tracked: TrackedResources, budgetBytes: number) {
+  constructor(tracked: TrackedResources) {
     this.#tracked = tracked;
     this.#numbers = tracked.numbers;
     this.#utility = tracked.utility;
-    this.#probation = new Probation(budgetBytes);
+    this.#probation = new Probation(tracked.stored.budgetBytes);
   }
 
   /** Latency that a stored byte of an entry saves, ms per second. */

@@ -149,7 +149,6 @@ export class ReplicaUtility {
   /** Called when the forecast begins to expect requests for a stored resource, which may have expired since its last one. */
   onAnticipated: (key16: Key16) => void = () => undefined;
   readonly #self: PopId;
-  readonly #stored: StoredReplicas;
   readonly #tracked: TrackedResources;
   readonly #numbers: ResourceNumbers;
   readonly #utility: Utility;
@@ -166,11 +165,10 @@ export class ReplicaUtility {
     this.fetchTimes = estimates.fetchTimes;
     this.sizeGuesses = estimates.sizeGuesses;
     this.#self = self;
-    this.#stored = stored;
     this.#tracked = new TrackedResources(self, stored, peers, resources, policy, estimates.fetchTimes);
     this.#numbers = this.#tracked.numbers;
     this.#utility = this.#tracked.utility;
-    this.eviction = new EvictionUtility(this.#tracked, stored.budgetBytes);
+    this.eviction = new EvictionUtility(this.#tracked);
     this.warming = new ReplicaWarming(this.#tracked);
   }
 
@@ -298,7 +296,7 @@ export class ReplicaUtility {
       .map(({ key16, site, size, rate }) => [this.#tracked.use(key16, size, site), rate] as const);
     for (const resource of this.#utility.setForecasts(rates, horizonMs / 1000, now / 1000)) {
       const key16 = this.#numbers.keyOf(resource);
-      if (key16 !== undefined && this.#stored.has(key16)) this.onAnticipated(key16);
+      if (key16 !== undefined && this.#tracked.stored.has(key16)) this.onAnticipated(key16);
     }
     this.families.expect(forecasts.filter(({ key16 }) => isFamily(key16)));
     const resources = rates.map(([resource]) => resource);
@@ -422,7 +420,7 @@ export class ReplicaUtility {
    */
   extentOf({ kind, part, file, size }: ReplicationRequest): number {
     return kind === 'announcement' || part || file
-      ? Math.floor(REPLICA_SHARE_MAX * this.#stored.budgetBytes)
+      ? Math.floor(REPLICA_SHARE_MAX * this.#tracked.stored.budgetBytes)
       : size;
   }
 

@@ -9,7 +9,7 @@ import type { FetchSource } from './miss-cost.ts';
 import { ResourceNumbers } from './resource-numbers.ts';
 import { REPLICA_SHARE_MAX, Utility } from './utility.ts';
 
-/** What utilities need to know about the store. */
+/** The part of the store that replication and eviction read. */
 export interface StoredReplicas {
   readonly budgetBytes: number;
   has(key16: Key16): boolean;
@@ -37,7 +37,7 @@ export interface SitePolicy {
   readonly location?: Location;
 }
 
-/** The resources whose demand is counted, and what is known about each. Replication and eviction both decide by it. */
+/** Keeps the size, site and demand of each counted resource. Replication and eviction share this state. */
 export class TrackedResources {
   readonly numbers: ResourceNumbers;
   readonly sizes: Float64Array;
@@ -53,7 +53,7 @@ export class TrackedResources {
   readonly policy: SitePolicy;
   readonly peers: PeerHoldings;
   readonly fetchTimes: FetchTimes;
-  readonly #stored: StoredReplicas;
+  readonly stored: StoredReplicas;
 
   constructor(
     self: PopId,
@@ -64,7 +64,7 @@ export class TrackedResources {
     fetchTimes: FetchTimes,
   ) {
     this.policy = policy;
-    this.#stored = stored;
+    this.stored = stored;
     this.peers = peers;
     this.fetchTimes = fetchTimes;
     this.sizes = new Float64Array(resources);
@@ -112,12 +112,12 @@ export class TrackedResources {
 
   isStored(resource: number): boolean {
     const key16 = this.numbers.keyOf(resource);
-    return key16 === undefined || this.ordered.has(key16) || this.#stored.has(key16);
+    return key16 === undefined || this.ordered.has(key16) || this.stored.has(key16);
   }
 
   /** Whether the resource is a sliced file that replication could complete. */
   isPartial(key16: Key16): boolean {
-    return this.#stored.lacksSlices?.(key16, REPLICA_SHARE_MAX * this.#stored.budgetBytes) ?? false;
+    return this.stored.lacksSlices?.(key16, REPLICA_SHARE_MAX * this.stored.budgetBytes) ?? false;
   }
 
   hasOtherOwner(resource: number): boolean {
@@ -141,7 +141,7 @@ export class TrackedResources {
   }
 
   #randomStored(): number | undefined {
-    const entry = this.#stored.random();
+    const entry = this.stored.random();
     return entry && this.numbers.withTag(entry.tag);
   }
 }

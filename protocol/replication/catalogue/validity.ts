@@ -17,8 +17,8 @@ export interface ValidityOptions {
 }
 
 /**
- * Tells whether a replica may be served, by the purges, the charter and the newest version. A replica in memory keeps
- * the results, so a hit checks only what has changed since the last one.
+ * Checks a replica against the purges, the charter and the newest version. The results are cached on replicas in memory,
+ * so a hit checks only new purges and charters.
  */
 export class ReplicaValidity {
   readonly #options: ValidityOptions;
