@@ -307,7 +307,7 @@ function ingestCommand(program: Command, io: CommandIo, exit: (code: number) => 
     .description(
       'Import requests from access logs into the demand history of the cluster. Malformed lines are counted and skipped.',
     )
-    .argument('<FILE...>', 'Access logs, plain or gzip; - for standard input')
+    .argument('<FILE...>', 'Access logs, plain, gzip or zstd; - for standard input')
     .option('--host <NAME>', 'Host name of lines without one')
     .action(async (files: string[], options: import('./ingest.ts').IngestOptions) => {
       const { ingest } = await import('./ingest.ts');

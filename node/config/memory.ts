@@ -1,5 +1,3 @@
-import { totalmem } from 'node:os';
-
 /** The settings that determine how much memory a PoP needs. */
 interface Sizes {
   readonly storage: { readonly memory: number; readonly objects: number };
@@ -24,9 +22,6 @@ const FITTED = { share: 0.25, leastBytes: 16 * MIB };
 /** The keys whose defaults shrink to fit `memory.total`. */
 export const CACHE_KEYS = ['storage.memory', 'memory.history'] as const;
 export const LEAST_CACHE_BYTES = FITTED.leastBytes;
-
-/** Returns the memory of the container or the machine. */
-export const machineBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || totalmem());
 
 /** Returns the part of a memory limit that clients must not fill. */
 export const reserveOf = (totalBytes: number): number =>

@@ -4,7 +4,7 @@ import { siteWarnings } from '../../protocol/sites/warnings.ts';
 import { EventHub } from '../admin/rpc/events.ts';
 import { readName } from '../cluster/identity.ts';
 import type { Config, Explained } from '../config/config.ts';
-import { machineBytes } from '../config/memory.ts';
+import { machineBytes } from '../platform/cgroups.ts';
 import { systemClock } from '../platform/clock.ts';
 import { tuneCompilers, tuneHeaps } from '../platform/engine.ts';
 import { collectGarbage } from '../platform/garbage.ts';

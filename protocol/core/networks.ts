@@ -30,7 +30,7 @@ export function parseNetwork(cidr: string): IpNetwork {
 }
 
 /** Returns a function that tells whether an address is in one of many networks, in a time that does not depend on them. */
-export function networkSet(cidrs: readonly string[]): (address: readonly number[]) => boolean {
+export function networkSet(cidrs: readonly string[]): (address: ArrayLike<number>) => boolean {
   const tries = new Map<number, Trie>();
   for (const { bytes, length } of cidrs.map(parseNetwork)) {
     const trie = tries.get(bytes.length) ?? new Trie();
@@ -39,6 +39,20 @@ export function networkSet(cidrs: readonly string[]): (address: readonly number[
   }
   return (address) => (tries.get(address.length)?.find(address) ?? -1) >= 0;
 }
+
+/** Whether an address has a meaning only within one machine or organization, so that it tells no place. */
+export const isPrivateAddress = networkSet([
+  ...[
+    '0.0.0.0/8',
+    '10.0.0.0/8',
+    '100.64.0.0/10',
+    '127.0.0.0/8',
+    '169.254.0.0/16',
+    '172.16.0.0/12',
+    '192.168.0.0/16',
+  ],
+  ...['::/127', 'fc00::/7', 'fe80::/10'],
+]);
 
 /** Returns the bytes of an address, 4 for an IPv4-mapped one, and none for other text. */
 export const addressBytes = (text: string): readonly number[] =>

@@ -14,6 +14,7 @@ import { checkDelegation } from './delegation.ts';
 import { checkCertificate, checkCharter, checkTls } from './documents.ts';
 import { checkDisk, checkPrivileges } from './files.ts';
 import { type Finding, failure, mapConcurrently, PROBE_MS, skipped, warning } from './finding.ts';
+import { checkGeoDatabase } from './geo.ts';
 import { checkSecrets, probeOrigins } from './origins.ts';
 import { checkPeers } from './peers.ts';
 import { checkPorts } from './ports.ts';
@@ -60,6 +61,7 @@ export async function diagnose(
       ...(await checkTls(config)),
       ...(charter ? await checkChallenges(config, charter, options.resolver) : []),
     ],
+    countries: () => checkGeoDatabase(config.geo.database, Date.now()),
     charter: async () => [
       ...(membership && charter ? await checkCharter(charter, membership.own, config, daemon) : []),
       ...siteWarnings(charter?.sites ?? []).map((text) =>

@@ -1,6 +1,7 @@
 import type { Located } from '../../../protocol/cluster/charter/geography.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
 import type { SiteId } from '../../../protocol/core/ids.ts';
+import { isPrivateAddress } from '../../../protocol/core/networks.ts';
 import { ANSWER_TTL_SECONDS } from '../../../protocol/routing/drains.ts';
 import type { RoutingTable } from '../../../protocol/routing/table.ts';
 import { addressBytes } from '../../platform/address.ts';
@@ -280,11 +281,15 @@ export class Composer {
         ? query.subnetV4
         : query.subnetV6;
     const located = regionOf(address, subnet ? query.subnetSource : address.length * 8);
-    if (subnet) this.scope = located.scope;
-    // The resolver is the next best clue to a subnet that no database knows, such as a private one.
+    // The resolver's place counts for a private subnet that the charter does not list. For a public one that no database
+    // knows, only its position does: the charter's networks and countries mean their own clients.
+    const isPrivate = subnet && located.by !== 'network' && isPrivateAddress(address);
     const resolver =
-      subnet && located.by === 'default' ? regionOf(this.#client, this.#client.length * 8) : undefined;
-    const { region } = resolver?.by === 'position' ? resolver : located;
+      isPrivate || (subnet && located.by === 'default')
+        ? regionOf(this.#client, this.#client.length * 8)
+        : located;
+    const { region } = isPrivate || resolver.by === 'position' ? resolver : located;
+    if (subnet) this.scope = Math.max(located.scope, region === located.region ? 0 : query.subnetSource);
     const family = query.type === TYPE.A ? 'v4' : 'v6';
     // A signed response is composed twice. Both passes must choose the same PoP, so only the first one advances.
     if (this.#signing === 'no') this.#turn = (this.#turn + 1) & 0x3fff_ffff;

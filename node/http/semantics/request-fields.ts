@@ -27,7 +27,9 @@ export const ADDRESS_FIELD = 'x-forwarded-for';
 const CLIENT_ADDRESS = [
   'cf-connecting-ip',
   'cf-connecting-ipv6',
+  'cf-pseudo-ipv4',
   'client-ip',
+  'cloudfront-viewer-address',
   'fastly-client-ip',
   'forwarded-for',
   'remote-addr',
@@ -42,6 +44,15 @@ const CLIENT_ADDRESS = [
   'x-remote-addr',
   'x-remote-ip',
 ];
+/** Headers in which other CDNs state where the client is. An origin that has moved from one of them still trusts them. */
+const CLIENT_LOCATION = Object.entries({
+  'cf-':
+    'ipcity ipcontinent ipcountry iplatitude iplongitude metro-code postal-code region region-code timezone',
+  'cloudfront-viewer-':
+    'asn city country country-name country-region country-region-name latitude longitude metro-code postal-code time-zone',
+  'cdn-': 'requestcountrycode',
+  'x-akamai-': 'edgescape',
+}).flatMap(([prefix, names]) => names.split(' ').map((name) => prefix + name));
 /** Headers between a PoP and the cache in front of it. */
 const FRONT = ['presage-front', 'presage-key', 'presage-recall'];
 /** Request headers that the PoP replaces, or that must not reach the origin. */
@@ -52,6 +63,7 @@ const DROPPED = new Set([
   'content-length',
   ...ORIGINAL_URL,
   ...CLIENT_ADDRESS,
+  ...CLIENT_LOCATION,
   ...FRONT,
 ]);
 /** Headers that turn a request into one with another method. */

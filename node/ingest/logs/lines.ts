@@ -1,7 +1,4 @@
 import { isUtf8 } from 'node:buffer';
-import { pipeline } from 'node:stream/promises';
-import { createGunzip } from 'node:zlib';
-import { PresageError } from '../../../protocol/core/errors.ts';
 import { escapeBytes } from '../../../protocol/sites/key.ts';
 import { utf16Of } from '../../config/written-text.ts';
 import { peek } from '../../platform/peek.ts';
@@ -11,14 +8,6 @@ export const LINE_LENGTH_MAX = 64 * 1024;
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
-const GZIP = '1f8b';
-/** The first bytes of other archives, and the command that unpacks each. */
-const UNPACKERS = Object.entries({
-  '28b52ffd': 'unzstd',
-  fd377a58: 'unxz',
-  '425a6839': 'bunzip2',
-  '504b0304': 'unzip',
-});
 
 /** A line without its terminator, or `undefined` if it was too long. */
 export type Line = string | undefined;
@@ -101,22 +90,4 @@ async function* withNewlines(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<
   );
   if (!firstEnd(head)?.startsWith('\r')) return yield* whole;
   for await (const piece of whole) yield piece.map((byte) => (byte === RETURN ? NEWLINE : byte));
-}
-
-/** Decompresses gzip (RFC 1952). Throws `INPUT_MALFORMED` for other archives, and yields any other stream unchanged. */
-export async function* decompressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { head, whole } = await peek(pieces, ({ length }) => length >= 4);
-  const signature = head.toString('hex', 0, 4);
-  const [, unpacker] = UNPACKERS.find(([start]) => start === signature) ?? [];
-  if (unpacker) throw new PresageError('INPUT_MALFORMED', `only gzip is unpacked: run ${unpacker} first`);
-  if (!signature.startsWith(GZIP)) return yield* whole;
-  const gunzip = createGunzip();
-  const fed = pipeline(whole, gunzip);
-  try {
-    yield* gunzip as AsyncIterable<Uint8Array>;
-    await fed;
-  } finally {
-    gunzip.destroy();
-    await fed.catch(() => undefined);
-  }
 }

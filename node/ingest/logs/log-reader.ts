@@ -1,11 +1,12 @@
 import { createReadStream } from 'node:fs';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { unreadable } from '../../config/unreadable.ts';
+import { decompressed } from './archives.ts';
 import type { LogEntry } from './formats/entry.ts';
 import type { LogFormat } from './formats/names.ts';
 import { logParser } from './formats/parser.ts';
 import { asJsonLines } from './json-documents.ts';
-import { asUtf8, decompressed, LINE_LENGTH_MAX, linesOf } from './lines.ts';
+import { asUtf8, LINE_LENGTH_MAX, linesOf } from './lines.ts';
 
 export type { LogFormat };
 
@@ -22,8 +23,8 @@ export interface ReadLogOptions {
 }
 
 /**
- * Streams the entries of a plain or gzipped log in batches, in order. Reports malformed lines to `malformed` and skips
- * them. Throws `INPUT_MALFORMED` if the gzip data is damaged.
+ * Streams the entries of a plain or compressed log in batches, in order. Reports malformed lines to `malformed` and skips
+ * them. Throws `INPUT_MALFORMED` if the compressed data is damaged.
  */
 export async function* readLog(
   pieces: AsyncIterable<Uint8Array>,
@@ -45,10 +46,10 @@ export async function* readLog(
     }
   } catch (error) {
     const { code } = error as { code?: unknown };
-    if (typeof code !== 'string' || !code.startsWith('Z_')) throw error;
+    if (typeof code !== 'string' || !/^Z(?:STD)?_/.test(code)) throw error;
     throw new PresageError(
       'INPUT_MALFORMED',
-      `after line ${number}: damaged gzip (${code})`,
+      `after line ${number}: damaged gzip or zstd (${code})`,
       { line: number },
       error,
     );

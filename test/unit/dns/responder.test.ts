@@ -118,6 +118,14 @@ describe('Responder: client subnets (RFC 7871)', () => {
     expect(scopeOf(six)).toBe(40);
   });
 
+  it.each([[subnet(1, 24, [192, 168, 1])], [subnet(1, 24, [100, 64, 0])], [subnet(2, 24, [0xfd, 1, 2])]])(
+    'routes a private subnet by the resolver address, and only that subnet',
+    (option) => {
+      const answer = withSubnet(option, '198.51.100.9');
+      expect([data(answer), scopeOf(answer)]).toEqual([['192.0.2.2'], 24]);
+    },
+  );
+
   it('returns a longer scope if the prefix is too short to decide', () => {
     const answer = withSubnet(subnet(1, 16, [198, 51]));
     expect(scopeOf(answer)).toBeGreaterThan(16);

@@ -122,6 +122,40 @@ describe('A format of the operator', () => {
     await expect(read('', '$msec$remote_addr $request')).rejects.toThrow('the end of $msec');
     await expect(read('', 'ip=a')).rejects.toThrow('ip=a: expected FIELD=NAME');
     expect(await read('1|2', '$msec|$remote_addr|$request')).toEqual(['no "|" after $remote_addr']);
-    expect(await read('{"a": 1}', 'time=b')).toEqual(['no field called b']);
+    expect(await read('{"a": 1}', 'time=b')).toEqual(['no field called b; fields for --format: a']);
+  });
+});
+
+describe('Values that are judged by their shape', () => {
+  const json = (fields: object) =>
+    JSON.stringify({
+      time: ISO,
+      remote_addr: '192.0.2.7',
+      host: 'a.example',
+      status: 200,
+      response_bytes: 5,
+      ...fields,
+    });
+  const manager = (upstream: string, sent: string) =>
+    `[${TIME}] ${upstream}200 - GET https a.example "/a?b=1" [Client 192.0.2.7] [Length 5] [Gzip -] ${sent}"curl" "-"`;
+  const haproxy = (peer: string, captured: string) =>
+    `${peer}:4000 [17/May/2015:10:05:03.000] in web/a 0/0/1/1/2 200 5 - - ---- 1/1/0/0/0 0/0 {${captured}} "GET /a?b=1 HTTP/1.1"`;
+
+  it.each([
+    json({ request: 'GET', request_path: '/a?b=1' }),
+    json({ request: '7f3a', uri: '/a', args: 'b=1' }),
+    json({ url: 'a.example', path: '/a?b=1', status: 'HIT', status_code: 200 }),
+    json({ url: '/a?b=1', time: 0.012, timestamp: ISO, bytes: '5 B' }),
+    manager('- 200 ', '[Sent-to 10.0.0.2] '),
+    manager('MISS 502, 200 ', '[Sent-to app] '),
+    manager('', ''),
+    haproxy('10.0.0.1', 'a.example|192.0.2.7, 10.0.0.9'),
+    haproxy('192.0.2.7', '192.168.0.4|a.example'),
+  ])('reads %s', async (line) => expect(await read(line)).toEqual([ENTRY]));
+
+  it('lists the fields of a refused line', async () => {
+    expect(await read('{"when":1,"req":{"target":"/"}}')).toEqual([
+      'no URL; fields for --format: when, req.target',
+    ]);
   });
 });

@@ -362,7 +362,14 @@ describe('readLog', () => {
   });
 
   it('names an archive that it cannot unpack', async () => {
-    await expect(read(zstdCompressSync(LINE))).rejects.toThrow(/run unzstd/);
+    await expect(read('BZh91AY')).rejects.toThrow(/run bunzip2/);
+  });
+
+  it('reads all frames of zstd, and refuses a truncated one', async () => {
+    const frame = zstdCompressSync(`${LINE}\n`);
+    const skippable = Buffer.from('502a4d180100000000', 'hex');
+    expect((await read(Buffer.concat([skippable, frame, frame, skippable, frame]))).found).toHaveLength(3);
+    await expect(read(Buffer.concat([frame, frame.subarray(0, -3)]))).rejects.toThrow(/damaged/);
   });
 
   it('does not let a truncated first line decide the format', async () => {

@@ -1,11 +1,11 @@
-import { isIP } from 'node:net';
 import { escapeBytes } from '../../../../protocol/sites/key.ts';
 import {
-  clientOf,
   countOf,
+  isClientAddress,
   isSiteName,
   type LogEntry,
   routeOf,
+  senderOf,
   splitRequestLine,
   toLogEntry,
 } from './entry.ts';
@@ -22,7 +22,6 @@ const TIME = / \[([^[\]]{10,48})\] (?:"?([\w.:-]{1,260})"? )?"/;
 const TAIL = /^" (\d{3}|-) (\d{1,16}|-)(?!\S)(?: "((?:[^"\\]|\\.)*)"(?: "(?:[^"\\]|\\.)*"(.*))?)?/;
 /** In the format `main` of nginx, X-Forwarded-For follows the user agent. */
 const FORWARDED = /^ "([\da-f.:]+)[,"]/i;
-const PRIVATE = /^(?:10\.|127\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.|f[cd]\w\w:|::1$|unix:)/i;
 
 export const NOT_COMBINED = 'not a combined log line';
 
@@ -41,7 +40,7 @@ export function parseCombined(line: string, defaultHost: string): LogEntry | str
   return toLogEntry(
     {
       at: parseTime(time[1] ?? ''),
-      client: senderOf(parties.client, tail[4]),
+      client: senderOf(parties.client, FORWARDED.exec(tail[4] ?? '')?.[1]),
       route: routeOf(tail[4]),
       method: request.method,
       target: unescaped(request.target),
@@ -62,25 +61,19 @@ function partiesOf(text: string): { client: string; host?: string | undefined } 
   const words = text.trimStart().replaceAll(', ', ',').split(' ', 4);
   const [first = '', second = '', third, fourth] = words;
   if (third === undefined) return undefined;
-  if (fourth !== undefined && isAddress(second)) return { host: first, client: second };
+  if (fourth !== undefined && isClientAddress(second)) return { host: first, client: second };
   // Nobody logs an identity any more, so any name with a dot in its place is a site.
-  if (isAddress(first))
+  if (isClientAddress(first))
     return {
       client: first,
       host:
-        /^[\w-]+\.[\w.:-]+$/.test(second) && !isAddress(second) ? second : words.slice(2).find(isSiteName),
+        /^[\w-]+\.[\w.:-]+$/.test(second) && !isClientAddress(second)
+          ? second
+          : words.slice(2).find(isSiteName),
     };
   if (fourth === undefined || (second === '-' && third !== '-')) return { client: first };
   return third === '-' ? { host: first, client: second } : undefined;
 }
-
-/** A private address behind a public one is that of an office behind its proxy, and tells no region. */
-function senderOf(peer: string, further = ''): string {
-  const forwarded = FORWARDED.exec(further)?.[1];
-  return forwarded && isIP(forwarded) && (PRIVATE.test(peer) || !PRIVATE.test(forwarded)) ? forwarded : peer;
-}
-
-const isAddress = (word: string): boolean => isIP(clientOf(word)) !== 0;
 
 /** Returns the index of the next `text` that no backslash escapes, or −1. */
 export function unescapedIndex(line: string, text: string, from: number): number {

@@ -1,3 +1,5 @@
+import { isIP } from 'node:net';
+import { addressBytes, isPrivateAddress } from '../../../../protocol/core/networks.ts';
 import { escapeText } from '../../../../protocol/sites/key.ts';
 
 /** One request in an access log. */
@@ -37,6 +39,7 @@ const CLIENT_LENGTH_MAX = 255;
 /** From 1980 to 2200: anything else is a misread field. */
 const AT_MIN = 315_532_800_000;
 const AT_MAX = 7_258_118_400_000;
+export const isLogTime = (at: number): boolean => at >= AT_MIN && at <= AT_MAX;
 
 const METHOD = /^[A-Z][A-Z-]{0,31}$/;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern is meant to find control characters
@@ -69,7 +72,7 @@ export interface RawLogEntry {
 export function toLogEntry(raw: RawLogEntry, defaultHost: string): LogEntry | string {
   const { at, status, bytes } = raw;
   const client = clientOf(raw.client);
-  if (!(at >= AT_MIN && at <= AT_MAX)) return 'no valid time';
+  if (!isLogTime(at)) return 'no valid time';
   if (client === '' || client.length > CLIENT_LENGTH_MAX || UNPRINTABLE.test(client))
     return 'no valid client';
   const method = raw.method.toUpperCase();
@@ -106,6 +109,18 @@ export function clientOf(text: string): string {
   const [, v6, v4] = /^\[(.+)\](?::\d+)?$|^(?:::ffff:)?(\d+\.[\d.]+)(?::\d+)?$/.exec(first) ?? [];
   return v6 ?? v4 ?? first;
 }
+
+export const isClientAddress = (text: string): boolean => isIP(clientOf(text)) !== 0;
+
+const isLocal = (text: string): boolean =>
+  text.startsWith('unix:') || isPrivateAddress(addressBytes(clientOf(text)));
+
+/**
+ * Returns the forwarded address if there is one, and otherwise the peer of the connection. A private address behind a
+ * public one is that of an office behind its proxy, and tells no region.
+ */
+export const senderOf = (peer: string, forwarded = ''): string =>
+  isIP(forwarded) !== 0 && (!isLocal(forwarded) || isLocal(peer)) ? forwarded : peer;
 
 /** Parses a status or size: 0 if it was not logged, and `NaN` if it is not a decimal number. */
 export function countOf(text = ''): number {

@@ -1,4 +1,5 @@
-import { isSiteName, type LogEntry, splitRequestLine, toLogEntry } from './entry.ts';
+import { isIP } from 'node:net';
+import { isSiteName, type LogEntry, senderOf, splitRequestLine, toLogEntry } from './entry.ts';
 import { parseTime } from './time.ts';
 
 /** `client:port [time] frontend server timers status bytes 2×cookie state connections queues {headers} "request"` */
@@ -13,8 +14,13 @@ export function parseHaproxy(line: string, defaultHost: string): LogEntry | stri
   const parts = splitRequestLine(request.replace(/#([0-9A-F]{2})/g, '%$1'));
   if (!parts) return 'no valid request line';
   if (Number(status) < 0) return 'the request got no response';
-  // The log does not name the captured headers.
-  const host = captured?.split('|').find(isSiteName);
+  // The log does not name the captured headers. An address with a port is a Host, because proxies forward none.
+  const values = captured?.split('|') ?? [];
+  const host = values.find(isSiteName);
+  const forwarded = values.flatMap((value) => value.split(',', 1)).findLast(isIP);
   const counts = { status: Number(status), bytes: Number(bytes) };
-  return toLogEntry({ at: parseTime(time), client, host, ...parts, ...counts }, defaultHost);
+  return toLogEntry(
+    { at: parseTime(time), client: senderOf(client, forwarded), host, ...parts, ...counts },
+    defaultHost,
+  );
 }

@@ -1,6 +1,6 @@
 import type { LogEntry } from './entry.ts';
 import { type FieldMapping, mapped } from './mapping.ts';
-import { entryOfRow, type LogRow } from './named-fields.ts';
+import { entryOfRow, type LogRow, withFieldNames } from './named-fields.ts';
 
 /** Parses a line with one JSON object. If it is malformed, returns the reason as a string. */
 export function parseJsonLine(line: string, defaultHost: string, mapping?: FieldMapping): LogEntry | string {
@@ -15,7 +15,14 @@ export function parseJsonLine(line: string, defaultHost: string, mapping?: Field
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) return 'not a JSON object';
   const row = mapping ? mapped(parsed as LogRow, mapping) : (parsed as LogRow);
-  return typeof row === 'string' ? row : entryOfRow(row, defaultHost);
+  const entry = typeof row === 'string' ? row : entryOfRow(row, defaultHost);
+  return typeof entry === 'string' ? withFieldNames(entry, namesIn(parsed)) : entry;
 }
+
+/** Returns the names of the fields, and those of one nested level with dots. */
+const namesIn = (row: object): string[] =>
+  Object.entries(row).flatMap(([name, value]) =>
+    value && typeof value === 'object' ? Object.keys(value).map((inner) => `${name}.${inner}`) : name,
+  );
 
 const jsonOfByte = (hex: string): string => (hex < '80' ? `\\u00${hex}` : `%${hex.toUpperCase()}`);

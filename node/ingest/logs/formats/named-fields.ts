@@ -1,7 +1,8 @@
-import { isIP } from 'node:net';
+import { METHODS } from 'node:http';
 import {
-  clientOf,
   countOf,
+  isClientAddress,
+  isLogTime,
   isSiteName,
   type LogEntry,
   routeOf,
@@ -47,7 +48,8 @@ const NAMES = {
     DownstreamStatus EdgeResponseStatus httpRequest.status properties.httpStatusCode sc-status response code`),
   bytes:
     names(`body_bytes_sent http.response.body.bytes DownstreamContentSize EdgeResponseBodyBytes response_body_size
-    bytes bytes_sent response.size EdgeResponseBytes httpRequest.responseSize properties.responseBytes sc-bytes size`),
+    bytes bytes_sent response_bytes response_size response_length sent_bytes bytes_out
+    response.size EdgeResponseBytes httpRequest.responseSize properties.responseBytes sc-bytes size`),
   referer: names(`referer referrer http_referer http_referrer http.request.referrer request.headers.Referer.0
     request.headers.referer request_Referer ClientRequestReferer httpRequest.referer cs(referer) cs(Referer)
     request_referer properties.referer`),
@@ -59,6 +61,30 @@ const NAMES = {
 };
 
 type LogField = keyof typeof NAMES;
+
+const isTarget = (text: string): boolean => /^(?:\/|https?:\/\/)/i.test(text);
+const isMethod = (text: string): boolean => METHODS.includes(text.toUpperCase());
+
+/** What the values of a field look like. Logs use one name for different things, such as `status` for `HIT` or for 200. */
+const SHAPES: Partial<Record<LogField, (text: string) => boolean>> = {
+  at: (text) => text[2] === ':' || isLogTime(parseTime(text)),
+  client: isClientAddress,
+  method: isMethod,
+  target: isTarget,
+  requestLine: (text) => text.includes('/'),
+  path: isTarget,
+  status: (text) => /^\d{3}\b/.test(text),
+  bytes: (text) => countOf(text) >= 0,
+};
+
+/** Maximum length of the list of fields in a reason, characters. */
+const LISTED_LENGTH_MAX = 400;
+
+/** Adds the names that a line has to the reason for its refusal, so that the operator can map them. */
+export function withFieldNames(reason: string, seen: readonly string[]): string {
+  const list = seen.join(', ').replace(/[^ -~]/g, '?') || 'none';
+  return `${reason}; fields for --format: ${list.slice(0, LISTED_LENGTH_MAX)}${list.length > LISTED_LENGTH_MAX ? '…' : ''}`;
+}
 
 const folded = (name: string): string => name.toLowerCase().replace(/[^a-z\d]/g, '');
 const KNOWN = new Map(
@@ -87,10 +113,14 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
   const request = requestLine?.startsWith('/')
     ? { method: 'GET', target: requestLine }
     : splitRequestLine(requestLine ?? '');
-  // If the request line is garbage, `path` is no substitute: it may name the log file.
+  const bareMethod = [requestLine ?? ''].find(isMethod);
+  // If the request line is garbage, a field called `path` is no substitute: it may name the log file.
+  const isGarbage = typeof row.request === 'string' && !bareMethod && pick(row, 'path') === row.path;
+  const targets = [pick(row, 'target'), request?.target];
   const target =
-    pick(row, 'target') ??
-    (typeof row.request === 'string' ? request?.target : (request?.target ?? pathAndQuery(row)));
+    targets.find((text) => text && isTarget(text)) ??
+    (isGarbage ? undefined : pathAndQuery(row)) ??
+    targets.find(Boolean);
   if (target === undefined) return 'no URL';
   const time = timeOf(row);
   const at = parseTime(time);
@@ -99,10 +129,10 @@ export function entryOfRow(row: LogRow, defaultHost: string): LogEntry | string 
   return toLogEntry(
     {
       at,
-      client: pick(row, 'client', (text) => isIP(clientOf(text)) !== 0) ?? pick(row, 'client') ?? '',
-      method: pick(row, 'method') ?? request?.method ?? 'GET',
+      client: pick(row, 'client') ?? '',
+      method: pick(row, 'method') ?? request?.method ?? bareMethod ?? 'GET',
       target,
-      host: pick(row, 'host') ?? pick(row, 'site', isSiteName),
+      host: pick(row, 'host') ?? [...valuesOf(row, 'site')].find(isSiteName),
       status: countOf(pick(row, 'status')),
       bytes: countOf(pick(row, 'bytes')),
       referer: pick(row, 'referer'),
@@ -136,14 +166,22 @@ function pathAndQuery(row: LogRow): string | undefined {
   return 'x-edge-location' in row ? target?.replaceAll('%25', '%') : target;
 }
 
-/** Returns the value under the most preferred name that has one. */
-function pick(row: LogRow, field: LogField, accepts?: (text: string) => boolean): string | undefined {
+/** Returns the most preferred value that has the shape of its field, or else the most preferred one. */
+function pick(row: LogRow, field: LogField): string | undefined {
+  let first: string | undefined;
+  for (const text of valuesOf(row, field)) {
+    if (SHAPES[field]?.(text) ?? true) return text;
+    first ??= text;
+  }
+  return first;
+}
+
+function* valuesOf(row: LogRow, field: LogField): Generator<string> {
   for (const { name, path } of NAMES[field]) {
     const value = row[name] ?? path.reduce(member, row);
-    if (value === undefined || typeof value === 'object' || value === '' || value === '-') continue;
-    if (accepts?.(String(value)) ?? true) return String(value);
+    if (value !== undefined && typeof value !== 'object' && value !== '' && value !== '-')
+      yield String(value);
   }
-  return undefined;
 }
 
 export const member = (value: unknown, name: string): unknown =>

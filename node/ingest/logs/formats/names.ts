@@ -9,6 +9,7 @@ export const LOG_FORMATS = [
   'haproxy',
   'bunny',
   'lancache',
+  'nginx-proxy-manager',
   'csv',
   'tsv',
 ] as const;

@@ -17,6 +17,17 @@ const parseLanCache = templateParser(
   '[$cacheidentifier] $remote_addr / $http_x_forwarded_for - $remote_user [$time_local] "$request" $status ' +
     '$body_bytes_sent "$http_referer" "$http_user_agent" "$upstream_cache_status" "$host"',
 );
+/** Nginx Proxy Manager has one format for proxy hosts, and a shorter one for redirections. */
+const PROXY_MANAGER_LINE = /^\[[^\]]{26}\] [^"]+"[^"]*" \[Client /;
+const proxyManagerParser = (upstream: string): Parse =>
+  templateParser(
+    `[$time_local] ${upstream}$status - $request_method $scheme $host "$request_uri" [Client $remote_addr] ` +
+      '[Length $body_bytes_sent] [$details] "$http_user_agent" "$http_referer"',
+  );
+const parseProxyHost = proxyManagerParser('$upstream_cache_status $upstream_status ');
+const parseRedirectionHost = proxyManagerParser('');
+const parseProxyManager: Parse = (line, host) =>
+  (/^[^\]]*\] \d/.test(line) ? parseRedirectionHost : parseProxyHost)(line, host);
 
 const UNKNOWN = 'not in a known log format';
 const ISO_TIME = /\d{4}-\d\d-\d\dT\S{8,24}/.source;
@@ -49,6 +60,7 @@ export const parseLine: Parse = behindPrefix((line, defaultHost) => {
   if (SQUID_LINE.test(line)) return parseSquid(line, defaultHost);
   if (BUNNY_LINE.test(line)) return parseBunny(line, defaultHost);
   if (LANCACHE_LINE.test(line)) return parseLanCache(line, defaultHost);
+  if (PROXY_MANAGER_LINE.test(line)) return parseProxyManager(line, defaultHost);
   const result = parseCombined(line, defaultHost);
   if (result !== NOT_COMBINED) return result;
   return parseAws(line, defaultHost) ?? parseHaproxy(line, defaultHost) ?? UNKNOWN;
@@ -66,6 +78,7 @@ const PARSERS: Readonly<Record<NamedFormat, Parse>> = {
   haproxy: behindPrefix((line, host) => parseHaproxy(line, host) ?? 'not a line of `option httplog`'),
   bunny: parseBunny,
   lancache: behindPrefix(parseLanCache),
+  'nginx-proxy-manager': behindPrefix(parseProxyManager),
   w3c: () => 'no #Fields line before this one',
   csv: noHeader,
   tsv: noHeader,

@@ -1,6 +1,6 @@
 import type { LogEntry } from './entry.ts';
 import type { FieldMapping } from './mapping.ts';
-import { entryOfRow, knownName, missingField } from './named-fields.ts';
+import { entryOfRow, knownName, missingField, withFieldNames } from './named-fields.ts';
 
 const SEPARATORS = ['\t', ',', ';', '|'];
 
@@ -19,12 +19,12 @@ export function parseTableHeader(line: string, mapping?: FieldMapping): LogTable
     let known = titles.map((title) => columnOf(title, mapping));
     if (known.filter(Boolean).length < 2) continue;
     const absent = [...(mapping?.keys() ?? [])].find((name) => !titles.includes(name));
-    if (absent) return `the header has no column called ${absent}`;
+    if (absent) return withFieldNames(`the header has no column called ${absent}`, titles);
     // In the logs of the Internet Traffic Archive, `host` is the client.
     if (!known.some((one) => one?.field === 'client'))
       known = known.map((one) => (one?.name === 'host' ? knownName('client') : one));
     const missing = missingField(known);
-    if (missing) return `the header has no column called ${missing}`;
+    if (missing) return withFieldNames(`the header has no column called ${missing}`, titles);
     return { separator, columns: known.map((one) => one?.name) };
   }
   return undefined;
