@@ -12,7 +12,7 @@ import { rollingUpgrade } from './rolling.ts';
 
 /** The first release that works in one cluster with later ones. */
 const FIRST_COMPATIBLE = 'a4e6b54';
-const LATEST = 'b530d6d4';
+const LATEST = '7bf2d8a5';
 const USAGE = `Usage: npm run test:upgrade -- [COMMIT]
 
 Upgrades five PoPs from COMMIT [${LATEST}] to this checkout, one at a time, under load with purges, and checks
