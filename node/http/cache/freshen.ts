@@ -32,6 +32,8 @@ export async function freshen(
   stored: StoredResponse,
   { ticket, response, requestedAt, receivedAt }: Fetched,
 ): Promise<Freshened | undefined> {
+  // The update may have headers of this client, and the stored `public` says nothing about those.
+  if (request.hasAuthorization) return undefined;
   const update = storedFields(response, []);
   if (stored.isUnconfirmed || !confirms(update, stored.headers, response.receivedAt)) return undefined;
   const kept = stored.headers.filter(([name]) => name !== 'set-cookie' || stored.setsCookie);
