@@ -31,3 +31,25 @@ it('gives guests no header from the 304 of a member', async () => {
   expect((await get(TOKEN)).headers.get('x-token')).toBe('renewed');
   expect((await get()).headers.get('x-token')).toBeNull();
 });
+
+it('does not mix the public and the private version of a file with one ETag', async () => {
+  const size = 12 << 20;
+  const { get } = await begin(({ headers }, response) => {
+    const [, first = 0, last] = /(\d+)-(\d*)/.exec(headers.range ?? '') ?? [];
+    const body = Buffer.alloc(
+      Number(last || size - 1) + 1 - Number(first),
+      headers.authorization ? 'M' : 'g',
+    );
+    response.writeHead(headers.range ? 206 : 200, {
+      etag: '"a"',
+      'accept-ranges': 'bytes',
+      'cache-control': headers.authorization ? 'private' : 'public, max-age=60',
+      'content-length': body.length,
+      ...(headers.range && { 'content-range': `bytes ${first}-${last || size - 1}/${size}` }),
+    });
+    response.end(body);
+  });
+  await get({ range: 'bytes=0-99999' });
+  expect((await get(TOKEN)).text.includes('g')).toBe(false);
+  expect((await get()).text.includes('M')).toBe(false);
+});

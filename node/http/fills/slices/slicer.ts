@@ -28,6 +28,7 @@ import type { EdgeContext } from '../../cache/context.ts';
 import type { Fetched } from '../../cache/stored-response.ts';
 import { formatOf } from '../../formats/formats.ts';
 import type { OriginResponse } from '../../origins/origin.ts';
+import { cacheControlOf } from '../../semantics/cache-control.ts';
 import { cachePolicyOf, whyNotStored } from '../../semantics/cache-policy.ts';
 import { type Fields, firstOf } from '../../semantics/fields.ts';
 import { namedHashOf } from '../../semantics/named-content.ts';
@@ -276,7 +277,8 @@ export class Slicer {
     );
     const id = idOf(file);
     if (isClient && !this.downloadOf(requester, file)?.isOpen) this.#owned.set(requester, { id, download });
-    if (range.end - range.start > HEAD_BYTES) this.#downloads.set(id, download);
+    const isPrivate = cacheControlOf(fetched.response.headers).directives.has('private');
+    if (range.end - range.start > HEAD_BYTES && !isPrivate) this.#downloads.set(id, download);
     const forget = () => {
       if (this.#downloads.get(id) === download) this.#downloads.delete(id);
     };

@@ -147,7 +147,8 @@ export class Slices {
     if (isPartial && !mayFetch) return undefined;
     const passOn = () => forwardRead(context, exchange, { why: 'partial' });
     const isLong = wanted.some(({ start, end }) => end - start > 2 * SLICE_BYTES);
-    if (isPartial && ((mayExpire && isLong) || request.signsNarrowing)) return passOn();
+    if (isPartial && ((mayExpire && isLong) || request.signsNarrowing || request.hasAuthorization))
+      return passOn();
 
     const now = context.deps.demand.now();
     const isRecent = now - (source.stored?.replica.receivedAt ?? now) < RECENT_MS;
