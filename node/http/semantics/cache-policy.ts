@@ -88,7 +88,7 @@ export interface CachePolicy {
   readonly names: readonly string[];
   /** Fields that are only for the client that caused the response. */
   readonly omit: readonly string[];
-  /** Whether the response may be stored if its request had Authorization (RFC 9111 §3.5). */
+  /** Whether it may be stored if its request had Authorization. RFC 9111 §3.5 adds `must-revalidate`, which APIs mean for browsers. */
   readonly allowsAuthorization: boolean;
   /** Why the response cannot be stored, whatever its request was. */
   readonly refusal: NotStored | undefined;
@@ -156,7 +156,7 @@ export function cachePolicyOf(response: ResponseHead, given: PolicySettings, now
     limits: limits.whileRevalidate > spareSeconds ? { ...limits, whileRevalidate: spareSeconds } : limits,
     names: names === '*' ? [] : names,
     omit: rule.sharesCookies && !ignoresCookie ? named : [...named, 'set-cookie'],
-    allowsAuthorization: isPublic || directives.has('must-revalidate'),
+    allowsAuthorization: isPublic,
     refusal,
   };
 }

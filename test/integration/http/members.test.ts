@@ -53,3 +53,12 @@ it('does not mix the public and the private version of a file with one ETag', as
   expect((await get(TOKEN)).text.includes('g')).toBe(false);
   expect((await get()).text.includes('M')).toBe(false);
 });
+
+it('does not take must-revalidate for a permission to share the response to a token', async () => {
+  const { get } = await begin(({ headers }, response) => {
+    response
+      .writeHead(headers.authorization ? 200 : 401, { 'cache-control': 'max-age=60, must-revalidate' })
+      .end();
+  });
+  expect([(await get(TOKEN)).status, (await get()).status]).toEqual([200, 401]);
+});
