@@ -308,6 +308,10 @@ export class EdgeRequest {
         if (this.resolved?.effectiveRules.settings.cors) return NO_LINES;
         this.#crossOrigin ??= crossOriginOf(this.lines, this.resolved?.host ?? this.host);
         return this.#crossOrigin;
+      case FACTS.token:
+        return this.hasAuthorization ? this.#received('authorization') : NO_LINES;
+      case FACTS.secret:
+        return [Buffer.from(this.resolved?.site.secret ?? []).toString('hex')];
       case FACTS.presetCookies:
         return this.#presetCookies();
       default:

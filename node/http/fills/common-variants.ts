@@ -5,7 +5,7 @@ import type { EdgeContext } from '../cache/context.ts';
 import type { StoredResponse } from '../cache/stored-response.ts';
 import { type Fields, withoutFields } from '../semantics/fields.ts';
 import { clearanceOf, unkeyedList } from '../semantics/unkeyed.ts';
-import { FACTS, unkeyedPartOf } from '../semantics/variants.ts';
+import { nameOf, personalOf, unkeyedPartOf } from '../semantics/variants.ts';
 import { ConstantHeaders } from './constant-headers.ts';
 import type { FillRequest } from './fill.ts';
 import { fillFor } from './fill-request.ts';
@@ -58,8 +58,10 @@ export class CommonVariants {
     const variant = commonVariant(replica.variant);
     const repeated = this.#context.repeated.fieldsFor(site, resolved.key, replica.clientHeaders);
     const fields = selecting(variant, withoutFields(repeated, 'origin'));
-    if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || lines(FACTS.unknown).length === 0)
-      return;
+    // A personal header that Vary names does matter.
+    const personal = personalOf(lines, stored.names).map(nameOf);
+    const mayNotMatter = personal.length > 0 && !personal.some((name) => stored.names.includes(name));
+    if (!fields || status >= 300 || lifetimeMs === 0 || resolved.signed || !mayNotMatter) return;
     const fingerprint = fingerprintOf(stored, bodyId);
     const equal = (await deps.index.load(key16))
       .filter((other) => other.configHash === replica.configHash && commonVariant(other.variant) === variant)

@@ -1,8 +1,9 @@
-import { hash } from 'node:crypto';
+import { createHmac, hash } from 'node:crypto';
 import type { Settings } from '../../../protocol/cluster/charter/rule-settings.ts';
 import { particularPart } from '../../../protocol/core/replica.ts';
 import { codingOf, type Fields, firstOf, linesOf } from './fields.ts';
 import { isOtherForm, isSelectedForm } from './page-forms.ts';
+import { CREDENTIALS } from './request-fields.ts';
 import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames } from './vary.ts';
 
 // Variants beyond Vary. Origins often use a request header without naming it in Vary. A cache that forwards such a
@@ -13,7 +14,8 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
 // response to `X-Api-Key: a` is stored as a *particular* variant, which only requests with the same unknown headers
 // select. A request without any fills the *common* variant.
 //
-// - A particular variant never leaves its PoP, and its key has only a hash of the values.
+// - A particular variant never leaves its PoP, and its key has only a keyed hash of the values. That also holds if Vary
+//   names the header, or Cookie or Authorization.
 // - A common success also serves requests with unknown headers. A common error or redirect does not.
 // - A common 401, 403, 404 or temporary redirect is not served to a client with unkeyed cookies or Authorization.
 // - Only a request without the headers can show that they do not matter (`fills/common-variants.ts`).
@@ -24,14 +26,20 @@ import { hasUnkeyedCoding, type RequestLines, SCHEME_FIELD, variantOf, varyNames
  * - `spelling`: the target, if it is a usual spelling of the key but not the canonical one
  * - `crossOrigin`: the value of Origin, unless it is that of the requested URL
  * - `presetCookies`: the cookies that a preset removes, unless they are known to be for analytics
+ * - `token`: the value of Authorization, unless the origin authorizes each reader
+ * - `secret`: the key for hashes of personal values
  */
 export const FACTS = {
+  token: ':token',
+  secret: ':secret',
   unknown: ':unknown',
   spelling: ':spelling',
   crossOrigin: ':cross-origin',
   presetCookies: ':preset-cookies',
 } as const;
 
+/** The headers by which Next.js selects a form of a page. They identify no client. */
+const ROUTING = /^(?:rsc|next-url|next-router-[a-z-]+): /;
 /** Statuses with which an origin refuses anonymous clients, or hides a resource from them. */
 const TURNING_AWAY = new Set([302, 303, 307, 401, 403, 404]);
 
@@ -55,8 +63,28 @@ export function variantFor(
   response: ResponseHead,
   names = keyedNames(response),
 ): string {
-  const unkeyed = [...unknownOf(lines, names), ...mismatchesOf(lines, response, names)];
-  return variantOf(names, lines) + particularPartOf(unkeyed);
+  const mismatches = mismatchesOf(lines, response, names);
+  const personal = personalOf(lines, names);
+  if (personal.length === 0) return variantOf(names, lines) + particularPartOf(mismatches);
+  const hidden = personal.map(nameOf);
+  const values = [...personal, ...lines(FACTS.token), ...mismatches].toSorted().join('\n');
+  // Without the key, a reader of the disk could try passwords against the hash.
+  const digest = createHmac('sha256', lines(FACTS.secret).join()).update(values).digest('hex');
+  return (
+    variantOf(
+      names.filter((name) => !hidden.includes(name)),
+      lines,
+    ) + particularPart(digest.slice(0, 32))
+  );
+}
+
+/** Returns `name: value` for the headers that make the response to a request that of one person. */
+export function personalOf(lines: RequestLines, keyed: readonly string[]): readonly string[] {
+  const unknown = lines(FACTS.unknown).filter(
+    (line) => !(ROUTING.test(line) && keyed.includes(nameOf(line))),
+  );
+  const credentials = keyed.filter((name) => CREDENTIALS.has(name) && lines(name).length > 0);
+  return [...unknown, ...credentials.map((name) => `${name}: ${lines(name).join('; ')}`)];
 }
 
 /**

@@ -62,3 +62,25 @@ it('does not take must-revalidate for a permission to share the response to a to
   });
   expect([(await get(TOKEN)).status, (await get()).status]).toEqual([200, 401]);
 });
+
+it.each(['cookie', 'authorization', 'x-api-key'])(
+  'keeps the variant for a %s at its PoP, under a hash',
+  async (name) => {
+    const { get, under, origin } = await begin(({ headers }, response) => {
+      response.writeHead(200, { 'cache-control': 'public, max-age=60', vary: name }).end(headers[name]);
+    });
+    for (const value of ['s=alice', 's=bob', 's=alice'])
+      expect((await get({ [name]: value })).text).toBe(value);
+    expect(origin.seen).toHaveLength(2);
+    for (const { variant } of [...under.index.replicas.values()].flat())
+      expect(variant).toMatch(/^:particular\n=\w+\n$/);
+  },
+);
+
+it('tells two tokens apart that come with the same unknown header', async () => {
+  const { get } = await begin(({ headers }, response) => {
+    response.writeHead(200, { 'cache-control': 'public, max-age=60' }).end(headers.authorization);
+  });
+  for (const authorization of ['a', 'b'])
+    expect((await get({ authorization, 'x-app': '1' })).text).toBe(authorization);
+});
