@@ -84,3 +84,12 @@ it('tells two tokens apart that come with the same unknown header', async () => 
   for (const authorization of ['a', 'b'])
     expect((await get({ authorization, 'x-app': '1' })).text).toBe(authorization);
 });
+
+it.each(['hls', 'static', 'pypi'])(
+  'gives the output of a script no lifetime under the preset %s',
+  async (preset) => {
+    let tokens = 0;
+    const { get } = await begin((_, response) => void response.end(String(++tokens)), `preset = "${preset}"`);
+    for (const token of '12') expect((await get({}, '/livechat-simple/session.php')).text).toBe(token);
+  },
+);
