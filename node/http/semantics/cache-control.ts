@@ -8,6 +8,9 @@ const SECONDS = new Set(['max-age', 's-maxage', 'stale-while-revalidate', 'stale
 /** The members of Surrogate-Control that concern caching, unless they name one device after a semicolon. */
 const SURROGATE =
   /^(?:(private|no-store)(?:-remote)?|((?:max-age|stale-while-revalidate|stale-if-error)=\d+)(?:\+\d+)?)$/i;
+const OF_VENDOR = /(?:-cache|^surrogate|^edge)-control$/;
+/** In Edge-Control, `!no-store` is a permission. */
+const PROHIBITION = /(?<![\w!-])(?:private|no-store|no-cache)(?![\w=-])/gi;
 /** Fields that could override Cache-Control in a downstream cache. */
 export const OTHER_CACHE_CONTROL = /^(?:.+-)?cache-control$|^surrogate-control$/;
 
@@ -22,7 +25,8 @@ export interface CacheControl {
 }
 
 export function cacheControlOf(headers: Fields): CacheControl {
-  const lines = generalLines(headers);
+  const prohibitions = prohibitionsIn(headers);
+  const lines = [...generalLines(headers), ...prohibitions];
   const general = lines.length > 1 ? new Directives(lines) : directivesIn(lines[0] ?? '');
   const targeted =
     targetedMembers(linesOf(headers, 'cdn-cache-control')) ??
@@ -30,13 +34,22 @@ export function cacheControlOf(headers: Fields): CacheControl {
   if (!targeted) return { directives: general, targeted: false };
   if (general.has('private'))
     targeted.push(`private="${general.fieldsOf('private').join().replace(/["\\]/g, '')}"`);
-  return { directives: new Directives(targeted), targeted: true };
+  return { directives: new Directives([...targeted, ...prohibitions]), targeted: true };
 }
 
-/** Returns the lines of Cache-Control, with the prohibitions that applications write for nginx or for HTTP/1.0. */
+/** Returns what an application forbids any CDN or proxy to do. It was written for the one that Presage has replaced. */
+function prohibitionsIn(headers: Fields): string[] {
+  const found: string[] = [];
+  for (const [name, value] of headers) {
+    if (name === 'x-accel-expires' && value === '0') found.push('no-store', 'no-cache');
+    else if (OF_VENDOR.test(name)) found.push(...(value.match(PROHIBITION) ?? []));
+  }
+  return found;
+}
+
+/** Returns the lines of Cache-Control, with the prohibition that applications write for HTTP/1.0. */
 function generalLines(headers: Fields): string[] {
   const lines = linesOf(headers, 'cache-control');
-  if (firstOf(headers, 'x-accel-expires') === '0') return [...lines, 'no-store, no-cache'];
   if (lines.length > 0 || firstOf(headers, 'expires') !== undefined) return lines;
   return /no-cache/i.test(firstOf(headers, 'pragma') ?? '') ? ['no-cache'] : lines;
 }

@@ -93,3 +93,18 @@ it.each(['hls', 'static', 'pypi'])(
     for (const token of '12') expect((await get({}, '/livechat-simple/session.php')).text).toBe(token);
   },
 );
+
+it.each([
+  { 'cloudflare-cdn-cache-control': 'no-store' },
+  { 'akamai-cache-control': 'private', 'cdn-cache-control': 'max-age=60' },
+  { 'surrogate-control': 'no-store', 'cdn-cache-control': 'max-age=60' },
+  { 'edge-control': 'no-store' },
+  { 'x-litespeed-cache-control': 'no-cache' },
+  { 'x-accel-expires': '0', 'cdn-cache-control': 'max-age=60' },
+])('obeys the prohibition in %j', async (fields) => {
+  const { get, origin } = await begin(
+    (_, response) => void response.writeHead(200, { 'cache-control': 'max-age=60', ...fields }).end(),
+  );
+  for (const _ of [1, 2]) await get();
+  expect(origin.seen).toHaveLength(2);
+});
