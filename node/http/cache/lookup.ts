@@ -88,7 +88,7 @@ export function heldAfterFailure(
 /** How a stored response may be reused for a request. */
 export type Reuse = 'fresh' | 'while-revalidating' | 'revalidate';
 
-/** Decides whether a selected response can be served without revalidation (RFC 9111 §4). */
+/** Decides whether a selected response can be served without revalidation (RFC 9111 §4). `max-stale` is ignored. */
 export function reuseOf(
   { stored, validity }: { readonly stored: Aged; readonly validity: Validity },
   { directives }: Pick<EdgeRequest, 'directives'>,
@@ -103,11 +103,6 @@ export function reuseOf(
     if (maxAge === INVALID || (maxAge !== undefined && age >= maxAge * 1000)) return 'revalidate';
     const minFresh = directives.seconds('min-fresh');
     if (typeof minFresh === 'number' && -staleness < minFresh * 1000) return 'revalidate';
-    if (directives.has('max-stale') && staleness >= 0 && !stored.limits.forbidden && stored.lifetimeMs > 0) {
-      const limit = directives.seconds('max-stale');
-      if (directives.unqualified('max-stale') || (typeof limit === 'number' && staleness <= limit * 1000))
-        return 'fresh';
-    }
   }
   if (staleness < 0) return 'fresh';
   // Not `<=`: without stale-while-revalidate, a response must be revalidated from the millisecond it expires.

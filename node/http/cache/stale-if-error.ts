@@ -1,6 +1,7 @@
 import { isFailure } from '../../../protocol/core/origin-statuses.ts';
 import type { DemandClock } from '../../../protocol/core/ports/clock.ts';
 import type { ReplicaIndex } from '../../../protocol/core/replica.ts';
+import { isSigned } from '../../../protocol/sites/key.ts';
 import { hasPersonalCookies, unkeyedNames } from '../semantics/variants.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { StoredResponse } from './stored-response.ts';
@@ -11,7 +12,7 @@ import type { StoredResponse } from './stored-response.ts';
 // A page with `max-age=60` expired five minutes ago, and the origin answers 503. Clients get the page if five minutes
 // are within its limit. That comes from `stale-if-error` or a rule, or else from the default of the PoP.
 //
-// - The default does not apply to a response that forbids stale use, as with `must-revalidate`.
+// - The default does not apply to a response that forbids stale use, as with `must-revalidate`, nor to a signed link.
 // - A purged response is never served stale on error, and neither is a stored server error.
 // - An expired response is dropped once the origin has deleted it or made it private (`fills/withdrawals.ts`).
 
@@ -51,7 +52,7 @@ export class StaleIfErrorPolicy {
   }
 
   /** Returns for how long after its expiry a response may be served, seconds, or `undefined` if it forbids that. */
-  limitOf({ limits }: StoredResponse): number | undefined {
-    return limits.ifError ?? (limits.forbidden ? undefined : this.defaultSeconds);
+  limitOf({ limits, replica }: StoredResponse): number | undefined {
+    return limits.ifError ?? (limits.forbidden || isSigned(replica.key) ? undefined : this.defaultSeconds);
   }
 }

@@ -68,7 +68,7 @@ export interface StaleLimits {
   readonly whileRevalidate: number;
   /** Limit while the origin fails; `undefined` if neither the response nor a rule grants one. */
   readonly ifError: number | undefined;
-  /** Whether the response overrides the operator's `http.staleIfError` and the client's `max-stale`. */
+  /** Whether the response overrides the operator's `http.staleIfError`. */
   readonly forbidden: boolean;
 }
 

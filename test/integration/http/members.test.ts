@@ -108,3 +108,13 @@ it.each([
   for (const _ of [1, 2]) await get();
   expect(origin.seen).toHaveLength(2);
 });
+
+it.each([403, 503])('does not serve an expired signed link in place of a %i', async (status) => {
+  const { get, origin, under } = await begin(
+    (_, response) => void response.writeHead(200, { 'cache-control': 'max-age=60' }).end(),
+  );
+  await get({}, '/file?token=1');
+  under.demand.push(61_000);
+  origin.handler = (_, response) => void response.writeHead(status).end();
+  expect((await get({ 'cache-control': 'max-stale' }, '/file?token=1')).status).toBe(status);
+});
