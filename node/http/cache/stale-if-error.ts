@@ -13,6 +13,7 @@ import type { StoredResponse } from './stored-response.ts';
 // are within its limit. That comes from `stale-if-error` or a rule, or else from the default of the PoP.
 //
 // - The default does not apply to a response that forbids stale use, as with `must-revalidate`, nor to a signed link.
+// - Nor does it apply to a response that a peer has sent after its expiry. The origin may have withdrawn it since.
 // - A purged response is never served stale on error, and neither is a stored server error.
 // - An expired response is dropped once the origin has deleted it or made it private (`fills/withdrawals.ts`).
 
@@ -52,7 +53,13 @@ export class StaleIfErrorPolicy {
   }
 
   /** Returns for how long after its expiry a response may be served, seconds, or `undefined` if it forbids that. */
-  limitOf({ limits, replica }: StoredResponse): number | undefined {
-    return limits.ifError ?? (limits.forbidden || isSigned(replica.key) ? undefined : this.defaultSeconds);
+  limitOf(stored: StoredResponse): number | undefined {
+    const { limits, replica } = stored;
+    const { provenance } = replica;
+    const cameStale = provenance?.signature && !stored.fresh(this.#deps.demand.at(provenance.acceptedAt));
+    return (
+      limits.ifError ??
+      (limits.forbidden || cameStale || isSigned(replica.key) ? undefined : this.defaultSeconds)
+    );
   }
 }
