@@ -104,6 +104,9 @@ export class Prefetcher {
     if (used && at < used.prefetchAt) return;
     const { site, key, path } = resolved;
     if (site.prefetch === false || request.method !== 'GET' || request.hasAuthorization) return;
+    // If most clients have a variant of their own, none would use a prefetched one.
+    if (!isReusable && served.source.isStored && served.content)
+      this.variants.count({ request, resolved }, served.content.headers);
     // The parts of a personal response may be personal too. A prefetch would store their anonymous versions.
     if (!isReusable && request.isIdentified) return;
     if (used) used.prefetchAt = at + REPEAT_MS;

@@ -67,7 +67,10 @@ export function variantFor(
   const personal = personalOf(lines, names);
   if (personal.length === 0) return variantOf(names, lines) + particularPartOf(mismatches);
   const hidden = personal.map(nameOf);
-  const values = [...personal, ...lines(FACTS.token), ...mismatches].toSorted().join('\n');
+  const unkeyed = personal.filter((line) => !names.includes(nameOf(line)));
+  const values = [variantOf(names, lines), ...unkeyed, ...lines(FACTS.token), ...mismatches]
+    .toSorted()
+    .join('\n');
   // Without the key, a reader of the disk could try passwords against the hash.
   const digest = createHmac('sha256', lines(FACTS.secret).join()).update(values).digest('hex');
   return (

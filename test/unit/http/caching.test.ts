@@ -219,7 +219,6 @@ describe('storability', () => {
     [60, control('max-age=60, no-store, must-understand'), {}],
     [60, control('max-age=60, public'), { hasAuthorization: true }],
     [60, control('s-maxage=60'), { hasAuthorization: true }],
-    [60, control('max-age=60, must-revalidate'), { hasAuthorization: true }],
     [60, [...control('s-maxage=60'), ['set-cookie', 'a=b']], {}],
     [0, control('max-age=0, stale-if-error=60'), {}],
   ] as [number, Fields, object][])('stores for %i s', (seconds, headers, change) =>

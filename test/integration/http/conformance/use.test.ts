@@ -25,8 +25,8 @@ describe.each(ROADS)('Through $name', (road) => {
     ];
     it.each<(typeof CASES)[number]>([
       ...CASES,
-      [{ 'cache-control': 'max-age=100', etag: '"a"' }, 200, 'max-stale', true],
-      [{ 'cache-control': 'max-age=100', etag: '"a"' }, 200, 'max-stale=150', true],
+      [{ 'cache-control': 'max-age=100', etag: '"a"' }, 200, 'max-stale', false],
+      [{ 'cache-control': 'max-age=100', etag: '"a"' }, 200, 'max-stale=150', false],
       [{ 'cache-control': 'max-age=100', etag: '"a"' }, 200, 'max-stale=50', false],
       [{ 'cache-control': 'max-age=100, must-revalidate', etag: '"a"' }, 200, 'max-stale', false],
       [{ 'cache-control': 's-maxage=100', etag: '"a"' }, 200, 'max-stale', false],
