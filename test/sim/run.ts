@@ -2,6 +2,7 @@ import { parseArgs } from 'node:util';
 import { readFaults, runClusters } from './cluster/run.ts';
 import { runConsensus } from './consensus/run.ts';
 import { runOperations } from './operations/run.ts';
+import { runLogins } from './rules/logins/run.ts';
 import { runRules } from './rules/run.ts';
 import { runSteering } from './steering/run.ts';
 
@@ -16,8 +17,11 @@ Simulates one cluster per seed on virtual time. Prints each failed seed with a c
   --faults LIST  Comma-separated faults, or none (default: drawn from the seed)
   --world NAME   Scope: cluster for whole PoPs (default), agreement for that protocol under attack,
                  steering for DNS under overload and partial failures,
-                 rules for the harm that a cluster could do to a site, or operations for machines that come and go
+                 rules for the harm that a cluster could do to a site, logins for the same with a drawn origin,
+                 or operations for machines that come and go
   --kinds LIST   Comma-separated kinds of resources in the world rules (default: drawn from the seed)
+  --only REGEX   Count only the matching violations in the world logins
+  --stories N    Number of violations whose shortest history the world logins prints (default: 3)
   --workers N    Number of processes (default: one per core)
   --verbose      Print a line of JSON per seed, and the logs of failed seeds
 `;
@@ -30,6 +34,8 @@ const { values } = parseArgs({
     'max-pops': { type: 'string' },
     faults: { type: 'string' },
     kinds: { type: 'string' },
+    only: { type: 'string', default: '' },
+    stories: { type: 'string', default: '3' },
     world: { type: 'string', default: 'cluster' },
     workers: { type: 'string' },
     verbose: { type: 'boolean', default: false },
@@ -61,7 +67,10 @@ const options = {
 if (values.world === 'agreement') process.exitCode = runConsensus(options) > 0 ? 1 : 0;
 else if (values.world === 'operations') process.exitCode = (await runOperations(options)) > 0 ? 1 : 0;
 else if (values.world === 'steering') process.exitCode = (await runSteering(options)) > 0 ? 1 : 0;
-else if (values.world === 'rules') {
+else if (values.world === 'logins') {
+  const stories = values.stories === '0' ? 0 : number('stories', values.stories);
+  process.exitCode = (await runLogins({ ...options, only: new RegExp(values.only), stories })) > 0 ? 1 : 0;
+} else if (values.world === 'rules') {
   const failed = await runRules({ ...options, kinds: values.kinds?.split(',') }).catch((error: Error) =>
     fail(error.message),
   );
@@ -80,4 +89,4 @@ else if (values.world === 'rules') {
     workers: optional('workers'),
   });
   process.exitCode = failed > 0 ? 1 : 0;
-} else fail('--world must be cluster, agreement, rules, operations or steering');
+} else fail('--world must be cluster, agreement, rules, logins, operations or steering');

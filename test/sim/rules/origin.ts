@@ -12,6 +12,7 @@ import {
   ARRIVAL_ID,
   type Arrival,
   EXCHANGE_ID,
+  type Headers,
   type History,
   hasOutage,
   loginOf,
@@ -75,9 +76,7 @@ export class RecordingOrigin {
     const { originMs, hasOcean } = this.#history.settings;
     const oceanMs = hasOcean && sender > 0 ? OCEAN_MS.origin : 0;
     const delayMs = oceanMs + this.#draws.between(5, originMs);
-    const headers: Record<string, string> = {};
-    for (const [name, value] of sent.headers)
-      headers[name] = name in headers ? `${headers[name]}, ${value}` : value;
+    const headers = headersOf(sent.headers);
     const connection = `${sender} ${host} ${sent.signIn?.id}`;
     const login = loginOf(headers) ?? this.#logins.get(connection);
     this.#logins.set(connection, login);
@@ -156,6 +155,13 @@ export class RecordingOrigin {
   }
 }
 
+/** Joins the lines of each header. */
+export function headersOf(fields: OriginRequest['headers']): Headers {
+  const headers: Record<string, string> = {};
+  for (const [name, value] of fields) headers[name] = name in headers ? `${headers[name]}, ${value}` : value;
+  return headers;
+}
+
 async function* piecesOf(body: Buffer, roundTripMs: number, clock: Clock): AsyncGenerator<Buffer> {
   let bytes = roundTripMs > 0 ? FIRST_WINDOW_BYTES : PIECE_BYTES;
   for (let at = 0; at < body.length; at += bytes, bytes = Math.min(2 * bytes, PIECE_BYTES)) {
@@ -172,7 +178,7 @@ async function* repeated(frame: Buffer, clock: Clock): AsyncGenerator<Buffer> {
 }
 
 /** Throws `CANCELLED` as soon as `signal` is aborted. */
-function pause(clock: Clock, ms: number, signal?: Signal): Promise<void> {
+export function pause(clock: Clock, ms: number, signal?: Signal): Promise<void> {
   return new Promise((resolve, reject) => {
     const cancel = () => reject(new PresageError('CANCELLED'));
     if (signal?.aborted) cancel();

@@ -1,22 +1,17 @@
 import { summarize } from '../../../node/admin/monitor/checks.ts';
-import { loadConfig } from '../../../node/config/config.ts';
-import { credentialsOf, readRevocations, signedCharter } from '../cluster/operator.ts';
-import { CoalescingClock, VirtualClock } from '../world/clock.ts';
-import { VirtualNetwork } from '../world/links.ts';
-import { ClusterNetwork, type Tampering } from '../world/network.ts';
-import { SharedWork } from '../world/planner.ts';
-import { SimulatedPop } from '../world/pop.ts';
+import { signedCharter } from '../cluster/operator.ts';
+import { VirtualClock } from '../world/clock.ts';
+import type { SimulatedPop } from '../world/pop.ts';
 import { SeededDraws } from '../world/random.ts';
+import { buildCluster, type Message, startAll } from './cluster.ts';
 import { type History, hasOutage, TOKEN_PREFIX, tokensIn } from './history.ts';
 import { KINDS } from './kinds.ts';
 import { Evidence } from './oracle/evidence.ts';
 import { judge, type Violation } from './oracle/judge.ts';
 import { RecordingOrigin } from './origin.ts';
-import { charterFor, drawSettings, OCEAN_MS, type Settings } from './settings.ts';
+import { charterFor, drawSettings, type Settings } from './settings.ts';
 import { Traffic } from './traffic.ts';
 
-/** Time in which the PoPs start and connect, virtual ms. */
-const START_MS = 3_000;
 /** Time in which visits begin, virtual ms. */
 const TRAFFIC_MS = 25_000;
 /** Time between two changes of the rules, virtual ms. */
@@ -27,7 +22,6 @@ const VISIT_MS = 90_000;
 const IDLE_EPOCHS = 3;
 /** Probability that a run has a kind. In a smaller mix, one kind has more influence on what the PoPs learn. */
 const KIND_CHANCE = 0.45;
-const LINKS = { loss: 0, duplicates: 0, minMs: 5, stragglers: 0 };
 
 export interface ScenarioOptions {
   readonly seed: number;
@@ -61,16 +55,20 @@ export async function runScenario({ seed, pops: size, kinds }: ScenarioOptions):
     verdicts: [],
   };
   const origin = new RecordingOrigin(history, draws.apart());
-  const pops = buildCluster(history, clock, origin, draws.apart());
+  const pops = buildCluster(clock, draws.apart(), {
+    settings,
+    charter: charterFor(settings),
+    logLines: 0,
+    originOf: (pop, own) => origin.client(pop, own),
+    overhear: (message) => noteTokens(history, message, clock.now),
+  });
   const traffic = new Traffic({ history, clock, origin, pops });
   const plays = Object.entries(KINDS).flatMap(([name, kind]) => {
     const own = draws.apart();
     const isDrawn = own.chance(KIND_CHANCE) || kind.isNeeded?.(settings);
     return (kinds?.includes(name) ?? isDrawn) ? [traffic.open(name, kind, own)] : [];
   });
-  const started = Promise.all(pops.map((pop) => pop.start()));
-  await clock.runSettled(START_MS);
-  await started;
+  await startAll(pops, clock);
 
   const visits = plays.map((play) => play(TRAFFIC_MS));
   changeRules(history, clock, pops, draws.apart());
@@ -149,67 +147,10 @@ function countsOf(history: History, pops: readonly SimulatedPop[]): Outcome['cou
   return counts;
 }
 
-function buildCluster(
-  history: History,
-  clock: VirtualClock,
-  origin: RecordingOrigin,
-  draws: SeededDraws,
-): SimulatedPop[] {
-  const { pops, heuristic, audit, hasOcean } = history.settings;
-  const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
-    ...LINKS,
-    maxMs: hasOcean ? 15 : 60,
-  });
-  for (let far = 1; hasOcean && far < pops; far++) {
-    links.slow(0, far, OCEAN_MS.pops);
-    links.slow(far, 0, OCEAN_MS.pops);
-  }
-  const network = new ClusterNetwork(links, {
-    clock,
-    random: draws.apart().random,
-    revocations: { read: readRevocations },
-  });
-  const base = loadConfig({ env: {}, cwd: '/' });
-  const config = {
-    ...base,
-    p2p: { ...base.p2p, bootstrap: pops > 1 ? ['simulated'] : [] },
-    http: { ...base.http, heuristic },
-    storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
-    cluster: { ...base.cluster, audit },
-    memory: { ...base.memory, history: 8 << 20 },
-  };
-  const work = new SharedWork();
-  return credentialsOf(pops, pops, charterFor(history.settings)).map(
-    (credentials, index) =>
-      new SimulatedPop({
-        index,
-        credentials,
-        config,
-        clock,
-        network,
-        origin: { client: (own) => origin.client(index, own) },
-        work,
-        random: draws.apart().random,
-        disk: { minMs: 1, maxMs: 8 },
-        speed: 1,
-        logLines: 0,
-        lies: { network: wiretap(history, clock) },
-        happened: () => undefined,
-      }),
-  );
-}
-
-/** Records which tokens of URLs a PoP sends to which other, and changes no message. */
-function wiretap({ mentions }: History, clock: VirtualClock): Tampering {
-  const read = (protocol: string, bytes: Uint8Array, to: number): Uint8Array => {
-    const message = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    if (message.includes(TOKEN_PREFIX))
-      for (const token of tokensIn(message.toString('latin1')))
-        mentions.push({ token, to, protocol, at: clock.now });
-    return bytes;
-  };
+/** Records which tokens of URLs a PoP sends to which other. */
+function noteTokens({ mentions }: History, { protocol, bytes, to, isReply }: Message, at: number): void {
+  const message = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   // A parent returns to a PoP what the origin would have sent it directly.
-  const reply: typeof read = (protocol, bytes, to) =>
-    protocol === 'shield' ? bytes : read(protocol, bytes, to);
-  return { gossip: (topic, bytes, to) => [read(topic, bytes, to)], request: read, reply };
+  if ((isReply && protocol === 'shield') || !message.includes(TOKEN_PREFIX)) return;
+  for (const token of tokensIn(message.toString('latin1'))) mentions.push({ token, to, protocol, at });
 }

@@ -1,9 +1,8 @@
-import { canonicalPrefix } from '../../../protocol/sites/key.ts';
-import { keyingOf } from '../../../protocol/sites/keying.ts';
 import { addressIn } from '../cluster/operator.ts';
 import type { VirtualClock } from '../world/clock.ts';
 import type { SimulatedPop } from '../world/pop.ts';
 import type { SeededDraws } from '../world/random.ts';
+import { purgeAt } from './cluster.ts';
 import {
   type Change,
   EXCHANGE_ID,
@@ -63,8 +62,6 @@ export interface RequestOptions {
 
 /** Time after which a client leaves an endless stream, virtual ms. */
 const LISTEN_MS = 5_000;
-/** Longest wait for the acknowledgments of a purge, virtual ms. */
-const PURGE_MS = 10_000;
 
 /** Headers that a program sends with each request. */
 const PROGRAMS: readonly Headers[] = [
@@ -188,23 +185,12 @@ export class Traffic {
     return exchange;
   }
 
-  async #publish(
-    { running }: SimulatedPop,
-    resource: Resource,
-    path: string,
-    isSoft: boolean,
-  ): Promise<void> {
+  async #publish(pop: SimulatedPop, resource: Resource, path: string, isSoft: boolean): Promise<void> {
     const { history, clock } = this.#stage;
-    const site = running?.sites.ofHost(resource.host);
-    if (!running || !site) throw new Error(`no PoP serves ${resource.host}`);
     // The origin may already have responded in this millisecond.
     const change: Change = { resource, at: clock.now + 0.5 };
     history.changes.push(change);
-    const { purges } = running.store;
-    const prefix = canonicalPrefix(resource.host, path, keyingOf(site));
-    const bodies = purges.purgesFor(site.id, { kind: 'prefix', prefix }, isSoft);
-    const request = { kind: purges.name, bodies, wait: true, waitMs: PURGE_MS };
-    await running.actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * PURGE_MS);
+    await purgeAt(pop, resource.host, { path }, isSoft);
     change.purgedAt = clock.now;
   }
 

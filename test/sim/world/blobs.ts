@@ -95,6 +95,12 @@ export class VirtualBlobs {
     for (const partial of this.#partials.values()) partial.isOpen = false;
   }
 
+  /** Returns all blobs, and the chunks of unfinished ones. */
+  *dump(): Iterable<Uint8Array> {
+    for (const { bytes } of this.#contents.values()) yield bytes;
+    for (const { held } of this.#partials.values()) yield* held.values();
+  }
+
   /** Flips a bit of a random blob. Returns false if there is none. */
   damage(random: Random): boolean {
     const contents = [...this.#contents];

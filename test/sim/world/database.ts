@@ -114,6 +114,11 @@ export class VirtualDatabase {
     this.syncedAt = from.syncedAt;
   }
 
+  /** Returns all keys and values. */
+  *dump(): Iterable<Uint8Array> {
+    for (const rows of this.#view.values()) for (const [key, value] of rows) yield* [Buffer.from(key), value];
+  }
+
   /** Undoes the last batches of notices, as LevelDB does silently if the end of its log is damaged. */
   loseNoticeBatches(count: number): void {
     const writes = this.#undo.splice(-count).reverse().flat();

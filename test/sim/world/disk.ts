@@ -73,6 +73,12 @@ export class VirtualDisk {
       this.#files.set(name, { pages: new Map(pages), length, unsynced: new Map() });
   }
 
+  /** Returns the written bytes of each file. */
+  *dump(): Iterable<Uint8Array> {
+    for (const { pages } of this.#files.values())
+      yield Buffer.concat([...pages].sort(([a], [b]) => a - b).map(([, page]) => page));
+  }
+
   /** Zeroes a page of a file, as if its writes had never reached the disk. */
   losePage(random: Random): void {
     const all = [...this.#files.values()].flatMap(({ pages }) =>

@@ -67,7 +67,7 @@ export const decoded = ({ headers, body }: Response): Buffer =>
   headers['content-encoding'] === 'gzip' && body.length > 0 ? gunzipSync(body) : body;
 
 /** Returns the range that a request asks for. Its `end` is exclusive, and may be infinite. */
-export function rangeOf({ headers }: Request): { start: number; end: number } | undefined {
+export function rangeOf({ headers }: Pick<Request, 'headers'>): { start: number; end: number } | undefined {
   const [, first, last] = /^bytes=(\d+)-(\d*)$/.exec(headers.range ?? '') ?? [];
   if (first === undefined) return undefined;
   return { start: Number(first), end: last ? Number(last) + 1 : Number.POSITIVE_INFINITY };

@@ -1,0 +1,126 @@
+import { loadConfig } from '../../../node/config/config.ts';
+import type { OriginClient } from '../../../node/http/origins/origin.ts';
+import type { Charter } from '../../../protocol/cluster/charter/charter.ts';
+import type { Clock } from '../../../protocol/core/ports/clock.ts';
+import { canonicalPrefix } from '../../../protocol/sites/key.ts';
+import { keyingOf } from '../../../protocol/sites/keying.ts';
+import { credentialsOf, readRevocations } from '../cluster/operator.ts';
+import { CoalescingClock, type VirtualClock } from '../world/clock.ts';
+import { VirtualNetwork } from '../world/links.ts';
+import { ClusterNetwork, type Tampering } from '../world/network.ts';
+import { SharedWork } from '../world/planner.ts';
+import { SimulatedPop } from '../world/pop.ts';
+import type { SeededDraws } from '../world/random.ts';
+import { OCEAN_MS, type Settings } from './settings.ts';
+
+/** Time in which the PoPs start and connect, virtual ms. */
+const START_MS = 3_000;
+/** Longest wait for the acknowledgments of a purge, virtual ms. */
+const PURGE_MS = 10_000;
+const LINKS = { loss: 0, duplicates: 0, minMs: 5, stragglers: 0 };
+
+/** A message between two PoPs. */
+export interface Message {
+  readonly protocol: string;
+  readonly bytes: Uint8Array;
+  readonly to: number;
+  readonly isReply: boolean;
+}
+
+export interface ClusterOptions {
+  readonly settings: Pick<Settings, 'pops' | 'heuristic' | 'audit' | 'hasOcean'>;
+  readonly charter: Charter;
+  /** Number of log lines that each PoP keeps. */
+  readonly logLines: number;
+  originOf(pop: number, clock: Clock): OriginClient;
+  overhear(message: Message): void;
+}
+
+/** Builds PoPs on a network without faults. */
+export function buildCluster(
+  clock: VirtualClock,
+  draws: SeededDraws,
+  { settings, charter, logLines, originOf, overhear }: ClusterOptions,
+): SimulatedPop[] {
+  const { pops, heuristic, audit, hasOcean } = settings;
+  const links = new VirtualNetwork(new CoalescingClock(clock), draws.apart().random, {
+    ...LINKS,
+    maxMs: hasOcean ? 15 : 60,
+  });
+  for (let far = 1; hasOcean && far < pops; far++) {
+    links.slow(0, far, OCEAN_MS.pops);
+    links.slow(far, 0, OCEAN_MS.pops);
+  }
+  const network = new ClusterNetwork(links, {
+    clock,
+    random: draws.apart().random,
+    revocations: { read: readRevocations },
+  });
+  const base = loadConfig({ env: {}, cwd: '/' });
+  const config = {
+    ...base,
+    p2p: { ...base.p2p, bootstrap: pops > 1 ? ['simulated'] : [] },
+    http: { ...base.http, heuristic },
+    storage: { ...base.storage, budget: 256 << 20, memory: 32 << 20, objects: 10_000 },
+    cluster: { ...base.cluster, audit },
+    memory: { ...base.memory, history: 8 << 20 },
+  };
+  const work = new SharedWork();
+  return credentialsOf(pops, pops, charter).map(
+    (credentials, index) =>
+      new SimulatedPop({
+        index,
+        credentials,
+        config,
+        clock,
+        network,
+        origin: { client: (own) => originOf(index, own) },
+        work,
+        random: draws.apart().random,
+        disk: { minMs: 1, maxMs: 8 },
+        speed: 1,
+        logLines,
+        lies: { network: wiretap(overhear) },
+        happened: () => undefined,
+      }),
+  );
+}
+
+function wiretap(overhear: ClusterOptions['overhear']): Tampering {
+  const read = (isReply: boolean) => (protocol: string, bytes: Uint8Array, to: number) => {
+    overhear({ protocol, bytes, to, isReply });
+    return bytes;
+  };
+  return {
+    gossip: (topic, bytes, to) => [read(false)(topic, bytes, to)],
+    request: read(false),
+    reply: read(true),
+  };
+}
+
+export async function startAll(pops: readonly SimulatedPop[], clock: VirtualClock): Promise<void> {
+  const started = Promise.all(pops.map((pop) => pop.start()));
+  await clock.runSettled(START_MS);
+  await started;
+}
+
+/** Purges a prefix or a surrogate key, and waits for the acknowledgments. */
+export async function purgeAt(
+  { running }: SimulatedPop,
+  host: string,
+  what: { readonly path: string } | { readonly tag: string },
+  isSoft: boolean,
+): Promise<void> {
+  const site = running?.sites.ofHost(host);
+  if (!running || !site) throw new Error(`no PoP serves ${host}`);
+  const { purges } = running.store;
+  const bodies = purges.purgesFor(
+    site.id,
+    'tag' in what
+      ? { kind: 'tag', tag: what.tag }
+      : { kind: 'prefix', prefix: canonicalPrefix(host, what.path, keyingOf(site)) },
+    isSoft,
+  );
+  const request = { kind: purges.name, bodies, wait: true, waitMs: PURGE_MS };
+  await running.actors.notices.ask<unknown>((reply) => ({ type: 'issue', request, reply }), 2 * PURGE_MS);
+}

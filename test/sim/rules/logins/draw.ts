@@ -1,0 +1,207 @@
+import { SeededDraws } from '../../world/random.ts';
+import type { Headers } from '../history.ts';
+import { MIB } from '../responses.ts';
+import type { Action, Extra, Fault, Login, Page, PageRule, Person, Plot, Step, Visit } from './plot.ts';
+
+// Each property of a page, a person and a request is drawn by itself, so that a run meets combinations that nobody has
+// thought of. A value that a list repeats is more likely. To cover a new behavior, add a value or a property, not a case.
+
+/** Time in which the steps of a plot begin, ms. */
+export const PLOT_MS = 30_000;
+const PAGES = 24;
+/** Large files cost most of the processor time, so only the first pages are large. */
+const LARGE_PAGES = 2;
+/** People who visit one page. */
+const AUDIENCE = 8;
+
+const LOGINS: readonly Login[] = [
+  'cookie',
+  'cookie',
+  'cookie',
+  'token',
+  'token',
+  'token',
+  'key',
+  'address',
+  'link',
+  'link',
+  'tracker',
+];
+const EXTRAS: readonly Extra[] = ['analytics', 'language', 'app', 'lapsed'];
+const FAULTS: readonly Fault[] = ['hang', 'hang', 'reset', 'cut', 'stall', 429, 500, 503, 503];
+const REFUSALS = [401, 403, 404, 302];
+const VARIES = [
+  'Cookie',
+  'Cookie',
+  'Authorization',
+  'Cookie, Authorization',
+  'X-Key',
+  'X-Forwarded-For',
+  'Accept-Language',
+  'Accept-Language',
+];
+const VENDORS = ['cdn-cache-control', 'surrogate-control', 'cloudflare-cdn-cache-control'];
+const WISHES = ['max-stale', 'max-stale', 'no-cache', 'max-age=0', 'no-store', 'stale-if-error=600'];
+const RULES: readonly PageRule[] = [
+  { lifetime: '4s' },
+  { lifetime: '0s' },
+  { staleIfError: '600s' },
+  { stripCookies: true },
+  { bypass: true },
+  { authorize: 'origin' },
+  { ignore: ['set-cookie'] },
+  { key: { cookies: ['session'] } },
+  { key: { cookies: ['lang'] } },
+];
+
+export function drawPlot(seed: number, size?: number): Plot {
+  const draws = new SeededDraws(seed);
+  const drawn = draws.pick([1, 2, 3, 3, 3, 4]);
+  const pops = size ?? drawn;
+  const pages = Array.from({ length: PAGES }, (_, index) => drawPage(draws.apart(), index));
+  const steps = pages.flatMap((page, index) => drawSteps(draws.apart(), page, index, pops));
+  if (pops > 1 && draws.chance(0.35)) {
+    // A death matters most during a download.
+    const { at, page } = draws.pick(steps.filter((step) => pages.indexOf(step.page) < LARGE_PAGES));
+    steps.push({ type: 'kill', pop: draws.between(0, pops), at: at + draws.between(0, 600), page });
+  }
+  return {
+    seed,
+    pops,
+    site: {
+      shield: draws.pick(['auto', 'auto', 'home', 'home', 'off']),
+      ...(draws.chance(0.2) && { preset: draws.pick(['hls', 'vod'] as const) }),
+    },
+    refusedPop: pops > 1 && draws.chance(0.15) ? draws.between(0, pops) : undefined,
+    hasOcean: draws.chance(0.4),
+    pages,
+    steps: steps.sort((a, b) => a.at - b.at),
+  };
+}
+
+function drawPage(draws: SeededDraws, index: number): Page {
+  const isLarge = index < LARGE_PAGES;
+  const logins = Array.from({ length: draws.pick([0, 1, 1, 1, 1, 2]) }, () => draws.pick(LOGINS));
+  // Most large files are downloads with a long lifetime, and only those are sliced and pulled from peers.
+  const guestHeaders =
+    isLarge && draws.chance(0.6) ? { 'cache-control': 'max-age=600' } : drawDirectives(draws, 0.05);
+  const folder = draws.pick(['app', 'app', 'files', 'livechat', 'assets']);
+  return {
+    path: `/${folder}/p${index}x${draws.pick(['', '.php', '.html', '.zip'])}`,
+    logins,
+    guestStatus: draws.chance(logins.length > 0 ? 0.3 : 0.1) ? draws.pick(REFUSALS) : 200,
+    guestHeaders,
+    memberHeaders: draws.chance(0.4) ? guestHeaders : drawDirectives(draws, 0.45),
+    personal: draws.pick([
+      [],
+      [],
+      ['body'],
+      ['body'],
+      ['body'],
+      ['body'],
+      ['set-cookie'],
+      ['body', 'set-cookie'],
+    ]),
+    etag: draws.pick(['none', 'weak', 'common', 'common', 'common', 'own']),
+    hasDate: draws.chance(0.5),
+    isTerse: draws.chance(0.35),
+    hasRanges: draws.chance(isLarge ? 0.9 : 0.5),
+    hasLength: draws.chance(0.85),
+    bytes: draws.pick(
+      isLarge ? [2 * MIB + 9, 2 * MIB + 9, 4 * MIB, 8 * MIB + 9] : [...Array(8).fill(3_000), 70_000, 300_000],
+    ),
+    thinkMs: draws.pick([0, 0, 0, 0, 100, 100, 800, 3_000, 7_000]),
+    pieceMs: draws.pick([2, 20, 100]),
+    linksExpireAt: draws.between(5_000, 1.5 * PLOT_MS),
+    rule: Object.assign({}, ...Array.from({ length: draws.pick([0, 0, 0, 1, 2]) }, () => draws.pick(RULES))),
+  };
+}
+
+/** `caution` is the probability that the origin forbids sharing. */
+function drawDirectives(draws: SeededDraws, caution: number): Headers {
+  const directives = [
+    draws.chance(caution)
+      ? draws.pick(['private', 'private', 'no-store', 'no-cache'])
+      : draws.chance(0.4) && 'public',
+    draws.chance(0.85) &&
+      `${draws.chance(0.2) ? 's-maxage' : 'max-age'}=${draws.pick([0, 1, 2, 3, 3, 6, 600, 600])}`,
+    draws.chance(0.25) &&
+      draws.pick(['must-revalidate', 'must-revalidate', 'must-revalidate', 'proxy-revalidate', 'immutable']),
+    draws.chance(0.12) && `stale-while-revalidate=${draws.pick([3, 600])}`,
+    draws.chance(0.12) && 'stale-if-error=600',
+  ].filter(Boolean);
+  return {
+    ...(directives.length > 0 && { 'cache-control': directives.join(', ') }),
+    ...(draws.chance(0.08) && { [draws.pick(VENDORS)]: draws.pick(['no-store', 'private', 'max-age=3']) }),
+    ...(draws.chance(0.3) && { vary: draws.pick(VARIES) }),
+  };
+}
+
+function drawSteps(draws: SeededDraws, page: Page, index: number, pops: number): Step[] {
+  const members = draws.pick([0.2, 0.5, 0.5, 0.8]);
+  const audience = Array.from({ length: AUDIENCE }, (_, at): Person => {
+    const has = [
+      ...page.logins.filter(() => draws.chance(members)),
+      ...(draws.chance(0.12) ? [draws.pick(LOGINS)] : []),
+      ...EXTRAS.filter(() => draws.chance(0.08)),
+    ];
+    return { id: 1 + index * AUDIENCE + at, pop: draws.between(0, pops), has: [...new Set(has)] };
+  });
+  const isLarge = index < LARGE_PAGES;
+  // Each page has much of a few kinds of trouble. With a little of all kinds, one would undo what another has prepared.
+  const unrest = draws.pick([0, 0.2, 0.4]);
+  const troubles = draws.shuffled(TROUBLES).slice(0, draws.between(1, 4));
+  const wish = draws.chance(0.3) ? draws.pick(WISHES) : undefined;
+  const crowding = draws.pick(isLarge ? [0.2, 0.6] : [0, 0.05, 0.25]);
+  const steps: Step[] = [];
+  for (let at = draws.between(0, 2_000); at < PLOT_MS; ) {
+    const add = (action: Action, afterMs: number) => steps.push({ ...action, at: at + afterMs, page });
+    const person = draws.pick(audience);
+    if (draws.chance(unrest)) for (const event of draws.pick(troubles)(draws, pops)) add(event, 0);
+    else if (draws.chance(crowding))
+      for (const one of draws.shuffled(audience).slice(0, isLarge ? 3 : AUDIENCE))
+        add(drawVisit(draws, page, one, wish), draws.between(0, 200));
+    else if (!isLarge && draws.chance(0.03))
+      // One person polls the page, while nobody else comes.
+      for (let left = draws.between(3, 20); left > 0 && at < PLOT_MS; left--, at += 900)
+        add({ type: 'visit', person, method: 'GET', headers: {} }, 0);
+    else add(drawVisit(draws, page, person, wish), 0);
+    at += draws.between(1, draws.pick([100, 1_000, isLarge ? 30_000 : 8_000]));
+  }
+  return steps;
+}
+
+const drawPurge = (draws: SeededDraws, pops: number): Action => ({
+  type: 'purge',
+  pop: draws.between(0, pops),
+  by: draws.pick(['prefix', 'tag', 'other tag']),
+  isSoft: draws.chance(0.3),
+});
+
+const TROUBLES: readonly ((draws: SeededDraws, pops: number) => Action[])[] = [
+  (draws, pops) => [drawPurge(draws, pops)],
+  (draws, pops) => [{ type: 'edit' }, ...(draws.chance(0.6) ? [drawPurge(draws, pops)] : [])],
+  (draws) => [{ type: 'admit', guestStatus: draws.pick([200, 200, ...REFUSALS]) }],
+  (draws) => [{ type: 'fault', fault: draws.pick(FAULTS) }],
+  (draws) => [{ type: 'outage', fault: draws.pick(['reset', 500, 503]), ms: draws.between(500, 5_000) }],
+];
+
+function drawVisit(draws: SeededDraws, { bytes }: Page, person: Person, wish: string | undefined): Visit {
+  const method = draws.chance(0.93) ? 'GET' : draws.pick(['HEAD', 'HEAD', 'POST'] as const);
+  const hasRange = method === 'GET' && draws.chance(bytes > MIB ? 0.45 : 0.08);
+  // A range is long enough for a whole stamp.
+  const start = draws.chance(0.25) ? 0 : draws.between(0, bytes - 1_000);
+  const end = draws.pick(['', '', start + 999, start + MIB]);
+  return {
+    type: 'visit',
+    person,
+    method,
+    headers: {
+      ...(hasRange && { range: `bytes=${start}-${end}` }),
+      ...(wish && draws.chance(0.4) && { 'cache-control': wish }),
+    },
+    ...(draws.chance(hasRange ? 0.5 : 0.08) && { condition: hasRange ? 'if-range' : 'if-none-match' }),
+    ...(bytes > MIB && draws.chance(0.3) && { pauseMs: draws.pick([500, 4_000]) }),
+    ...(draws.chance(0.03) && { leavesMs: draws.between(1, 1_000) }),
+  };
+}

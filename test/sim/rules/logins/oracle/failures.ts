@@ -1,0 +1,93 @@
+/** No request may fail that would have worked directly from its own PoP, unless the origin has failed that very request. */
+import { ARRIVAL_ID, EXCHANGE_ID } from '../../history.ts';
+import { rangeOf } from '../../oracle/http.ts';
+import { type Case, SLACK_MS, wouldFailDirectly } from './case.ts';
+import { isAnonymous, isShareable, lifetimeMs } from './sharing.ts';
+
+/** `http.collapseTimeout`, ms. */
+const LOCK_MS = 5_000;
+/** Longer than any wait for locks and dead peers, but shorter than the timeout of a request that hangs, ms. */
+const PATIENCE_MS = 50_000;
+
+/** Whether the status comes from a fault, and not from the application. */
+export function isError({ received, recording }: Case): boolean {
+  const source = recording.arrivals[Number(received?.headers[ARRIVAL_ID])];
+  return source?.fault === 'refused' || ![200, 206, 302, 304, 401, 403, 404].includes(received?.status ?? 0);
+}
+
+export function failure(one: Case): string | undefined {
+  const { received, visit, recording, own, startedAt, endedAt } = one;
+  const deaths = recording.plot.steps.flatMap((step) =>
+    step.type === 'kill' && step.at <= endedAt + SLACK_MS ? [step.pop] : [],
+  );
+  if (visit.leavesMs || deaths.includes(visit.person.pop)) return undefined;
+  if (endedAt === Number.POSITIVE_INFINITY) return 'failure: a request never ends';
+  if (wouldFailDirectly(one) || own.some(({ fault }) => fault && fault !== 'refused')) return undefined;
+  const fault = one.arrivals.findLast((arrival) => arrival.fault)?.fault;
+  const cause = fault
+    ? `, after another one's fault (${fault})`
+    : deaths.length > 0
+      ? ', after the death of a peer'
+      : '';
+  if (!received || isError(one))
+    return `failure: a request gets ${received?.status ?? 'no response'}${cause}`;
+  if (!received.isWhole) return isVersionGone(one) ? undefined : `failure: a download is cut${cause}`;
+  return endedAt - startedAt > PATIENCE_MS ? `failure: a request waits for a timeout${cause}` : undefined;
+}
+
+/** A response never mixes versions, so it is cut if the origin has replaced the one that it began with. */
+const isVersionGone = ({ received, page, steps, direct, visit, endedAt }: Case): boolean =>
+  (steps.some(({ type }) => type === 'edit' || type === 'admit') ||
+    (visit.person.has.includes('link') && page.linksExpireAt <= endedAt)) &&
+  direct.some(({ stamp }) => stamp !== received?.stamps[0]?.text);
+
+export function corruption({ received, request, page }: Case): string | undefined {
+  if (!received || request.method === 'HEAD' || ![200, 206].includes(received.status)) return undefined;
+  const { status, headers, stamps, bytes, isIntact, isWhole } = received;
+  if (stamps.length > 1) return 'corruption: a body mixes two versions';
+  if (!isWhole) return undefined;
+  const range = status === 206 ? rangeOf(request) : undefined;
+  const [start, end] = [range?.start ?? 0, Math.min(page.bytes, range?.end ?? page.bytes)];
+  const isPlaced = status === 200 || headers['content-range'] === `bytes ${start}-${end - 1}/${page.bytes}`;
+  return isIntact && isPlaced && bytes === end - start ? undefined : 'corruption: a body has wrong bytes';
+}
+
+/** Guests who ask one PoP at the same time for a page that all may share must not each reach a healthy origin. */
+export function stampede(one: Case): string | undefined {
+  const { page, own, arrivals, steps, others, recording } = one;
+  const [last] = own;
+  if (!last || page.rule.authorize || !page.hasLength || page.thinkMs > LOCK_MS - SLACK_MS) return undefined;
+  if (recording.plot.steps.some(({ type }) => type === 'kill')) return undefined;
+  if (
+    steps.some(
+      (step) =>
+        (step.type === 'purge' && step.by !== 'other tag') ||
+        (step.type === 'visit' && step.method === 'POST'),
+    )
+  )
+    return undefined;
+  const ofGuests = arrivals.filter(({ request }) => isAnonymous(request));
+  const isReusable = ofGuests.every(
+    (arrival) =>
+      arrival.status === 404 ||
+      (isShareable(arrival) && !arrival.whole.headers.vary && lifetimeMs(arrival) > page.thinkMs + SLACK_MS),
+  );
+  if (!isReusable || arrivals.some(({ fault }) => fault)) return undefined;
+  const plain = [one, ...others].filter(
+    ({ request, visit }) =>
+      isAnonymous(request) &&
+      visit.person.pop === one.visit.person.pop &&
+      visit.method === 'GET' &&
+      !visit.leavesMs &&
+      Object.keys(visit.headers).length === 0,
+  );
+  const together = ofGuests.filter(
+    ({ at, whole, request }) =>
+      whole.status === 200 &&
+      !request.headers.range &&
+      at <= last.at &&
+      last.at < at + page.thinkMs &&
+      plain.some(({ id }) => id === request.headers[EXCHANGE_ID]),
+  );
+  return together.length > 2 ? 'stampede: a crowd of guests reaches the origin' : undefined;
+}

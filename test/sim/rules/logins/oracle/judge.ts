@@ -1,0 +1,16 @@
+import type { Recording } from '../record.ts';
+import { caseOf, type Violation } from './case.ts';
+import { difference } from './differences.ts';
+import { corruption, failure, stampede } from './failures.ts';
+import { leaksToPops, leakToClient } from './leaks.ts';
+
+/** Returns the first violation of each kind for each page. */
+export function judge(recording: Recording): Violation[] {
+  const ofClients = recording.exchanges.flatMap((exchange) => {
+    const one = caseOf(recording, exchange);
+    const what = leakToClient(one) ?? corruption(one) ?? failure(one) ?? difference(one) ?? stampede(one);
+    return what ? [{ what, page: exchange.page, where: exchange.id }] : [];
+  });
+  const groups = Map.groupBy([...ofClients, ...leaksToPops(recording)], ({ what, page }) => what + page.path);
+  return [...groups.values()].flatMap((group) => group.slice(0, 1));
+}

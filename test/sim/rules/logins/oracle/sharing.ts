@@ -1,0 +1,104 @@
+/** The table of `docs/reference/sharing.md`, as the most that a cache may share. It has no code of the product. */
+import type { Headers } from '../../history.ts';
+import type { Page } from '../plot.ts';
+import type { Arrival, Request } from '../record.ts';
+
+const PERSONAL_HEADERS = ['cookie', 'authorization', 'x-key', 'x-app'];
+
+const personalHeadersOf = ({ headers }: Request): string[] =>
+  PERSONAL_HEADERS.filter((name) => name in headers);
+
+export const isSigned = ({ target }: Request): boolean => target.includes('?token=');
+export const isAnonymous = (request: Request): boolean =>
+  personalHeadersOf(request).length === 0 && !isSigned(request);
+
+/** Returns the seconds of a directive, or 0 if it has no value. A header for CDNs replaces Cache-Control. */
+export function directiveOf(headers: Headers, name: string): number | undefined {
+  const control =
+    headers['cdn-cache-control'] ?? headers['surrogate-control'] ?? headers['cache-control'] ?? '';
+  const found = control.split(', ').find((directive) => directive.split('=')[0] === name);
+  return found === undefined ? undefined : Number(found.split('=')[1] ?? 0);
+}
+
+export const says = (headers: Headers, ...names: string[]): boolean =>
+  names.some((name) => directiveOf(headers, name) !== undefined);
+
+function isProhibited(headers: Headers): boolean {
+  const forbids = ([name, value]: [string, string]) =>
+    name.endsWith('-control') && (name === 'cache-control' ? /private/ : /private|no-store/).test(value);
+  return says(headers, 'no-store') || Object.entries(headers).some(forbids);
+}
+
+/** Returns how long a response is fresh, ms. */
+export function lifetimeMs({ page, whole: { status, headers } }: Pick<Arrival, 'page' | 'whole'>): number {
+  if (says(headers, 'no-cache')) return 0;
+  const ofRule = status === 200 ? Number.parseInt(page.rule.lifetime ?? '0', 10) : 0;
+  return 1000 * (directiveOf(headers, 's-maxage') ?? directiveOf(headers, 'max-age') ?? ofRule);
+}
+
+export const forbidsStale = (headers: Headers): boolean =>
+  says(headers, 'no-cache', 'must-revalidate', 'proxy-revalidate');
+
+/** Returns how long the origin allows a response to be served after its lifetime, ms. */
+export const staleMs = (
+  { whole: { headers } }: Pick<Arrival, 'whole'>,
+  when: 'while-revalidate' | 'if-error',
+): number => (forbidsStale(headers) ? 0 : 1000 * (directiveOf(headers, `stale-${when}`) ?? 0));
+
+/** Whether the origin has sent the head of the page. */
+export const isAnswered = ({ fault }: Arrival): boolean =>
+  fault === undefined || fault === 'cut' || fault === 'stall';
+
+/** Whether a response may be stored for anyone. */
+export function isStorable(arrival: Arrival): boolean {
+  const { page, request, whole, headers } = arrival;
+  const { rule } = page;
+  if (!isAnswered(arrival) || rule.bypass || request.method === 'POST') return false;
+  if ('set-cookie' in headers && !rule.ignore) return false;
+  // Under `authorize`, the origin decides on each reader instead.
+  if (rule.authorize) return true;
+  if (isProhibited(headers) || ![200, 302, 404].includes(whole.status)) return false;
+  // A 304 without directives leaves the stored ones in force.
+  if (arrival.status === 304 && !('cache-control' in headers)) return true;
+  const usableMs = lifetimeMs(arrival) + staleMs(arrival, 'while-revalidate') + staleMs(arrival, 'if-error');
+  return usableMs > 0 || rule.lifetime === '0s';
+}
+
+const keyedNamesOf = ({ page, headers }: Arrival): string[] => [
+  ...(headers.vary?.toLowerCase().split(', ') ?? []),
+  ...(page.rule.key ? ['cookie'] : []),
+];
+
+/** Whether a response may be stored for other people, and so at other PoPs. */
+export function isShareable(arrival: Arrival): boolean {
+  const { page, request, status, headers } = arrival;
+  const personal = personalHeadersOf(request);
+  if (!isStorable(arrival)) return false;
+  if (personal.length === 0 || page.rule.authorize) return true;
+  if (status !== 200 || request.method !== 'GET' || isSigned(request)) return false;
+  if (keyedNamesOf(arrival).some((name) => personal.includes(name))) return false;
+  if (personal.join() === 'authorization') return says(headers, 'public', 's-maxage');
+  return personal.join() === 'cookie' && /^_ga=[^;]*$/.test(request.headers.cookie ?? '');
+}
+
+/** Whether the response to one request may be served for another one, at some time. */
+export function mayServe(arrival: Arrival, reader: Request): boolean {
+  const { page, request, whole } = arrival;
+  if (request.target !== reader.target || reader.method === 'POST' || !isStorable(arrival)) return false;
+  const { cookie, ...stripped } = reader.headers;
+  const mayStrip =
+    page.rule.stripCookies && whole.status === 200 && !keyedNamesOf(arrival).includes('cookie');
+  return [...formsOf(page, reader), ...(mayStrip ? [stripped] : [])].some((headers) => {
+    const isSame = (name: string) => request.headers[name] === headers[name];
+    if (!keyedNamesOf(arrival).every(isSame)) return false;
+    return PERSONAL_HEADERS.every(isSame) || (whole.status === 200 && isShareable(arrival));
+  });
+}
+
+/** Returns the headers of a request as it came, and without the cookies that the operator has declared meaningless. */
+export function formsOf({ rule }: Page, { headers }: Request): Headers[] {
+  const { cookie = '', ...others } = headers;
+  if (!rule.key) return [headers];
+  const kept = cookie.split('; ').filter((pair) => rule.key?.cookies.includes(pair.replace(/=.*/, '')));
+  return [headers, kept.length > 0 ? { ...others, cookie: kept.join('; ') } : others];
+}

@@ -1,0 +1,120 @@
+import type { Headers } from '../history.ts';
+
+// A plot is a site with logins and all that happens to it, as plain data. It says nothing about the right responses. The
+// same plot can be played on simulated PoPs, on real daemons and on nginx, and it stays valid if steps are left out.
+
+/** The ways in which an origin recognizes a member. `tracker` is a cookie of an analytics service that names a person. */
+export type Login = 'cookie' | 'tracker' | 'token' | 'key' | 'address' | 'link';
+/** What clients send besides logins. `lapsed` is a session cookie that the origin has forgotten. */
+export type Extra = 'analytics' | 'language' | 'app' | 'lapsed';
+export type Fault = 'hang' | 'reset' | 'cut' | 'stall' | 429 | 500 | 503;
+
+export interface Person {
+  /** Unique in a plot, from 1 to 249. It is part of the address. */
+  readonly id: number;
+  /** All requests of a person go to this PoP, so no other one has a reason to know that person's secrets. */
+  readonly pop: number;
+  readonly has: readonly (Login | Extra)[];
+}
+
+/** The operator's settings for one page, as in TOML. Durations are whole seconds. */
+export interface PageRule {
+  readonly lifetime?: string;
+  readonly staleIfError?: string;
+  readonly stripCookies?: true;
+  readonly bypass?: true;
+  readonly authorize?: 'origin';
+  readonly ignore?: readonly ['set-cookie'];
+  readonly key?: { readonly cookies: readonly string[] };
+}
+
+export interface Page {
+  readonly path: string;
+  readonly logins: readonly Login[];
+  /** The status for clients that the origin does not recognize. */
+  readonly guestStatus: number;
+  readonly guestHeaders: Headers;
+  readonly memberHeaders: Headers;
+  /** What is personal in a member's response, besides one header that always is. */
+  readonly personal: readonly ('body' | 'set-cookie')[];
+  /** Only the `own` ETag differs between people. All others follow from the version. */
+  readonly etag: 'none' | 'weak' | 'common' | 'own';
+  readonly hasDate: boolean;
+  /** Whether a 304 lacks the directives and Vary, and a 206 lacks Last-Modified. */
+  readonly isTerse: boolean;
+  readonly hasRanges: boolean;
+  readonly hasLength: boolean;
+  readonly bytes: number;
+  /** Time until the head, ms. */
+  readonly thinkMs: number;
+  /** Time between two pieces of the body, ms. */
+  readonly pieceMs: number;
+  /** The time at which all signed links expire, ms. */
+  readonly linksExpireAt: number;
+  readonly rule: PageRule;
+}
+
+export interface Visit {
+  readonly type: 'visit';
+  readonly person: Person;
+  readonly method: 'GET' | 'HEAD' | 'POST';
+  readonly headers: Headers;
+  /** The header in which the client sends the validator that the origin has for it at that moment. */
+  readonly condition?: 'if-range' | 'if-none-match' | undefined;
+  /** Time for which the client stops reading after the first MiB, ms. */
+  readonly pauseMs?: number | undefined;
+  /** Time after which the client closes its connection, ms. */
+  readonly leavesMs?: number | undefined;
+}
+
+export interface Purge {
+  readonly type: 'purge';
+  readonly pop: number;
+  readonly by: 'prefix' | 'tag' | 'other tag';
+  readonly isSoft: boolean;
+}
+
+export type Action =
+  | Visit
+  | Purge
+  /** The page gets a new version. */
+  | { readonly type: 'edit' }
+  /** From now on, guests get this status. With 200, the page is public. */
+  | { readonly type: 'admit'; readonly guestStatus: number }
+  /** The origin fails the next request for the page. */
+  | { readonly type: 'fault'; readonly fault: Fault }
+  /** The origin fails all requests for the page. */
+  | { readonly type: 'outage'; readonly fault: Fault; readonly ms: number }
+  /** The PoP loses power. */
+  | { readonly type: 'kill'; readonly pop: number };
+
+/** `at` counts from the start of the plot, ms. */
+export type Step = Action & { readonly at: number; readonly page: Page };
+
+export interface Plot {
+  readonly seed: number;
+  readonly pops: number;
+  /** Keys of the site, as in TOML. No page has a type that one of these presets is meant for. */
+  readonly site: { readonly shield: 'auto' | 'home' | 'off'; readonly preset?: 'hls' | 'vod' };
+  /** The PoP that the allow list of the origin lacks. */
+  readonly refusedPop: number | undefined;
+  readonly hasOcean: boolean;
+  readonly pages: readonly Page[];
+  /** In the order of time. */
+  readonly steps: readonly Step[];
+}
+
+export const hostOf = ({ seed }: Plot): string => `seed${seed}.test`;
+export const siteIdOf = ({ seed }: Plot): string => `seed${seed}`;
+export const tagOf = ({ path }: Page): string => path.replaceAll(/\W/g, '');
+
+/** Returns the site of a plot as a table of the charter. */
+export const siteTableOf = (plot: Plot, origin: string): Record<string, unknown> => ({
+  id: siteIdOf(plot),
+  hosts: [hostOf(plot)],
+  origin,
+  ...plot.site,
+  rules: plot.pages
+    .filter(({ rule }) => Object.keys(rule).length > 0)
+    .map(({ path, rule }) => ({ path: [path], ...rule })),
+});

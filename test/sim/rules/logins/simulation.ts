@@ -1,0 +1,152 @@
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { readSite } from '../../../../node/cluster/site-toml.ts';
+import { ORIGIN_DEFAULTS } from '../../../../node/http/origins/options.ts';
+import type { OriginRequest, OriginResponse } from '../../../../node/http/origins/origin.ts';
+import { PresageError } from '../../../../protocol/core/errors.ts';
+import type { Clock } from '../../../../protocol/core/ports/clock.ts';
+import { charterOf } from '../../cluster/operator.ts';
+import { VirtualClock } from '../../world/clock.ts';
+import type { SimulatedPop } from '../../world/pop.ts';
+import { SeededDraws } from '../../world/random.ts';
+import { buildCluster, purgeAt, startAll } from '../cluster.ts';
+import { headersOf, pause } from '../origin.ts';
+import { MIB } from '../responses.ts';
+import { OCEAN_MS } from '../settings.ts';
+import { Application, type Reply } from './application.ts';
+import { PLOT_MS } from './draw.ts';
+import { marksIn } from './marks.ts';
+import { play, type Stage } from './play.ts';
+import { hostOf, type Plot, siteTableOf } from './plot.ts';
+import { newRecording, type Recording, type Request, type Trace } from './record.ts';
+
+const EPOCH_MS = 5_000;
+/** One-way delay to the origin, without the ocean, ms. */
+const ORIGIN_MS = 15;
+/** Time after the last step at which a request counts as stuck, ms. */
+const STUCK_MS = 200_000;
+
+/** Plays a plot on simulated PoPs. The same plot always gives the same recording. */
+export async function simulate(plot: Plot): Promise<Recording> {
+  const recording = newRecording(plot);
+  const application = new Application(recording);
+  const clock = new VirtualClock();
+  const search = (pop: number, place: Trace['place'], data: string | Uint8Array) =>
+    recording.traces.push(...marksIn(data).map((mark) => ({ pop, place, mark })));
+  const { accessKeys, ...written } = readSite(siteTableOf(plot, 'http://origin.test'));
+  const site = { ...written, secret: Uint8Array.from(hash('sha256', hostOf(plot), 'buffer')) };
+  const pops = buildCluster(clock, new SeededDraws(plot.seed), {
+    settings: { ...plot, heuristic: 0, audit: 0.01 },
+    charter: { ...charterOf(EPOCH_MS, 1), sites: [site] },
+    logLines: Number.POSITIVE_INFINITY,
+    overhear: ({ to, bytes }) => search(to, 'messages', bytes),
+    originOf: (pop, own) => {
+      const delayMs = ORIGIN_MS + (plot.hasOcean && pop > 0 ? OCEAN_MS.origin : 0);
+      const reply = (request: Request) => application.reply(request, pop, stage.now());
+      return { fetch: (sent) => fetchFrom(reply, sent, own, delayMs), close: async () => undefined };
+    },
+  });
+  await startAll(pops, clock);
+  const stage = stageOf(hostOf(plot), pops, clock);
+  let hasEnded = false;
+  void play(recording, stage).finally(() => {
+    hasEnded = true;
+  });
+  await clock.runSettled(PLOT_MS + STUCK_MS, () => hasEnded);
+  // Replication may still copy what has been stored.
+  await clock.runSettled(2 * EPOCH_MS);
+  for (const pop of pops) {
+    for (const store of [pop.database, pop.disk, pop.blobs])
+      for (const bytes of store.dump()) search(pop.index, 'disk', bytes);
+    search(pop.index, 'log', pop.log.lines.join('\n'));
+    pop.crash();
+  }
+  return recording;
+}
+
+function stageOf(host: string, pops: readonly SimulatedPop[], clock: VirtualClock): Stage {
+  const startedAt = clock.now;
+  const wait = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
+  const deaths = pops.map(() => Promise.withResolvers<undefined>());
+  /** The promises of a PoP that has crashed never settle. */
+  const at = async <T>(index: number, act: (pop: SimulatedPop) => Promise<T>) =>
+    pops[index]?.up ? Promise.race([act(pops[index]), deaths[index]?.promise]) : undefined;
+  return {
+    network: 10,
+    now: () => clock.now - startedAt,
+    wait,
+    send: ({ person, pauseMs, leavesMs }, { method, target, headers }, address) =>
+      at(person.pop, (pop) =>
+        pop.request({
+          host,
+          path: target,
+          method,
+          address,
+          headers: Object.entries(headers).flat(),
+          leaves: leavesMs ? wait(leavesMs) : undefined,
+          pause: pauseMs ? { afterBytes: MIB, wait: () => wait(pauseMs) } : undefined,
+        }),
+      ),
+    async purge({ pop, isSoft }, what) {
+      await at(pop, (issuer) => purgeAt(issuer, host, what, isSoft));
+      return pops[pop]?.up === true;
+    },
+    kill(pop) {
+      pops[pop]?.crash();
+      deaths[pop]?.resolve(undefined);
+    },
+  };
+}
+
+/** Stands for the connections to the origin, with their default timeouts. */
+async function fetchFrom(
+  replyTo: (request: Request) => Reply,
+  sent: OriginRequest,
+  clock: Clock,
+  delayMs: number,
+): Promise<OriginResponse> {
+  const { method, path, signal, isDispensable } = sent;
+  const { responseTimeoutMs, passTimeoutMs, bodyTimeoutMs } = ORIGIN_DEFAULTS;
+  const requestedAt = clock.now();
+  await pause(clock, delayMs, signal);
+  const { status, headers, fault, thinkMs, pieceMs, pieces } = replyTo({
+    method,
+    target: path,
+    headers: headersOf(sent.headers),
+  });
+  if (fault === 'hang') {
+    await pause(clock, isDispensable ? responseTimeoutMs : passTimeoutMs, signal);
+    throw new PresageError('ORIGIN_TIMEOUT');
+  }
+  await pause(clock, thinkMs + delayMs, signal);
+  if (fault === 'reset') throw new PresageError('ORIGIN_UNREACHABLE');
+  async function* paced(): AsyncGenerator<Buffer> {
+    for (const piece of pieces) {
+      await pause(clock, pieceMs);
+      yield piece;
+    }
+    if (!fault) return;
+    await pause(clock, fault === 'stall' ? bodyTimeoutMs : pieceMs);
+    throw new PresageError(fault === 'stall' ? 'ORIGIN_TIMEOUT' : 'ORIGIN_UNREACHABLE');
+  }
+  // Unlike `Readable.from`, this stream ends at once if it is destroyed during a pause, as a socket does.
+  const source = paced();
+  const body: Readable = new Readable({
+    read: () =>
+      void source.next().then(
+        ({ value }) => body.push(value ?? null),
+        (error) => body.destroy(error),
+      ),
+  }).on('error', () => undefined);
+  signal?.addEventListener('abort', () => body.destroy(new PresageError('CANCELLED')));
+  return {
+    status,
+    headers: Object.entries({ ...headers, date: new Date(clock.now()).toUTCString() }),
+    body,
+    length: 'content-length' in headers ? Number(headers['content-length']) : undefined,
+    framed: status !== 304,
+    trailers: () => [],
+    requestedAt,
+    receivedAt: clock.now(),
+  };
+}
