@@ -40,7 +40,7 @@ export interface RoutedMember {
   requestedAt?: number;
 }
 
-export const addressesOf = ({ addressesV4, addressesV6 }: PopAddresses): string[] => [
+export const addressesOf = ({ addressesV4, addressesV6 }: Omit<PopAddresses, 'pop'>): string[] => [
   ...addressesV4,
   ...addressesV6,
 ];

@@ -42,16 +42,34 @@ export interface ProbeTarget {
 export const PROBE_MS = 2_500;
 /** Number of PoPs that probe each PoP. Two of them may be wrong. */
 const PROBERS = 5;
-/** Maximum number of origins that a round connects to. */
-const ORIGINS_MAX = 64;
+/**
+ * Maximum number of origins that a round connects to: those whose state is unknown or about to change, and the others.
+ * Further ones take turns.
+ */
+const ORIGINS_PER_ROUND = { unsettled: 192, settled: 64 };
 const ANSWERED_MAX = 4_096;
 
+interface WatchedPort {
+  readonly target: ProbeTarget;
+  readonly probe: PortProbe;
+  /** Whether the operator has asked for this check. */
+  readonly isStated: boolean;
+}
+
+const keyOf = ({ id }: ProbeTarget, probe: PortProbe): string => [id, ...Object.values(probe)].join();
+
+/** Returns the ports to which a certificate sends clients. */
+export const certifiedPorts = (ports: ProbeTarget['ports']): number[] =>
+  ports ? [ports.http, ports.https].filter(Boolean) : [];
+
 interface Subject<T> {
-  readonly about: T;
+  about: T;
   /** Undefined until a result counts. */
   state?: Hysteresis;
   isRunning?: boolean;
   hasResult?: boolean;
+  /** Rises with each probe of any subject. */
+  turn?: number;
 }
 
 type Context = Pick<ActorContext<never>, 'pipe' | 'log' | 'metrics'>;
@@ -63,12 +81,13 @@ export class Prober {
   readonly #probes: Probes;
   readonly #context: Context;
   readonly #changed: () => void;
-  #ports = new Map<string, Subject<PortProbe & { readonly pop: PopId; readonly isStated: boolean }>>();
+  #ports = new Map<string, Subject<WatchedPort>>();
   #origins = new Map<SiteId, Subject<Site>>();
   /** The ports that have ever answered. A PoP that restarts behind a broken firewall must not count as new. */
   readonly #answered = new BoundedMap<string, true>(ANSWERED_MAX);
   /** The failure of each site's origin after which a connection has succeeded. */
   readonly #excused = new Map<SiteId, number | undefined>();
+  #turn = 0;
 
   constructor(self: PopId, mode: CheckMode, probes: Probes, context: Context, changed: () => void) {
     this.#self = self;
@@ -78,13 +97,46 @@ export class Prober {
     this.#changed = changed;
   }
 
-  /** An address is up if all its ports are. */
+  /**
+   * An address is up if all its ports are. One that has never answered may admit only subscribers, so it counts only
+   * where its PoP reports no reason to assume that.
+   */
   get probed(): RoutingReport['probed'] {
-    const judged = [...this.#ports.values()].filter(({ about, state }) => state && !about.needsReady);
-    return [...Map.groupBy(judged, ({ about }) => about.pop + about.address).values()].map((ports) => {
-      const { pop, address } = ports[0]!.about;
-      return [pop, address, ports.every(({ state }) => state?.health === 'up')];
+    return this.#addresses().flatMap(({ target, address, hasOpen, closed }) => {
+      const isDown = closed.some(
+        (one) => this.#mustAnswer(one) || target.report?.unproven?.includes(address),
+      );
+      return isDown || hasOpen ? [[target.id, address, !isDown] as const] : [];
     });
+  }
+
+  get closed(): NonNullable<RoutingReport['closed']> {
+    return this.#addresses().flatMap(({ target, address, closed }) =>
+      closed.map(({ probe }) => [target.id, address, probe.port] as const),
+    );
+  }
+
+  #mustAnswer({ target, probe, isStated }: WatchedPort): boolean {
+    return isStated || this.#answered.has(keyOf(target, probe));
+  }
+
+  /** Returns the results by address. A PoP may listen on 8080 and get its clients through 80, as in a container. */
+  #addresses(): { target: ProbeTarget; address: string; hasOpen: boolean; closed: WatchedPort[] }[] {
+    const results = [...this.#ports.values()].flatMap(({ about, state }) =>
+      state && !about.probe.needsReady ? [{ ...about, isUp: state.health === 'up' }] : [],
+    );
+    return [...Map.groupBy(results, ({ target }) => target)].flatMap(([target, ofPop]) =>
+      [...Map.groupBy(ofPop, ({ probe }) => probe.address)].map(([address, ports]) => {
+        const isCertified = ({ probe }: WatchedPort) => certifiedPorts(target.ports).includes(probe.port);
+        const isListener = ({ probe }: WatchedPort) =>
+          target.report?.listeners.some(([at, port]) => at === address && port === probe.port);
+        const isReached = ports.some((one) => one.isUp && isCertified(one));
+        const isNeeded = (one: WatchedPort) =>
+          this.#mustAnswer(one) || (isListener(one) && (isCertified(one) || !isReached));
+        const closed = ports.filter((one) => !one.isUp && isNeeded(one));
+        return { target, address, hasOpen: ports.some(({ isUp }) => isUp), closed };
+      }),
+    );
   }
 
   get origins(): RoutingReport['origins'] {
@@ -98,7 +150,7 @@ export class Prober {
     return (
       this.#mode !== 'auto' &&
       [...this.#ports.values()].some(
-        ({ about, hasResult }) => about.pop === pop && about.isStated && !hasResult,
+        ({ about, hasResult }) => about.target.id === pop && about.isStated && !hasResult,
       )
     );
   }
@@ -106,17 +158,20 @@ export class Prober {
   /** Whether a PoP from which this one is cut off is ready for clients. */
   isServing(pop: PopId): boolean {
     return [...this.#ports.values()].some(
-      ({ about, state }) => about.pop === pop && about.needsReady && state?.health === 'up',
+      ({ about, state }) => about.target.id === pop && about.probe.needsReady && state?.health === 'up',
     );
   }
 
   /** Probes the ports of the PoPs that are this one's to watch, or only the `new` ones. `targets` includes this PoP. */
   probePorts(targets: readonly ProbeTarget[], which: 'all' | 'new'): void {
     const known = this.#ports;
+    const wanted = [...this.#wanted(targets)];
     this.#ports = new Map();
-    for (const { target, probe, isStated } of this.#wanted(targets)) {
-      const key = [target.id, ...Object.values(probe)].join();
-      const subject = known.get(key) ?? { about: { ...probe, pop: target.id, isStated } };
+    for (const about of wanted) {
+      const { target, probe } = about;
+      const key = keyOf(target, probe);
+      const subject = this.#ports.get(key) ?? known.get(key) ?? { about };
+      subject.about = about;
       this.#ports.set(key, subject);
       if (subject.isRunning || (which === 'new' && subject.hasResult)) continue;
       const passed = this.#probes.port(probe).then((outcome) => {
@@ -125,12 +180,14 @@ export class Prober {
           outcome: outcome === 'answered' ? outcome : 'failed',
         });
         if (outcome === 'answered') {
+          // The failures before the first answer must not count from now on.
+          if (!this.#mustAnswer(about)) subject.state = new Hysteresis();
           this.#answered.set(key, true);
           return true;
         }
-        // Overload changes shares, never health. A port that has never answered may admit only its subscribers.
+        // Overload changes shares, never health.
         const isOverload = outcome === 'timeout' && target.isConnected && target.report?.isSaturated;
-        return isOverload || !(isStated || this.#answered.has(key)) ? undefined : false;
+        return isOverload ? undefined : false;
       });
       this.#await(subject, passed, {
         what: 'service',
@@ -148,15 +205,20 @@ export class Prober {
   probeOrigins(sites: readonly Site[], lostByPeers: ReadonlySet<SiteId>): void {
     const known = this.#origins;
     this.#origins = new Map();
-    const attempts = new Map<string, Promise<boolean>>();
     for (const site of sites) {
-      const subject = known.get(site.id) ?? { about: site };
+      const subject = known.get(site.id);
       const failedAt = this.#probes.originFailedAt(site);
       const isSuspect = failedAt !== undefined && failedAt !== this.#excused.get(site.id);
-      if (!isSuspect && !lostByPeers.has(site.id) && subject.state?.health !== 'sick') continue;
-      if (attempts.size >= ORIGINS_MAX && !attempts.has(site.origin)) continue;
-      this.#origins.set(site.id, subject);
-      if (subject.isRunning) continue;
+      if (isSuspect || lostByPeers.has(site.id) || subject?.state?.health === 'sick')
+        this.#origins.set(site.id, Object.assign(subject ?? {}, { about: site }));
+    }
+    const due = [...this.#origins.values()].filter(({ isRunning }) => !isRunning);
+    const left = { ...ORIGINS_PER_ROUND };
+    const attempts = new Map<string, Promise<boolean>>();
+    for (const subject of due.sort((a, b) => (a.turn ?? 0) - (b.turn ?? 0))) {
+      const { about: site, state } = subject;
+      if (!attempts.has(site.origin) && left[state?.isSettled ? 'settled' : 'unsettled']-- <= 0) continue;
+      const failedAt = this.#probes.originFailedAt(site);
       const attempt = attempts.get(site.origin) ?? this.#probes.origin(site);
       attempts.set(site.origin, attempt);
       this.#context.pipe(attempt, (isReached) => isReached && this.#excused.set(site.id, failedAt));
@@ -164,9 +226,20 @@ export class Prober {
     }
   }
 
-  *#wanted(
-    targets: readonly ProbeTarget[],
-  ): Iterable<{ target: ProbeTarget; probe: PortProbe; isStated: boolean }> {
+  /** Yields the probe of a listener. While that has only failed, the ports of the certificate may lead to it. */
+  *#entrances(target: ProbeTarget, address: string, listener: number): Iterable<WatchedPort> {
+    const at = (port: number): WatchedPort => ({
+      target,
+      probe: { kind: 'tcp', address, port },
+      isStated: false,
+    });
+    const own = at(listener);
+    yield own;
+    if (this.#ports.get(keyOf(target, own.probe))?.state && !this.#mustAnswer(own))
+      yield* certifiedPorts(target.ports).map(at);
+  }
+
+  *#wanted(targets: readonly ProbeTarget[]): Iterable<WatchedPort> {
     const mode = this.#mode;
     const ring = targets.filter(({ isConnected }) => isConnected).sort((a, b) => (a.id < b.id ? -1 : 1));
     const own = ring.findIndex(({ id }) => id === this.#self);
@@ -185,8 +258,7 @@ export class Prober {
           yield { target, probe: { kind: stated, address, port: statedPort(target) }, isStated: true };
       for (const [address, port, isSecure] of listeners) {
         // The kernel accepts a connection however busy the PoP is. A PoP that hangs shows by its silence instead.
-        if (!stated && watched.includes(target))
-          yield { target, probe: { kind: 'tcp', address, port }, isStated: false };
+        if (!stated && watched.includes(target)) yield* this.#entrances(target, address, port);
         if (isCutOff && !target.isConnected)
           yield {
             target,
@@ -204,6 +276,7 @@ export class Prober {
   ): void {
     const { pipe, log, metrics } = this.#context;
     subject.isRunning = true;
+    subject.turn = ++this.#turn;
     pipe(passed, (isGood) => {
       const before = subject.state?.health;
       Object.assign(subject, { isRunning: false, hasResult: true });

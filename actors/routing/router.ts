@@ -1,10 +1,10 @@
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Key16, PopId } from '../../protocol/core/ids.ts';
 import type { Gossip } from '../../protocol/core/ports/gossip.ts';
-import type { Flow, FlowShares } from '../../protocol/demand/flows.ts';
+import { condensedFlows, type Flow, type FlowShares, loadOf, totalOf } from '../../protocol/demand/flows.ts';
 import type { HealthVerdict } from '../../protocol/routing/health.ts';
 import { ASSUMED_CAPACITY } from '../../protocol/routing/load-meter.ts';
-import { type LoadReport, ROUTING_TOPIC, type RoutingReport } from '../../protocol/routing/report.ts';
+import { type LoadReport, REPORTED_MAX, ROUTING_TOPIC, type RoutingReport } from '../../protocol/routing/report.ts';
 import { type Handover, Steering } from '../../protocol/routing/steering.ts';
 import { RoutingTable } from '../../protocol/routing/table.ts';
 import { OwnAudience } from '../../protocol/sites/audience.ts';
@@ -56,7 +56,7 @@ export interface RoutingPort extends Pick<RoutedMembersDeps, 'check' | 'locate'>
   readonly probes: Probes | undefined;
   /** Returns the traffic since the previous call. */
   measure(): LoadReport;
-  describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers'>;
+  describe(): Pick<RoutingReport, 'position' | 'listeners' | 'nameServers' | 'unproven'>;
   publish(routing: Routing): void;
 }
 
@@ -71,8 +71,8 @@ export interface RouterDeps extends RoutedMembersDeps, RoutingPort {
   measured(flows: readonly Flow[]): void;
 }
 
-/** Longest interval between two tables, ms. */
-const REBUILD_MS = 1_000;
+/** Interval at which the inputs of the table are checked for changes, ms. */
+const REVIEW_MS = 1_000;
 /** Changes within this time share one new table, ms. When a PoP starts, all its peers connect at the same time. */
 const GATHER_MS = 20;
 /**
@@ -116,6 +116,8 @@ class Router implements Behavior<Message> {
   /** The last report without its load, and the prospects of the last look ahead, as JSON. Empty if one is due. */
   #reported = '';
   #looked = '';
+  /** What the PoPs were last ranked by: the charter, and the PoPs without their capacities, as JSON. */
+  #ranked: { readonly charter?: Charter; readonly pops?: string } = {};
   #gathering = false;
   readonly #unwatch: () => void;
 
@@ -137,7 +139,7 @@ class Router implements Behavior<Message> {
     });
     this.#unwatch = deps.peers.watch((pop, up) => context.send({ type: 'peer', pop, up }));
     context.every(CONNECTION_CHECK_MS, { type: 'check-connections' });
-    context.every(REBUILD_MS, { type: 'tick' });
+    context.every(REVIEW_MS, { type: 'tick' });
     this.#scheduleMeasurement();
     this.#rebuild();
   }
@@ -198,7 +200,11 @@ class Router implements Behavior<Message> {
 
   #measure(): void {
     this.#scheduleMeasurement();
-    this.#load = this.#deps.measure();
+    const load = this.#deps.measure();
+    // DNS can move only the flows that it knows, but all PoPs receive the list. So it is long only while one is filling up.
+    const loads = [load, ...this.#members.current().flatMap((member) => member.load ?? [])];
+    const isFilling = loads.some(({ flows, capacity }) => loadOf(totalOf(flows), capacity) > 1 / 2);
+    this.#load = isFilling ? load : { ...load, flows: condensedFlows(load.flows, REPORTED_MAX) };
     this.#reported = '';
     this.#report();
     this.#context.schedule(this.#intervalMs / 10, { type: 'weigh' });
@@ -234,6 +240,7 @@ class Router implements Behavior<Message> {
     const state = {
       ...describe(),
       probed: this.#prober?.probed ?? [],
+      closed: this.#prober?.closed ?? [],
       origins: this.#prober?.origins ?? [],
       announced: this.#expected.announced,
       leaving: [...this.#leaving.keys()],
@@ -255,8 +262,8 @@ class Router implements Behavior<Message> {
     const lost = peers
       .flatMap(({ report }) => report?.origins ?? [])
       .flatMap(([site, isReached]) => (isReached ? [] : [site]));
-    const sites =
-      peers.length === 0 ? [] : charter().sites.filter((site) => new OwnAudience(self.name).allowsSelf(site));
+    const audience = new OwnAudience(self.name);
+    const sites = peers.length === 0 ? [] : charter().sites.filter((site) => audience.allowsSelf(site));
     this.#prober?.probeOrigins(sites, new Set(lost));
   }
 
@@ -287,18 +294,21 @@ class Router implements Behavior<Message> {
     prober?.probePorts(members.targets(), 'new');
     const pops = members.judge(prober);
     const cluster = { charter: this.#deps.charter(), pops, holders: this.#deps.holders };
-    steering.route(cluster);
+    const ranked = {
+      charter: cluster.charter,
+      pops: JSON.stringify(pops.map(({ capacity: _, ...pop }) => pop)),
+    };
+    if (ranked.charter !== this.#ranked.charter || ranked.pops !== this.#ranked.pops) {
+      this.#ranked = ranked;
+      this.#looked = '';
+      steering.rank(cluster);
+    }
     const reports = members.current().flatMap(({ report }) => report ?? []);
     const [announced, leaving] = [
       reports.flatMap((one) => one.announced),
       reports.flatMap((one) => one.leaving),
     ];
-    const looked = JSON.stringify([
-      announced,
-      leaving,
-      reports.map((one) => one.warmFor),
-      pops.map((one) => [one.state, one.reachable]),
-    ]);
+    const looked = JSON.stringify([announced, leaving, reports.map((one) => one.warmFor)]);
     if (looked !== this.#looked) {
       this.#looked = looked;
       const prospects = {

@@ -60,6 +60,24 @@ export interface RegionTotals {
   readonly expected: readonly (number | null)[];
 }
 
+/** The forecast of a seasonal flow for now, and its mean after `LEAD_MS`. */
+type Cycle = RegionForecast & { readonly ahead: number };
+
+/** Returns the higher value of each cycle, scaled to the higher total. One site's peak may end as that of another begins. */
+function peaksOf(cycles: readonly Cycle[]): RegionForecast[] {
+  const sum = (pick: (now: number, ahead: number) => number) =>
+    cycles.reduce((all, { forecast, ahead }) => all + pick(forecast.mean, ahead), 0);
+  const factor =
+    Math.max(
+      sum((now) => now),
+      sum((_, ahead) => ahead),
+    ) / (sum(Math.max) || 1);
+  return cycles.map(({ ahead, forecast, ...flow }) => ({
+    ...flow,
+    forecast: { ...forecast, mean: Math.round(factor * Math.max(forecast.mean, ahead)) },
+  }));
+}
+
 /** Forecasts the traffic of each site and region. Times are demand time, ms. */
 export class Totals {
   readonly history = new History(HISTORY_BYTES);
@@ -115,7 +133,7 @@ export class Totals {
   /** Renews `peaks`. Returns the forecasts of requests for the next second. */
   #forecast(now: number): DemandForecast[] {
     const forecasts: DemandForecast[] = [];
-    this.peaks = [];
+    const cycles: Cycle[] = [];
     for (const { resource, region } of this.history.established()) {
       const { key16, site } = resource;
       const series = now - region.first >= MODELLED_MS && demandHistory(this.history, key16, region, now);
@@ -125,9 +143,14 @@ export class Totals {
       const current = at(now);
       if (key16 === keyOf(site, 'requests')) forecasts.push(current);
       if (current.class !== 'seasonal') continue;
-      const forecast = { ...current, next: 0, mean: Math.max(current.mean, at(now + LEAD_MS).mean) };
-      this.peaks.push({ key16, site, size: 0, region: region.region, forecast });
+      const forecast = { ...current, next: 0 };
+      cycles.push({ key16, site, size: 0, region: region.region, forecast, ahead: at(now + LEAD_MS).mean });
     }
+    const alike = Map.groupBy(
+      cycles,
+      ({ key16, site, region }) => `${region} ${key16 === keyOf(site, 'requests')}`,
+    );
+    this.peaks = [...alike.values()].flatMap(peaksOf);
     return forecasts;
   }
 

@@ -275,6 +275,10 @@ export const KEYS = {
     'auto',
     'Health check of the addresses that DNS returns. auto connects to the ports on which the PoPs listen; tcp, http and https use those in the certificates.',
   ),
+  'dns.audience': optional(
+    KINDS.audience,
+    'Who can connect to this PoP. With subscribers, it stays in DNS although other PoPs have never reached its ports. By default public, but subscribers if a release before 0.5.0 has set it up.',
+  ),
   'capacity.requests': optional(
     KINDS.positive,
     'Requests per second that this PoP can serve. DNS fills it to three quarters. By default, estimated from its busy time.',

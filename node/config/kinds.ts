@@ -217,6 +217,7 @@ export const KINDS = {
   front: oneOf(...FRONT_KINDS),
   toggle: oneOf('on', 'off'),
   clientAddress: oneOf('on', 'passed', 'off'),
+  audience: oneOf('public', 'subscribers'),
   check: oneOf('auto', 'off', 'tcp', 'http', 'https'),
   position: kind('LAT,LON', parsePosition, plain),
 } as const;

@@ -8,7 +8,6 @@ import { type Config, type Explained, isDefault } from '../config/config.ts';
 import { printEndpoint } from '../config/units.ts';
 import { createDnsServer, type DnsServer, TCP_DEFAULTS } from '../dns/server/server.ts';
 import { DnsThreads, type DnsThreadsOptions } from '../dns/server/threads.ts';
-import { nameServersOf } from '../dns/zones/name-servers.ts';
 import type { ZoneConfig } from '../dns/zones/zone.ts';
 import { canSharePorts } from '../http/threads/addresses.ts';
 import { openGeoip } from '../platform/geoip.ts';
@@ -212,14 +211,14 @@ async function openThreads(
 }
 
 function withNameServers({ zones, routing }: Pick<DnsDeps, 'zones' | 'routing'>): ZoneConfig[] {
-  const servers = nameServersOf(routing.current.members);
+  const servers = routing.nameServers();
   return zones.zones.map((zone) => (zone.name === '.' ? zone : { ...zone, servers }));
 }
 
 function followNameServers(daemon: DnsDeps, server: DnsServer, onClose: OnClose): void {
   let known = '';
   const follow = () => {
-    const servers = JSON.stringify(nameServersOf(daemon.routing.current.members));
+    const servers = JSON.stringify(daemon.routing.nameServers());
     if (servers === known) return;
     known = servers;
     try {

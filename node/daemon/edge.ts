@@ -120,6 +120,7 @@ export function createEdge(
       const isCold = served.hit === 'miss' || served.hit === 'peer' || served.mirrored;
       const count = served.weight ?? (isCold ? 1 : sampler.weigh(now));
       if (count === 0) return;
+      pop.routing.requestedBy(served.clientAddress ?? '', now);
       pop.routing.meter.count(served.site.id, served.region, count, count * served.bytes);
       pop.observations.merge(demandOfEdge({ ...served, count }, names, isCold));
     },

@@ -73,6 +73,7 @@ import {
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
 import { createEdge } from './edge.ts';
+import { defaultAudience } from './migrations/audience.ts';
 import { migrateOrigins } from './migrations/origins.ts';
 import { WarmingHold } from './own-notices.ts';
 import type { PopBase } from './pop-base.ts';
@@ -184,6 +185,7 @@ export async function startPop(
   const estimates = newEstimates();
   const storageMiB = Math.ceil(config.storage.budget / 2 ** 20);
   const location = new Location(config.cluster.location, { pop: identity.self, storageMiB });
+  const unstatedAudience = await defaultAudience(database, known.cards.length > 0);
   await migrateOrigins(charter, database);
   const store = await openStore(config, identity, sites, alone, database, {
     ...world,
@@ -230,6 +232,9 @@ export async function startPop(
     geography,
     machine: platform,
     clock,
+    census: connections.census,
+    profileOf: (pop) => network?.profileOf(pop),
+    isForSubscribers: (config.dns.audience ?? unstatedAudience) === 'subscribers',
     takeBusy: () => capacity.takeBusy(),
   });
   const base = {

@@ -1,18 +1,29 @@
-import { isIPv4 } from 'node:net';
+import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { addressesOf, type PopAddresses } from '../../actors/routing/members.ts';
-import type { Probes } from '../../actors/routing/prober.ts';
+import { certifiedPorts, type Probes } from '../../actors/routing/prober.ts';
 import { noRouting, type Routing, type RoutingPort } from '../../actors/routing/router.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import type { Geography } from '../../protocol/cluster/charter/geography.ts';
 import { kilometers, roundTripsFrom } from '../../protocol/cluster/charter/positions.ts';
+import type { Profile } from '../../protocol/cluster/membership/profile.ts';
+import { FULL_MESH } from '../../protocol/cluster/membership/topology.ts';
+import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
+import { commonVersion } from '../../protocol/core/ports/versions.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
+import { closedPorts } from '../../protocol/routing/health.ts';
 import { LoadMeter, type MachineUse } from '../../protocol/routing/load-meter.ts';
+import { ROUTING_TOPIC, type ServicePort } from '../../protocol/routing/report.ts';
 import type { Config } from '../config/config.ts';
 import { parseListener } from '../config/listeners.ts';
+import { DNS_PORT, type NameServer, nameServersOf } from '../dns/zones/name-servers.ts';
+import type { Census } from '../p2p/network/census.ts';
+import { listed } from '../platform/wording.ts';
 
-const DNS_PORT = 53;
+const HTTP_PORT = 80;
+/** Time for which a request from outside shows that clients reach this PoP, real ms. */
+const PROVEN_MS = 600_000;
 /** Distance between two PoPs of one region from which its clients notice which of them they get, km. */
 const APART_KM = 2_500;
 
@@ -28,20 +39,28 @@ interface OwnRoutingDeps {
   readonly geography: Geography;
   readonly machine: RoutingMachine;
   readonly clock: Clock;
+  readonly census: Pick<Census, 'others' | 'certificateOf'>;
+  /** See `dns.audience`. */
+  readonly isForSubscribers: boolean;
+  profileOf(pop: PopId): Profile | undefined;
   /** Mean share of busy time since the previous call. */
   takeBusy(): number;
 }
 
+const familyOf = (address: string): 'v4' | 'v6' => (address.includes('.') ? 'v4' : 'v6');
 const rangeOf = (address: string) => ipaddr.parse(address).range();
 
 /** Connects the router to this machine, and keeps what it has found. */
 export class OwnRouting {
   current: Routing = noRouting();
-  /** The bound addresses, as in the ready line. */
+  /** The bound addresses, as in the ready line. The key is absent until the listeners are open. */
   listening: { readonly http?: string | undefined } = {};
   readonly meter: LoadMeter;
   readonly port: RoutingPort;
   readonly #deps: OwnRoutingDeps;
+  /** When a client of each address family last sent a request from outside, monotonic ms. */
+  readonly #reachedAt = { v4: Number.NEGATIVE_INFINITY, v6: Number.NEGATIVE_INFINITY };
+  readonly #ownNameServers: readonly string[];
 
   constructor({ capacity, dns, geo }: Pick<Config, 'capacity' | 'dns' | 'geo'>, deps: OwnRoutingDeps) {
     const { self, geography, machine, clock, takeBusy } = deps;
@@ -50,6 +69,9 @@ export class OwnRouting {
     const link = machine.linkUse?.(addressesOf(self));
     const locate = (addresses: readonly string[]) =>
       addresses.map((one) => geography.describe(one).position).find(Boolean);
+    this.#ownNameServers = dns.listen.flatMap(({ host, port }) =>
+      port === DNS_PORT ? this.#addressesAt(host) : [],
+    );
     this.port = {
       check: dns.check,
       probes: machine.probes,
@@ -58,8 +80,10 @@ export class OwnRouting {
       describe: () => ({
         position: geo.position ?? locate(addressesOf(self)),
         listeners: this.#listeners(),
-        nameServers: dns.listen.flatMap(({ host, port }) =>
-          port === DNS_PORT ? this.#addressesAt(host) : [],
+        nameServers: this.#ownNameServers,
+        unproven: addressesOf(self).filter(
+          (address) =>
+            !deps.isForSubscribers && clock.monotonic() - this.#reachedAt[familyOf(address)] > PROVEN_MS,
         ),
       }),
       publish: (routing) => {
@@ -69,26 +93,75 @@ export class OwnRouting {
     };
   }
 
+  /** Notes the sender of a request. One on this machine, or on another PoP, proves nothing about the way of clients. */
+  requestedBy(client: string, now: number): void {
+    const family = familyOf(client);
+    if (now - this.#reachedAt[family] < PROVEN_MS / 10 || !isIP(client)) return;
+    const address = client.replace(/^::ffff:/, '');
+    if (address.startsWith('127.') || address === '::1') return;
+    for (const { certificate } of this.current.members.values())
+      if (addressesOf(certificate).includes(address)) return;
+    this.#reachedAt[family] = now;
+  }
+
+  /** Returns the PoPs for the zones' own records: all that are neither retired nor revoked, connected or not. */
+  nameServers(): NameServer[] {
+    const { self, census, profileOf } = this.#deps;
+    const others = census.others().flatMap((pop) => {
+      const certificate = census.certificateOf(pop);
+      const protocols = profileOf(pop)?.protocols;
+      const reported = this.current.members.get(pop)?.report?.nameServers;
+      const deniesNames = protocols !== undefined && !commonVersion(ROUTING_TOPIC, protocols);
+      return certificate ? [{ certificate, reported, deniesNames }] : [];
+    });
+    return nameServersOf([{ certificate: self, reported: this.#ownNameServers }, ...others]);
+  }
+
   /** Yields why DNS sends this PoP no clients, or the wrong ones. */
   *problems(charter: Charter): Iterable<Problem> {
-    const { self } = this.#deps;
-    const { addresses = [], sites = [] } = this.current.verdicts.get(self.pop) ?? {};
-    for (const address of addresses)
-      yield problem(
-        'ADDRESS_CLOSED',
-        `other PoPs cannot connect to ${address}`,
-        'check the firewall and http.listen',
-        address,
-      );
-    for (const site of sites)
+    const { self, census } = this.#deps;
+    yield* this.#portProblems();
+    for (const site of this.current.verdicts.get(self.pop)?.sites ?? [])
       yield problem(
         'ORIGIN_CUT_OFF',
         `the origin of ${site} accepts other PoPs, but not this one`,
         'check the way to it with `presage doctor`',
         site,
       );
-    const isPublic = addressesOf(self).some((address) => rangeOf(address) === 'unicast');
-    if (isPublic && charter.sites.some(({ zone }) => zone)) yield* this.#mapProblems(charter);
+    if (!charter.sites.some(({ zone }) => zone)) return;
+    const count = census.others().length + 1;
+    if (count > FULL_MESH)
+      yield problem(
+        'TOO_MANY_POPS',
+        `the cluster has ${count} PoPs, but DNS supports ${FULL_MESH}`,
+        'retire PoPs that are gone, split the cluster, or use outside DNS',
+      );
+    if (addressesOf(self).some((address) => rangeOf(address) === 'unicast'))
+      yield* this.#mapProblems(charter);
+  }
+
+  *#portProblems(): Iterable<Problem> {
+    const { self, clock, isForSubscribers } = this.#deps;
+    const { members, verdicts } = this.current;
+    const reports = [...members.values()].flatMap(({ report, validUntil }) =>
+      report && clock.monotonic() < validUntil ? [report] : [],
+    );
+    const remedy = `check the firewall and http.listen${isForSubscribers ? ', unless' : ', or set dns.audience if'} only subscribers may connect`;
+    for (const address of addressesOf(self)) {
+      const ports = closedPorts(reports, self.pop, address).map(String);
+      const what = `other PoPs cannot connect to ${address}${ports.length > 0 ? ` port ${listed(ports)}` : ''}`;
+      if (verdicts.get(self.pop)?.addresses.includes(address))
+        yield problem('ADDRESS_CLOSED', what, remedy, address);
+      else if (ports.length > 0)
+        yield problem('PORT_CLOSED', `${what}, but DNS still returns it`, remedy, address);
+    }
+    // While reports have version 1, a PoP does not learn of its closed ports.
+    for (const [pop, address, port] of members.get(self.pop)?.report?.closed ?? []) {
+      const peer = members.get(pop);
+      if (!peer || peer.report?.closed || verdicts.get(pop)?.addresses.includes(address)) continue;
+      const what = `${peer.certificate.name} accepts no connection at ${address} port ${port}`;
+      yield problem('PORT_CLOSED', what, 'check its firewall and its http.listen', address);
+    }
   }
 
   *#mapProblems(charter: Charter): Iterable<Problem> {
@@ -119,7 +192,22 @@ export class OwnRouting {
       );
   }
 
-  #listeners() {
+  /** Returns the ports behind each address that DNS may return. Without a listener there, only a proxy can serve it. */
+  #listeners(): ServicePort[] {
+    if (!('http' in this.listening)) return [];
+    const { self } = this.#deps;
+    const bound = this.#bound();
+    const ports = certifiedPorts(self.ports);
+    const unbound = addressesOf(self).filter((address) => !bound.some(([at]) => at === address));
+    const proxied = unbound.flatMap((address) =>
+      (ports.length > 0 ? ports : [HTTP_PORT]).map(
+        (port): ServicePort => [address, port, port === self.ports?.https],
+      ),
+    );
+    return [...bound, ...proxied];
+  }
+
+  #bound(): ServicePort[] {
     return (this.listening.http?.split(',') ?? []).flatMap((url) => {
       const entry = /^https?:\/\//.test(url) ? parseListener(url, '/') : undefined;
       if (!entry || !('port' in entry)) return [];
@@ -129,14 +217,13 @@ export class OwnRouting {
     });
   }
 
-  /** Returns the addresses of this PoP that may lead to a socket on `host`. Those of examples lead nowhere. */
+  /** Returns the addresses of this PoP that may lead to a socket on `host`. */
   #addressesAt(host: string): string[] {
     const own = addressesOf(this.#deps.self);
     if (own.includes(host)) return [host];
-    const real = own.filter((address) => rangeOf(address) !== 'reserved');
-    if (host === '::') return real;
+    if (host === '::') return own;
     const isBehindNat = isIPv4(host) && rangeOf(host) === 'private';
-    return real.filter(
+    return own.filter(
       (address) => isIPv4(address) && (host === '0.0.0.0' || (isBehindNat && rangeOf(address) === 'unicast')),
     );
   }

@@ -146,6 +146,7 @@ export class Reports {
       site: resolved.site,
       region: client.region,
       clientPrefixHash: client.prefixHash,
+      clientAddress: client.address,
       bytes,
       size: served.size,
       status,

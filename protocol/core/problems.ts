@@ -168,6 +168,17 @@ const KINDS = {
     subject: 'address',
     effect: 'DNS leaves the address out.',
   },
+  PORT_CLOSED: {
+    meaning:
+      'Other PoPs cannot connect to a port, but its address stays in DNS: it may admit only subscribers, or too many PoPs fail.',
+    subject: 'address',
+    effect: 'Clients that cannot connect either get errors.',
+    isUnlisted: true,
+  },
+  TOO_MANY_POPS: {
+    meaning: 'The cluster has a zone, and more than 64 PoPs.',
+    effect: 'Each name server knows only some PoPs, so clients may get a distant one.',
+  },
   ORIGIN_CUT_OFF: {
     meaning: 'This PoP cannot connect to an origin that its peers reach.',
     subject: 'site',

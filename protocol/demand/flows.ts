@@ -32,6 +32,12 @@ export const scaled = <T extends TrafficRate>(rate: T, factor: number): T => ({
   bytes: factor * rate.bytes,
 });
 
+/** Computes requests and bytes in the same way. */
+export const rateBy = (compute: (unit: keyof TrafficRate) => number): TrafficRate => ({
+  requests: compute('requests'),
+  bytes: compute('bytes'),
+});
+
 export const totalOf = (rates: readonly TrafficRate[]): TrafficRate => ({
   requests: rates.reduce((sum, { requests }) => sum + requests, 0),
   bytes: rates.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -71,4 +77,15 @@ export function mergeFlows(
 export function largestFlows(flows: readonly Flow[], count: number): Flow[] {
   const total = totalOf(flows);
   return flows.toSorted((a, b) => loadOf(b, total) - loadOf(a, total)).slice(0, count);
+}
+
+/** Returns at most `count` flows with the same total: the largest ones stand in for those that are left out. */
+export function condensedFlows(flows: readonly Flow[], count: number): readonly Flow[] {
+  if (flows.length <= count) return flows;
+  const largest = largestFlows(flows, count);
+  const [all, listed] = [totalOf(flows), totalOf(largest)];
+  return largest.map((flow) => ({
+    ...flow,
+    ...rateBy((unit) => all[unit] * (listed[unit] > 0 ? flow[unit] / listed[unit] : 1 / count)),
+  }));
 }

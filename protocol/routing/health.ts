@@ -76,6 +76,23 @@ export function judgeHealth(live: readonly LivePop[]): Map<PopId, HealthVerdict>
   return verdicts;
 }
 
+/** Returns the closed ports at an address of a PoP, if most of those that probe it find one. No limit applies. */
+export function closedPorts(
+  reports: readonly Pick<RoutingReport, 'probed' | 'closed'>[],
+  pop: PopId,
+  address: string,
+): number[] {
+  const isMeant = (row: readonly unknown[]) => row[0] === pop && row[1] === address;
+  const findings = reports
+    .map(({ probed, closed = [] }) => ({ isUp: probed.find(isMeant)?.[2], closed: closed.filter(isMeant) }))
+    .filter(({ isUp, closed }) => isUp || closed.length > 0);
+  const failures = findings.filter(({ closed }) => closed.length > 0);
+  if (2 * failures.length <= findings.length) return [];
+  return [...new Set(failures.flatMap(({ closed }) => closed.map(([, , port]) => port)))].sort(
+    (a, b) => a - b,
+  );
+}
+
 export type RoutingHealth = 'up' | 'sick';
 
 export interface HysteresisOptions {
@@ -103,6 +120,11 @@ export class Hysteresis {
   /** `sick` until the first check. */
   get health(): RoutingHealth {
     return this.#health ?? 'sick';
+  }
+
+  /** Whether the last check agrees with the state. */
+  get isSettled(): boolean {
+    return this.#streak === 0;
   }
 
   /** Records the result of a check. Returns the new state. */

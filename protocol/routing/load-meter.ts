@@ -1,8 +1,8 @@
 import type { RegionId, SiteId } from '../core/ids.ts';
 import {
+  condensedFlows,
   type Flow,
   flowKey,
-  largestFlows,
   loadOf,
   mergeFlows,
   scaled,
@@ -11,7 +11,8 @@ import {
 } from '../demand/flows.ts';
 import type { Summary } from '../demand/summary.ts';
 import { CLIENTS_LEAVE_MS } from './drains.ts';
-import { type LoadReport, REPORTED_MAX, UNLIMITED } from './report.ts';
+import { FLOWS_MAX, type LoadReport, UNLIMITED } from './report.ts';
+import { FILL } from './shares.ts';
 
 // A PoP measures its traffic by site and region, and states its capacity in the same units.
 //
@@ -21,11 +22,17 @@ import { type LoadReport, REPORTED_MAX, UNLIMITED } from './report.ts';
 
 /** The capacity of a PoP that has never been busy. */
 export const ASSUMED_CAPACITY: TrafficRate = { requests: 10_000, bytes: UNLIMITED };
-/** From this busy time and these requests per second, their ratio is the capacity. Below, other work dominates. */
-const TELLING = { busy: 0.5, requests: 50 };
-/** Load from which the offer is cut, and below which it grows again. */
+/** Load from which the offer is cut, and below which a PoP keeps its clients: neither its offer nor its capacity falls. */
 const SATURATED = 0.9;
-const RELAXED = 0.55;
+const RELAXED = 0.6;
+/** Busy time below which an earlier overload is over. */
+const IDLE = 0.1;
+/**
+ * Requests per second from which one busy interval shows the capacity. With fewer, as with large downloads, other work
+ * may be the cause, so the overload must last for `LASTING_MS`.
+ */
+const TELLING_REQUESTS = 50;
+const LASTING_MS = 15_000;
 const OFFER = { cut: 0.8, growth: 1.02, least: 0.1 };
 /** Time until a cut shows in the load, real ms. */
 const CUT_PAUSE_MS = 2 * CLIENTS_LEAVE_MS;
@@ -46,6 +53,9 @@ export class LoadMeter {
   /** The last flows that had any bytes. */
   #mix: readonly Flow[] = [];
   #requestsMax = ASSUMED_CAPACITY.requests;
+  /** The capacity in requests that a lasting overload has shown. It also limits a stated one. */
+  #ceiling = UNLIMITED;
+  #overloadedMs = 0;
   #offered = 1;
   #cutAt = Number.NEGATIVE_INFINITY;
   #measuredAt: number;
@@ -67,22 +77,26 @@ export class LoadMeter {
   /** Returns the traffic since the previous call. */
   measure({ busy, link }: MachineUse, now: number): LoadReport {
     const perSecond = 1_000 / Math.max(1, now - this.#measuredAt);
+    this.#overloadedMs = busy > FILL ? this.#overloadedMs + now - this.#measuredAt : 0;
     this.#measuredAt = now;
     const flows = this.#take(link?.sentBytes).map((flow) => scaled(flow, perSecond));
     const total = totalOf(flows);
     const possible = total.requests / Math.max(0.01, busy);
-    const isTelling = busy >= TELLING.busy && total.requests >= TELLING.requests;
+    const isTelling = busy >= RELAXED && total.requests >= TELLING_REQUESTS;
+    const isLasting = this.#overloadedMs >= LASTING_MS && total.requests > 0;
     // What a busy moment has shown is forgotten slowly, because other work may have caused it.
     const regained = Math.min(ASSUMED_CAPACITY.requests, OFFER.growth * this.#requestsMax);
     this.#requestsMax = isTelling ? possible : Math.max(this.#requestsMax, regained, possible);
+    if (isLasting) this.#ceiling = possible;
+    else this.#ceiling = busy < IDLE ? UNLIMITED : Math.max(OFFER.growth * this.#ceiling, possible);
     const capacity = {
-      requests: this.#stated.requests ?? this.#requestsMax,
+      requests: Math.min(this.#ceiling, this.#stated.requests ?? this.#requestsMax),
       bytes: this.#stated.bytes ?? link?.speed ?? UNLIMITED,
     };
     this.load = loadOf(total, capacity);
-    this.#adjustOffer(Math.max(this.load, isTelling ? busy : 0), now);
+    this.#adjustOffer(Math.max(this.load, isTelling || isLasting ? busy : 0), now);
     return {
-      flows: largestFlows(flows, REPORTED_MAX),
+      flows: condensedFlows(flows, FLOWS_MAX),
       capacity: scaled(capacity, this.#offered),
       isSaturated: Math.max(this.load, busy) >= SATURATED,
     };

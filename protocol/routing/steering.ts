@@ -1,6 +1,17 @@
 import type { PopId, RegionId, SiteId } from '../core/ids.ts';
-import { type Flow, type FlowShares, type Flows, flowKey, mergeFlows, scaled } from '../demand/flows.ts';
+import {
+  type Flow,
+  type FlowShares,
+  type Flows,
+  flowKey,
+  mergeFlows,
+  NO_TRAFFIC,
+  rateBy,
+  scaled,
+  totalOf,
+} from '../demand/flows.ts';
 import { CLIENTS_LEAVE_MS } from './drains.ts';
+import { Rankings } from './rankings.ts';
 import { type RoutingInput, RoutingTable } from './table.ts';
 
 // Warm first, then steer. There are two tables. DNS answers from one. The other, the *upcoming* one, has the demand of the
@@ -12,6 +23,7 @@ import { type RoutingInput, RoutingTable } from './table.ts';
 //
 // - Measured demand and failures count immediately, without copies or a quorum.
 // - Measured demand rises at once and falls slowly, so shares do not follow every dip.
+// - Peaks at different times are not added up. Five sites that each fill a third of a PoP in turn fill a third of it.
 
 /** A measurement within these ratios of the known demand changes nothing. Below, the demand falls by `FALL` at most. */
 const STEADY = { from: 0.9, to: 1.05 };
@@ -42,6 +54,9 @@ export interface Prospects {
 
 export type RoutedCluster = Omit<RoutingInput, 'demand'>;
 
+/** The agreed forecast, and the demand during announced events. */
+type Expected = Readonly<Record<'forecast' | 'events', Flows>>;
+
 const follow = (known: number, measured: number): number =>
   measured > STEADY.to * known ? measured : measured < STEADY.from * known ? FALL * known : known;
 
@@ -55,7 +70,8 @@ export class Steering {
   /** For each announced flow, its least measurement since then. A later one may include the event itself. */
   #beforeEvents: Flows = new Map();
   /** The expected demand for which the PoPs are warm. */
-  #prepared: Flows = new Map();
+  #prepared: Expected = { forecast: new Map(), events: new Map() };
+  #rankings: Rankings | undefined;
   /** When each PoP last had a share of a flow. */
   readonly #servedAt = new Map<string, number>();
 
@@ -68,43 +84,58 @@ export class Steering {
     const sums = mergeFlows(
       pops.flatMap(({ id, region, flows }) => flows.flatMap((flow) => this.#steered(flow, id, region, now))),
     );
-    const ended = [...this.#measured].flatMap(([key, flow]) => (sums.has(key) ? [] : [scaled(flow, 0)]));
-    const followed = mergeFlows([...this.#measured.values(), ...sums.values(), ...ended], follow);
+    const followed = this.#combined(this.#measured, sums, follow);
     this.#measured = new Map(
       [...followed].filter(([key, { requests }]) => sums.has(key) || requests > FORGOTTEN),
     );
     return [...sums.values()];
   }
 
-  /** Finds the upcoming shares and their handovers, and lets the expected demand count for which PoPs are warm. */
+  /** Replaces the table of DNS after a change of the charter or of the PoPs, other than of their capacities. */
+  rank(cluster: RoutedCluster): void {
+    this.#rankings = Rankings.of(cluster.charter, cluster.pops);
+    this.#route(cluster);
+  }
+
+  /** Finds the upcoming shares and their handovers. DNS gets the measured demand, and the expected one for which PoPs are warm. */
   look(cluster: RoutedCluster, { forecast, announced, leaving, isWarm }: Prospects, now: number): void {
     const present = announced.map((flow) => this.#measured.get(flowKey(flow)) ?? scaled(flow, 0));
     const earlier = announced.flatMap((flow) => this.#beforeEvents.get(flowKey(flow)) ?? []);
     this.#beforeEvents = mergeFlows([...present, ...earlier], Math.min);
-    const withEvents = mergeFlows([...this.#beforeEvents.values(), ...announced]);
-    const demand = mergeFlows([...this.#measured.values(), ...withEvents.values(), ...forecast], Math.max);
+    const expected = {
+      forecast: mergeFlows(forecast, Math.max),
+      events: mergeFlows([...this.#beforeEvents.values(), ...announced]),
+    };
+    const demand = this.#demandWith(expected);
     const pops = cluster.pops.map((pop) =>
       pop.state === 'up' && leaving.has(pop.id) ? { ...pop, state: 'drain' as const } : pop,
     );
-    const upcoming = RoutingTable.build({ ...cluster, pops, demand });
+    const upcoming = RoutingTable.build(
+      { ...cluster, pops, demand },
+      leaving.size > 0 ? undefined : this.#rankings,
+    );
+    const { sites, regions } = cluster.charter;
+    // Only a drain moves clients that have no demand now.
+    const moving =
+      leaving.size > 0
+        ? sites.flatMap(({ id }) => regions.map((region) => ({ site: id, region })))
+        : demand.values();
     const handovers = new Map<string, Handover>();
     /** The PoPs whose clients must not move yet. */
     const waiting = new Set<PopId | undefined>();
-    for (const { id: site } of cluster.charter.sites) {
-      for (const region of cluster.charter.regions) {
-        const from = this.table.nearest({ site, region });
-        for (const [to, share] of upcoming.sharesOf({ site, region })) {
-          if (from === undefined || to === from) continue;
-          const handover = handovers.get(from + to) ?? {
-            from,
-            to,
-            sites: new Map(),
-            since: this.handovers.get(from + to)?.since ?? now,
-          };
-          handover.sites.set(site, Math.max(share, handover.sites.get(site) ?? 0));
-          handovers.set(from + to, handover);
-          if (!isWarm(handover) && now < handover.since + HANDOVER_MS) waiting.add(from);
-        }
+    for (const { site, region } of moving) {
+      const from = this.table.nearest({ site, region });
+      for (const [to, share] of upcoming.sharesOf({ site, region })) {
+        if (from === undefined || to === from) continue;
+        const handover = handovers.get(from + to) ?? {
+          from,
+          to,
+          sites: new Map(),
+          since: this.handovers.get(from + to)?.since ?? now,
+        };
+        handover.sites.set(site, Math.max(share, handover.sites.get(site) ?? 0));
+        handovers.set(from + to, handover);
+        if (!isWarm(handover) && now < handover.since + HANDOVER_MS) waiting.add(from);
       }
     }
     this.handovers = handovers;
@@ -113,17 +144,51 @@ export class Steering {
       region,
       shares: upcoming.sharesOf({ site, region }),
     }));
-    this.#prepared = mergeFlows(
-      [...demand].flatMap(([key, flow]) =>
-        waiting.has(this.table.nearest(flow)) ? (this.#prepared.get(key) ?? []) : flow,
-      ),
-    );
+    const prepared = (kind: keyof Expected): Flows =>
+      mergeFlows(
+        [...expected[kind]].flatMap(([key, flow]) =>
+          waiting.has(this.table.nearest(flow)) ? (this.#prepared[kind].get(key) ?? []) : flow,
+        ),
+      );
+    this.#prepared = { forecast: prepared('forecast'), events: prepared('events') };
+    this.#route(cluster);
   }
 
-  /** Replaces the table of DNS. */
-  route(cluster: RoutedCluster): void {
-    const demand = mergeFlows([...this.#measured.values(), ...this.#prepared.values()], Math.max);
-    this.table = RoutingTable.build({ ...cluster, demand });
+  #route(cluster: RoutedCluster): void {
+    this.table = RoutingTable.build({ ...cluster, demand: this.#demandWith(this.#prepared) }, this.#rankings);
+  }
+
+  #demandWith({ forecast, events }: Expected): Flows {
+    const present = new Map([...this.#measured].filter(([key]) => forecast.has(key)));
+    const foreseen = this.#combined(forecast, present, Math.max);
+    return mergeFlows([...this.#measured.values(), ...foreseen.values(), ...events.values()], Math.max);
+  }
+
+  /**
+   * Combines the demand of an `other` time with the `present` one, for each flow and for the total of each nearest PoP.
+   * Where the flows exceed that total, their surplus over the present shrinks until they fit.
+   */
+  #combined(other: Flows, present: Flows, combine: (other: number, present: number) => number): Flows {
+    const rows = [...new Map([...other, ...present])].map(([key, flow]) => {
+      const [before, now] = [other.get(key) ?? NO_TRAFFIC, present.get(key) ?? NO_TRAFFIC];
+      return { key, flow, before, now, alone: rateBy((unit) => combine(before[unit], now[unit])) };
+    });
+    const combined = new Map<string, Flow>();
+    for (const group of Map.groupBy(rows, ({ flow }) => this.table.nearest(flow)).values()) {
+      const sum = (column: 'before' | 'now' | 'alone') => totalOf(group.map((row) => row[column]));
+      const total = { before: sum('before'), now: sum('now'), alone: sum('alone') };
+      const kept = rateBy((unit) => {
+        const room = Math.max(0, combine(total.before[unit], total.now[unit]) - total.now[unit]);
+        const surplus = total.alone[unit] - total.now[unit];
+        return surplus > room ? room / surplus : 1;
+      });
+      for (const { key, flow, now, alone } of group)
+        combined.set(key, {
+          ...flow,
+          ...rateBy((unit) => now[unit] + kept[unit] * (alone[unit] - now[unit])),
+        });
+    }
+    return combined;
   }
 
   /**

@@ -1,19 +1,18 @@
-import type { Charter } from '../cluster/charter/charter.ts';
-import { type Position, roundTripsFrom } from '../cluster/charter/positions.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
-import { hash32, rendezvousWeight } from '../core/math/rendezvous.ts';
+import type { Flow, FlowShares, Flows } from '../demand/flows.ts';
 import {
-  type Flow,
-  type FlowShares,
-  type Flows,
-  flowKey,
-  NO_TRAFFIC,
-  type TrafficRate,
-} from '../demand/flows.ts';
+  distanceTo,
+  type Ranking,
+  type RankingData,
+  Rankings,
+  type RoutedCharter,
+  type RoutingPop,
+  tierOf,
+} from './rankings.ts';
 import { divide } from './shares.ts';
 
 // The nearest PoP is not the best one if it is down, draining or full. The table ranks the PoPs for each site and client
-// region in advance, and holds the share of the clients that each of them gets (`shares.ts`).
+// region (`rankings.ts`), and holds the share of the clients that each of them gets (`shares.ts`).
 //
 // Clients in France are 10 ms from Paris and 25 ms from Frankfurt, so they get Paris. They get Frankfurt if Paris has
 // no room for them, or if the queried name identifies a resource that only Frankfurt stores.
@@ -34,25 +33,10 @@ export const MAX_ROUTED_POPS = 4096;
 /** Fractional part of the golden ratio. Its multiples modulo 1 are evenly distributed, also every second or third one. */
 const GOLDEN = 0.6180339887498949;
 
-/** Properties of a PoP that routing depends on. */
-export interface RoutingPop {
-  readonly id: PopId;
-  readonly name: string;
-  readonly region: RegionId;
-  /** Service addresses from its certificate, as text, without those that fail while others work. */
-  readonly addresses: { readonly v4: readonly string[]; readonly v6: readonly string[] };
-  readonly position?: Position | undefined;
-  readonly capacity: TrafficRate;
-  /** Sites for which it counts as sick. */
-  readonly sickFor?: readonly SiteId[];
-  readonly state: 'up' | 'drain' | 'sick';
-  /** Whether it responds (true for this PoP). */
-  readonly reachable: boolean;
-}
+export type { RoutingPop };
 
 export interface RoutingInput {
-  readonly charter: Pick<Charter, 'regions' | 'distances' | 'defaultRegion' | 'sites' | 'nearest'> &
-    Partial<Pick<Charter, 'countries'>>;
+  readonly charter: RoutedCharter;
   readonly pops: readonly RoutingPop[];
   /** PoPs that have a valid replica of a resource. Called for each DNS query, so it must be fast. */
   readonly holders: (key16: Key16) => readonly PopId[] | undefined;
@@ -68,32 +52,17 @@ export interface RoutingTarget {
 }
 
 /** A table as plain data for another thread. Only `RoutingTable` uses its fields. */
-export interface RoutingData {
-  readonly pops: readonly RoutingPop[];
-  readonly defaultRegion: RegionId;
-  readonly rows: ReadonlyMap<string, ReadonlyMap<string, Row>>;
+export interface RoutingData extends RankingData {
+  /** The rows in which the first PoP does not get all clients. */
+  readonly splits: ReadonlyMap<SiteId, ReadonlyMap<RegionId, Row>>;
   /** By PoP index, the smallest share that it has of a flow for which it is the first PoP. */
   readonly kept: Float64Array;
 }
 
-interface Row {
-  /**
-   * PoP indices: available ones by distance, then draining ones. Sick or unreachable ones only if there are no others.
-   */
-  readonly order: Uint16Array;
-  /** Number of available PoPs at the start of `order`. */
-  readonly available: number;
-  /** Round trip from the region by PoP index, ms; infinite for PoPs that the site does not allow. */
-  readonly distances: Float64Array;
-  /** Whether a PoP that is nearer than the first is unavailable. */
-  readonly isDisplaced: boolean;
+interface Row extends Ranking {
   /** Set unless the first PoP gets all clients. */
   readonly shares?: readonly (readonly [pop: number, share: number])[];
-  /** Whether a response names a second PoP. */
-  readonly hasStandby?: boolean;
 }
-
-const distanceTo = (row: Row, pop: number): number => row.distances[pop]!;
 
 /** Returns the PoP in whose share a point of 0 … 1 lies. */
 function popAt(shares: NonNullable<Row['shares']>, point: number): number {
@@ -109,56 +78,60 @@ function popAt(shares: NonNullable<Row['shares']>, point: number): number {
 export class RoutingTable {
   readonly pops: readonly RoutingPop[];
   readonly #index: ReadonlyMap<string, number>;
-  readonly #rows: ReadonlyMap<string, ReadonlyMap<string, Row>>;
-  readonly #defaultRegion: RegionId;
+  readonly #rankings: Rankings;
+  readonly #splits: RoutingData['splits'];
   readonly #holders: RoutingInput['holders'];
   readonly #keep: Float64Array;
 
-  private constructor(data: RoutingData, holders: RoutingInput['holders']) {
+  private constructor(data: RoutingData, rankings: Rankings, holders: RoutingInput['holders']) {
     this.pops = data.pops;
     this.#index = new Map(data.pops.map(({ id }, at) => [id, at]));
-    this.#rows = data.rows;
-    this.#defaultRegion = data.defaultRegion;
+    this.#rankings = rankings;
+    this.#splits = data.splits;
     this.#holders = holders;
     this.#keep = data.kept;
   }
 
-  /** Builds a table of at most `MAX_ROUTED_POPS` PoPs. Takes time in proportion to sites × regions × PoPs. */
-  static build(input: RoutingInput): RoutingTable {
-    const { pops, charter } = input;
+  /**
+   * Builds a table of at most `MAX_ROUTED_POPS` PoPs, in a time that grows with the flows that have demand. Earlier
+   * `rankings` can be used again if only load and capacities have changed.
+   */
+  static build(input: RoutingInput, rankings = Rankings.of(input.charter, input.pops)): RoutingTable {
+    const { pops } = input;
     if (pops.length > MAX_ROUTED_POPS)
       throw new RangeError(`${pops.length} PoPs, at most ${MAX_ROUTED_POPS}`);
-    const ranked = rankedRows(input);
+    const ranked = [...input.demand.values()].flatMap((demand) => {
+      const row = rankings.get(demand.site, demand.region);
+      return row ? [{ demand, row }] : [];
+    });
     const canHelp = pops.map(({ addresses }) => addresses.v4.length + addresses.v6.length > 0);
     const divided = divide(
       ranked.map((one) => ({
-        demand: input.demand.get(flowKey(one)) ?? NO_TRAFFIC,
+        demand: one.demand,
         pops: one.row.order.filter((pop, rank) => rank < one.row.available && (rank === 0 || canHelp[pop])),
         isDisplaced: one.row.isDisplaced,
       })),
       pops.map(({ capacity }) => capacity),
     );
-    const rows = new Map<string, Map<string, Row>>();
+    const splits = new Map<SiteId, Map<RegionId, Row>>();
     const kept = new Float64Array(pops.length).fill(1);
-    ranked.forEach(({ site, region, row }, at) => {
+    ranked.forEach(({ demand: { site, region }, row }, at) => {
       const shares = [...divided[at]!];
       const [first = 0] = row.order;
-      const isSplit = shares.some(([pop]) => pop !== first);
-      if (isSplit) kept[first] = Math.min(kept[first]!, divided[at]!.get(first) ?? 0);
-      const bySite = rows.get(site) ?? new Map<string, Row>();
-      rows.set(site, bySite);
-      bySite.set(region, isSplit ? { ...row, shares } : row);
+      if (shares.every(([pop]) => pop === first)) return;
+      kept[first] = Math.min(kept[first]!, divided[at]!.get(first) ?? 0);
+      splits.set(site, (splits.get(site) ?? new Map<RegionId, Row>()).set(region, { ...row, shares }));
     });
-    return new RoutingTable({ pops, defaultRegion: charter.defaultRegion, rows, kept }, input.holders);
+    return new RoutingTable({ ...rankings.data, pops, splits, kept }, rankings, input.holders);
   }
 
   /** The table as plain data for another thread, without `holders`. */
   toData(): RoutingData {
-    return { pops: this.pops, defaultRegion: this.#defaultRegion, rows: this.#rows, kept: this.#keep };
+    return { ...this.#rankings.data, pops: this.pops, splits: this.#splits, kept: this.#keep };
   }
 
   static fromData(data: RoutingData, holders: RoutingInput['holders']): RoutingTable {
-    return new RoutingTable(data, holders);
+    return new RoutingTable(data, new Rankings(data), holders);
   }
 
   /** A table without PoPs, for the time before the first one is built. */
@@ -184,7 +157,7 @@ export class RoutingTable {
   }
 
   /**
-   * Returns the index in `pops` of the best PoP that has an address of the family, or −1. Does not allocate memory. An
+   * Returns the index in `pops` of the best PoP that has an address of the family, or −1. An
    * IPv6 address that is much farther than the IPv4 one, or drained, is not used: clients without IPv4 then use the
    * translator of their network (RFC 6147).
    */
@@ -215,7 +188,7 @@ export class RoutingTable {
   /** Returns the index of the PoP that a response names beside `first`, or −1. Clients use both alike, so it must be near. */
   standby(region: RegionId, site: SiteId, family: AddressFamily, first: number): number {
     const row = this.#row(region, site);
-    if (!row?.hasStandby) return -1;
+    if (!row || !this.#rankings.data.sites.get(site)?.hasStandby) return -1;
     const fits = (at: number, rank: number) =>
       rank < row.available &&
       at !== first &&
@@ -251,9 +224,9 @@ export class RoutingTable {
     return this.pops[index]!;
   }
 
-  #row(region: string, site: string): Row | undefined {
-    const rows = this.#rows.get(site);
-    return rows?.get(region) ?? rows?.get(this.#defaultRegion);
+  #row(region: RegionId, site: SiteId): Row | undefined {
+    const known = this.#rankings.known(region);
+    return this.#splits.get(site)?.get(known) ?? this.#rankings.get(site, known);
   }
 
   /** Index of the best PoP, or −1 if there is none. */
@@ -278,64 +251,4 @@ export class RoutingTable {
     }
     return best < 0 ? ofSite : best;
   }
-}
-
-/** 0: available; 1: draining; 2: sick; 3: unreachable. Each gets clients only if there is no PoP of a lower tier. */
-function tierOf({ reachable, state, sickFor }: RoutingPop, site: SiteId): number {
-  if (!reachable) return 3;
-  if (state === 'sick' || sickFor?.includes(site)) return 2;
-  return state === 'drain' ? 1 : 0;
-}
-
-/** Returns the rows of all sites and regions, without shares. */
-function rankedRows({ charter, pops }: RoutingInput): { site: SiteId; region: RegionId; row: Row }[] {
-  const regions = [...new Set([...charter.regions, charter.defaultRegion])];
-  const roundTrips = regions.map((region) => roundTripsFrom(charter, region, pops));
-  const hashes = pops.map(({ id }) => hash32(id));
-  // Most sites have the same PoPs, so they are sorted once.
-  const bases = new Map<string, Row[]>();
-  return charter.sites.flatMap(({ id: site, allow, dnsPops }) => {
-    const tiers = pops.map((pop) =>
-      allow.includes('*') || allow.includes(pop.name) ? tierOf(pop, site) : undefined,
-    );
-    const rows = bases.get(tiers.join()) ?? roundTrips.map((ms) => baseOf(pops, tiers, ms));
-    bases.set(tiers.join(), rows);
-    const seed = hash32(site);
-    return rows.map((base, at) => {
-      // Sites are spread over equally near PoPs. Each stays with one of them, so that caches stay warm.
-      const order = base.order.slice();
-      const farther = order.findIndex(
-        (pop, rank) => rank >= base.available || distanceTo(base, pop) > distanceTo(base, order[0]!),
-      );
-      order
-        .subarray(0, farther < 0 ? undefined : farther)
-        .sort((a, b) => rendezvousWeight(seed, hashes[b]!) - rendezvousWeight(seed, hashes[a]!));
-      return { site, region: regions[at]!, row: { ...base, order, hasStandby: dnsPops === 2 } };
-    });
-  });
-}
-
-/** Sorts PoPs by tier and distance. Those without a tier are not allowed. */
-function baseOf(
-  pops: readonly RoutingPop[],
-  tiers: readonly (number | undefined)[],
-  roundTrips: readonly number[],
-): Row {
-  const allowed = tiers
-    .flatMap((tier, index) =>
-      tier === undefined ? [] : [{ index, tier, ms: roundTrips[index]!, id: pops[index]!.id }],
-    )
-    .sort((a, b) => a.tier - b.tier || a.ms - b.ms || (a.id < b.id ? -1 : 1));
-  const { tier: best = 0, ms: bestMs = 0 } = allowed[0] ?? {};
-  return {
-    order: Uint16Array.from(
-      allowed.filter(({ tier }) => tier <= Math.max(1, best)),
-      ({ index }) => index,
-    ),
-    available: allowed.filter(({ tier }) => tier === 0).length,
-    distances: Float64Array.from(roundTrips, (ms, at) =>
-      tiers[at] === undefined ? Number.POSITIVE_INFINITY : ms,
-    ),
-    isDisplaced: allowed.some(({ ms }) => ms < bestMs),
-  };
 }

@@ -1,8 +1,8 @@
 import { isIPv4 } from 'node:net';
-import { addressesOf } from '../../../actors/routing/members.ts';
-import type { Routing } from '../../../actors/routing/router.ts';
+import { addressesOf, type PopAddresses } from '../../../actors/routing/members.ts';
 import type { RecordConfig } from './records.ts';
 
+export const DNS_PORT = 53;
 /** Maximum number of NS records. A referral with more of them would not fit into 512 bytes. */
 const LISTED_MAX = 6;
 
@@ -15,12 +15,21 @@ export interface NameServer {
   readonly isListed: boolean;
 }
 
+export interface ZonePop {
+  readonly certificate: Omit<PopAddresses, 'pop'>;
+  /** Its addresses at which it answers on port 53. Undefined if it has sent no report since this PoP started. */
+  readonly reported: readonly string[] | undefined;
+  /** Whether its release is older than these names. */
+  readonly deniesNames?: boolean;
+}
+
 /** Lists the PoPs that answer on port 53, from as many regions as possible. Their health does not matter. */
-export function nameServersOf(members: Routing['members']): NameServer[] {
-  // A PoP of an older release would deny the names.
-  const isUnderstood = [...members.values()].every(({ report }) => report);
-  const pops = [...members.values()]
-    .map(({ certificate, report }) => {
+export function nameServersOf(members: readonly ZonePop[]): NameServer[] {
+  // Port 53 is the default of a certificate, so that alone does not show that the cluster uses it.
+  const isInUse =
+    members.some(({ reported }) => reported?.length) && !members.some(({ deniesNames }) => deniesNames);
+  const pops = members
+    .map(({ certificate, reported }) => {
       const all = addressesOf(certificate);
       const label = certificate.name
         .toLowerCase()
@@ -30,12 +39,12 @@ export function nameServersOf(members: Routing['members']): NameServer[] {
         name: `${label}.ns`,
         region: certificate.region,
         all,
-        open: all.filter((address) => report?.nameServers.includes(address)),
+        open: all.filter((address) => reported?.includes(address) ?? certificate.ports?.dns === DNS_PORT),
       };
     })
     .sort((a, b) => (a.name < b.name ? -1 : 1));
   const regions = Map.groupBy(
-    pops.filter(({ open }) => isUnderstood && open.length > 0),
+    pops.filter(({ open }) => isInUse && open.length > 0),
     ({ region }) => region,
   );
   const listed = [...regions.values()]

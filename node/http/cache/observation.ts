@@ -37,6 +37,8 @@ export interface ServedRequest {
    * PoPs or restarts.
    */
   readonly clientPrefixHash: string;
+  /** Shows whether clients reach this PoP. It is no part of the demand. */
+  readonly clientAddress?: string;
   /** Body bytes that were written. A client that disconnected may have received fewer. */
   readonly bytes: number;
   /** Size of the complete body, bytes; 0 if unknown. */

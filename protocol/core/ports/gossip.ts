@@ -11,6 +11,8 @@ export interface GossipTopic<Message = unknown> extends Versioned<GossipTopic<Me
   readonly id: string;
   /** Whether messages go to every subscriber directly instead of along the mesh. */
   readonly flood: boolean;
+  /** Whether only PoPs that have been connected to the author use its messages, so that others need no older version. */
+  readonly isForNeighbors?: boolean;
   readonly message: Codec<Message>;
 }
 
@@ -54,7 +56,8 @@ export const typedGossip = (
   audience: () => readonly (readonly string[] | undefined)[] = () => [],
 ): Gossip => ({
   async publish(topic, message) {
-    const versions = topic.older ? broadcastVersions(topic, audience()) : [topic];
+    const readers = () => audience().filter((ids) => ids || !topic.isForNeighbors);
+    const versions = topic.older ? broadcastVersions(topic, readers()) : [topic];
     await Promise.all(versions.map((version) => network.publish(version, version.message.encode(message))));
   },
   subscribe<Message>(topic: GossipTopic<Message>, receive: GossipReceiver<Message>) {

@@ -27,6 +27,8 @@ const routing: RoutingReport = {
   listeners: [[address, 80, false]],
   nameServers: [address],
   probed: [[pop, address, false]],
+  closed: [[pop, address, 80]],
+  unproven: [address],
   origins: [[site, false]],
   leaving: [pop],
   warmFor: [pop],

@@ -116,11 +116,26 @@ describe('Health', () => {
     expect(ownShares(cluster)).toEqual([1, 1, 0]);
   });
 
-  it('ignores a port that has never answered', async () => {
+  it.each([
+    ['removes', false],
+    ['keeps for its subscribers', true],
+  ])('%s a port that has never answered', async (_, isForSubscribers) => {
     const cluster = await SteeredCluster.start({ seed: 1, regions: [0, 1, 2] });
-    cluster.pops[0]!.fault = 'port';
-    await cluster.pass(30);
-    expect(ownShares(cluster)).toEqual([1, 1, 1]);
+    Object.assign(cluster.pops[0] ?? {}, { fault: 'port', isForSubscribers });
+    await cluster.pass(8);
+    expect(ownShares(cluster)).toEqual([Number(isForSubscribers), 1, 1]);
+  });
+
+  it('moves all of 1,000 sites whose origins a PoP has lost, and brings them back', async () => {
+    const cluster = await start({ moreSites: 999 });
+    const moved = () =>
+      cluster.pops.map(({ routing }) => routing.table.pops.flatMap(({ sickFor = [] }) => sickFor).length);
+    Object.assign(cluster.pops[0] ?? {}, { fault: 'origin' });
+    await cluster.pass(25);
+    expect(moved()).toEqual([1_000, 1_000, 1_000]);
+    Object.assign(cluster.pops[0] ?? {}, { fault: undefined });
+    await cluster.pass(50);
+    expect(moved()).toEqual([0, 0, 0]);
   });
 
   it('lets a PoP without peers name those that still serve clients', async () => {

@@ -33,6 +33,8 @@ export interface SteeringOptions {
   readonly seed: number;
   /** The region of each PoP. Regions lie on a line. */
   readonly regions: readonly number[];
+  /** Number of sites beside `SITE`. They have no clients, and origins of their own. */
+  readonly moreSites?: number;
   /** What the capacity is limited by. */
   readonly limit?: 'processor' | 'link';
   /** Share of reports that are lost, and of resolvers that keep an answer for twice its TTL. */
@@ -52,6 +54,7 @@ class Machine {
   /** The served load of each second since the last measurement. */
   readonly served: number[] = [];
   turn = 0;
+  isForSubscribers = false;
 
   constructor(index: number, region: number) {
     const pop = `12D3KooW${'abcdefghijk'[index]!.repeat(44)}` as PopId;
@@ -78,6 +81,7 @@ export class SteeredCluster {
   readonly pops: readonly Machine[];
   /** Of each region, in capacities of a PoP. */
   readonly demand: number[];
+  readonly sites: readonly SiteId[];
   readonly #options: SteeringOptions;
   readonly #random: Random;
   readonly #time = new VirtualClock();
@@ -96,6 +100,7 @@ export class SteeredCluster {
 
   private constructor(options: SteeringOptions) {
     this.#options = options;
+    this.sites = [SITE, ...Array.from({ length: options.moreSites ?? 0 }, (_, at) => `s${at}` as SiteId)];
     this.#random = seededRandom(options.seed);
     this.pops = options.regions.map((region, index) => new Machine(index, region));
     this.demand = [...new Set(options.regions)].map(() => 0);
@@ -187,7 +192,7 @@ export class SteeredCluster {
       defaultRegion: regionOf(0),
       distances: {},
       nearest: true,
-      sites: [{ id: SITE, allow: ['*'] }],
+      sites: this.sites.map((id) => ({ id, origin: id, allow: ['*'] })),
     } as unknown as Charter;
     return {
       self,
@@ -201,7 +206,7 @@ export class SteeredCluster {
         watch: () => () => undefined,
       },
       gossip: typedGossip({
-        subscribe: (_, receive) => void Object.assign(pop, { receive }),
+        subscribe: (topic, receive) => void (topic.older && Object.assign(pop, { receive })),
         publish: async (_, bytes) => {
           for (const other of linked())
             if (pop.isRunning && this.#random.float() >= loss)
@@ -237,6 +242,7 @@ export class SteeredCluster {
         position: [0, 10 * regions[this.pops.indexOf(pop)]! ** 1.2],
         listeners: [[self.addressesV4[0]!, 80, false]],
         nameServers: [],
+        unproven: pop.isForSubscribers ? [] : self.addressesV4,
       }),
       certificateOf: (id) => this.#byId(id)?.certificate,
       isAvoided: () => false,

@@ -1,6 +1,5 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import type { Routing } from '../../../actors/routing/router.ts';
 import { charterFromTable } from '../../../node/cluster/charter-toml.ts';
 import { nameServersOf } from '../../../node/dns/zones/name-servers.ts';
 import { bundledGeoip } from '../../../node/platform/geoip.ts';
@@ -105,20 +104,21 @@ it('warns of continents among the countries', () => {
 });
 
 describe('The name servers of a zone', () => {
-  const member = (name: string, address: string, nameServers?: string[]) =>
-    [
+  const member = (name: string, address: string, reported?: string[]) => ({
+    certificate: {
       name,
-      {
-        certificate: { name, region: 'eu', addressesV4: [address], addressesV6: [] },
-        report: nameServers && { nameServers },
-      },
-    ] as const;
-  const answers = (otherServers: string[] | undefined, name: string, type: string) => {
-    const members = new Map([
+      region: 'eu' as RegionId,
+      addressesV4: [address],
+      addressesV6: [],
+      ports: { http: 80, https: 0, dns: 53 },
+    },
+    reported,
+  });
+  const answers = (otherServers: string[] | undefined, name: string, type: string, deniesNames = false) => {
+    const servers = nameServersOf([
       member('fra1', '192.0.2.7', ['192.0.2.7']),
-      member('ams1', '192.0.2.8', otherServers),
+      { ...member('ams1', '192.0.2.8', otherServers), deniesNames },
     ]);
-    const servers = nameServersOf(members as unknown as Routing['members']);
     return createWorld({ zones: [{ name: 'cdn.example.', site: shop, servers }] })
       .ask(name, type)
       .answers?.map(({ data }) => data);
@@ -133,7 +133,11 @@ describe('The name servers of a zone', () => {
     ]);
   });
 
+  it('include a PoP that has been down since the start of this one', () => {
+    expect(answers(undefined, 'cdn.example', 'NS')).toEqual(['ams1.ns.cdn.example', 'fra1.ns.cdn.example']);
+  });
+
   it('keep their old names while an older release serves the zone', () => {
-    expect(answers(undefined, 'cdn.example', 'NS')).toEqual(['ns1.cdn.example', 'ns2.cdn.example']);
+    expect(answers(undefined, 'cdn.example', 'NS', true)).toEqual(['ns1.cdn.example', 'ns2.cdn.example']);
   });
 });

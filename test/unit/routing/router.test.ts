@@ -83,7 +83,18 @@ async function router(check: CheckMode = 'auto') {
   );
   const chosen = () => table.choose(eu, { site }).map(({ name }) => name);
   const link = (pop: PopId, up: boolean) => linked(pop, up);
-  return { clock, connected, certified, behind, closed, link, chosen, metrics, tables: () => tables };
+  return {
+    clock,
+    connected,
+    certified,
+    behind,
+    closed,
+    link,
+    chosen,
+    metrics,
+    tables: () => tables,
+    table: () => table,
+  };
 }
 
 describe('Router', () => {
@@ -159,6 +170,16 @@ describe('Router', () => {
     for (let i = 0; i < 50; i += 1) link('near' as PopId, true);
     await clock.advance(20);
     expect(tables() - before).toBe(1);
+  });
+
+  it('keeps its table between two measurements while nothing changes', async () => {
+    const { clock, table } = await router();
+    const seen = new Set<RoutingTable>();
+    for (let second = 0; second < 30; second += 1) {
+      await clock.advance(1_000);
+      seen.add(table());
+    }
+    expect(seen.size).toBeLessThanOrEqual(4);
   });
 
   it('forgets a PoP that has left the cluster', async () => {

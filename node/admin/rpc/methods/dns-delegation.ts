@@ -1,13 +1,12 @@
 import * as v from 'valibot';
-import type { Routing } from '../../../../actors/routing/router.ts';
 import type { ZoneList } from '../../../dns/zones/list.ts';
-import { addressRecords, nameServersOf } from '../../../dns/zones/name-servers.ts';
+import { addressRecords, type NameServer } from '../../../dns/zones/name-servers.ts';
 import { printable } from '../../../platform/terminal.ts';
 import { list, text } from '../results/fields.ts';
 import { method } from './method.ts';
 
 interface Needs {
-  readonly routing: { readonly current: Routing };
+  readonly routing: { nameServers(): NameServer[] };
   readonly zones: Pick<ZoneList, 'zones'>;
 }
 
@@ -27,7 +26,7 @@ export const dnsDelegation = method({
   command: { exit: ({ records }) => (records.length > 0 ? 0 : 1) },
 
   run(_params, { routing, zones }: Needs) {
-    const servers = nameServersOf(routing.current.members).filter(({ isListed }) => isListed);
+    const servers = routing.nameServers().filter(({ isListed }) => isListed);
     const records = zones.zones
       .filter(
         ({ name, records: own = [] }) =>
