@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { dirname, resolve } from 'node:path';
 import { PresageError } from '../../protocol/core/errors.ts';
-import { machineBytes } from '../platform/cgroups.ts';
+import { machineBytes } from './cgroups.ts';
 import { budgetOf } from './disks.ts';
 import { CONFIG_FILE, DEFAULT_SITE_KEYS, impliedDefault, MEMBERSHIP_FOLDER } from './implied.ts';
 import { CHARTER_TABLES, type Config, type ConfigPath, flagOf, PATHS, specOf, variableOf } from './keys.ts';

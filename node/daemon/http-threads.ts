@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import type { Log } from '../../protocol/core/ports/log.ts';
 import type { Identity } from '../cluster/identity.ts';
+import { usableCores } from '../config/cgroups.ts';
 import type { Config } from '../config/config.ts';
 import { defaultHttpThreads } from '../config/memory.ts';
-import { usableCores } from '../platform/cgroups.ts';
 import type { Memory } from '../platform/memory.ts';
 import type { MetricsRegistry } from '../platform/metrics.ts';
 import type { BlobPlace } from '../storage/blobs/chunk-file.ts';

@@ -3,9 +3,9 @@ import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
 import { sleep } from '../../protocol/core/ports/waiting.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { TokenBucket } from '../../protocol/core/token-bucket.ts';
+import { machineBytes } from '../config/cgroups.ts';
 import { reserveOf } from '../config/memory.ts';
 import { trimAllocator } from './allocator.ts';
-import { machineBytes } from './cgroups.ts';
 import { collectGarbage } from './garbage.ts';
 
 /** Interval between measurements: the time in which clients could take all spare memory, within bounds. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { bytesOfCgroups, coresOfCgroups } from '../../../node/platform/cgroups.ts';
+import { bytesOfCgroups, coresOfCgroups } from '../../../node/config/cgroups.ts';
 
 it.each([
   ['Docker', '5:cpuset:/\n4:cpu,cpuacct:/docker/1f\n', { '': 250_000 }, 2],
