@@ -16,7 +16,7 @@ export interface ServiceOptions {
 export interface CertificateOptions extends ServiceOptions {
   readonly storageCeiling?: number;
   readonly fillCeiling?: number;
-  readonly days: number;
+  readonly days?: number;
 }
 
 /** Adapts a parser for commander, which then reports its errors as usage errors. */
@@ -70,7 +70,7 @@ export const withCertificate = (command: Command): Command =>
       'Maximum bandwidth that the PoP may report, such as 50MiB/s, or in KiB/s; 0 for no limit',
       amount(parseRate, 1024),
     )
-    .option('--days <N>', 'Validity of the certificate, days', integer(1, 36_500), 365);
+    .option('--days <N>', 'Validity of the certificate, days [until it is revoked]', integer(1, 36_500));
 
 /** Returns only the fields that options set, so that the result can override other values. */
 export function fieldsOf(options: CertificateOptions): Omit<PopFields, 'name'> {

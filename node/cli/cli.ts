@@ -170,7 +170,10 @@ function startCommand(program: Command, io: CommandIo): void {
     program
       .command('start')
       .summary('Run this PoP')
-      .option('--join <TOKEN>', 'Join a cluster first, with a token from `presage invite`, or its file'),
+      .option(
+        '--join <TOKEN>',
+        'Join a cluster first, with a token from `presage invite`, its file, or - for stdin',
+      ),
   )
     .description(
       'Run this PoP until it receives SIGTERM. With --origin only, it serves all host names from that origin.',
@@ -184,7 +187,7 @@ function startCommand(program: Command, io: CommandIo): void {
       if (typeof options.join === 'string') {
         const { joinAtStart } = await import('../p2p/joining/enrollment.ts');
         // An https listener is valid only once there is a charter.
-        await joinAtStart(options.join, effective({ ...options, http: 'off' }, io).config, io.cwd);
+        await joinAtStart(options.join, effective({ ...options, http: 'off' }, io).config, io);
       }
       const explained = effective(options, io);
       const { start } = await import('../daemon/start.ts');

@@ -7,6 +7,7 @@ import { type CharterTerms, NO_CHARTER } from '../../protocol/cluster/charter/te
 import {
   inspectCertificate,
   issueCertificate,
+  NEVER_MS,
   renews,
 } from '../../protocol/cluster/membership/certificate.ts';
 import type { Founder } from '../../protocol/cluster/membership/founders.ts';
@@ -67,8 +68,6 @@ export async function readName({ name, cluster: { certificate: path } }: Config)
 export const STANDALONE_KEY = 'pop.key';
 /** File in the data directory with the last certificate that the operator has delivered. */
 export const RENEWED_FILE = 'renewed.pem';
-/** Certificate expiry of a standalone PoP: the end of the year 9999, Unix ms. */
-const NEVER_MS = 253_402_300_799_000;
 
 /**
  * Reads the key, certificate and charter, or creates the identity of a standalone PoP. Throws `CONFIG_INVALID`,

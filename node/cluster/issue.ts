@@ -11,6 +11,7 @@ import {
   type Certificate,
   inspectCertificate,
   issueCertificate,
+  validityFrom,
 } from '../../protocol/cluster/membership/certificate.ts';
 import { type Founder, issueFounders, verifyFounders } from '../../protocol/cluster/membership/founders.ts';
 import {
@@ -72,7 +73,6 @@ const RESERVED = [
   MEMBERS_FILE,
   REVOCATIONS_FILE,
 ].map((file) => file.slice(0, file.lastIndexOf('.')));
-const DAY_MS = 86_400_000;
 
 /** Key and cluster identity from an operator's directory. */
 export interface OperatorFiles {
@@ -171,7 +171,7 @@ export interface PopFields {
   readonly dns?: number | undefined;
   readonly storageCeilingMiB?: number;
   readonly fillCeilingKiBps?: number;
-  readonly days?: number;
+  readonly days?: number | undefined;
 }
 
 export const fieldsIn = ({ ports, ...certificate }: Certificate): PopFields => ({ ...certificate, ...ports });
@@ -262,8 +262,7 @@ export async function draftCertificate(
     },
     storageCeilingMiB: fields.storageCeilingMiB ?? previous?.storageCeilingMiB ?? 0,
     fillCeilingKiBps: fields.fillCeilingKiBps ?? previous?.fillCeilingKiBps ?? 0,
-    notBefore: options.now,
-    expiry: options.now + (fields.days ?? 365) * DAY_MS,
+    ...validityFrom(options.now, fields.days),
   };
   return {
     certificate,

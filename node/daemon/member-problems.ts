@@ -1,4 +1,4 @@
-import { warningLeadMs } from '../../protocol/cluster/membership/certificate.ts';
+import { expiresByDefault, warningLeadMs } from '../../protocol/cluster/membership/certificate.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import { type Problem, problem } from '../../protocol/core/problems.ts';
 import type { Identity } from '../cluster/identity.ts';
@@ -20,6 +20,12 @@ export function* memberProblems({ census, clock, identity, nameOf, operator }: P
   if (remainingMs <= 0) yield problem('POP_CERTIFICATE_EXPIRES', 'the PoP certificate has expired', RENEW);
   else if (remainingMs < warningLeadMs(certificate))
     yield problem('POP_CERTIFICATE_EXPIRES', `the PoP certificate expires on ${day}`, RENEW);
+  else if (expiresByDefault(certificate))
+    yield problem(
+      'POP_CERTIFICATE_LIMITED',
+      `the PoP certificate is from an earlier release, and expires on ${day}`,
+      'run `presage apply` once where the operator key is, which extends it until it is revoked',
+    );
   if (operator.certificate.needsRestart)
     yield problem(
       'RESTART_NEEDED',

@@ -42,6 +42,11 @@ const KINDS = {
     meaning: 'The certificate of this PoP expires within 30 days, or has expired.',
     effect: 'Other PoPs refuse to connect once it has expired.',
   },
+  POP_CERTIFICATE_LIMITED: {
+    meaning: 'An earlier release has issued the certificate of this PoP for its default of 365 days.',
+    effect: 'None until it expires. Other PoPs then refuse to connect.',
+    isUnlisted: true,
+  },
   PEER_EXPIRED: {
     meaning: 'The certificate of another PoP has expired.',
     subject: 'PoP',

@@ -11,9 +11,18 @@ const ONE_USE = 16;
 
 const minuteOf = (now: number): number => Math.floor(now / MINUTE_MS) << USES_BITS;
 
-/** Returns the time since the last use. It is 0 if the clock has been set back since. */
+/** A last use up to this far in the future means that the clock has been set back, and counts as now. */
+const AHEAD_MS = 86_400_000;
+/** Idle times are not told apart beyond this. */
+const IDLE_MAX_MS = 180 * 86_400_000;
+
+/** Returns the time since the last use. */
 export const idleMsOf = (count: number, now: number): number =>
-  MINUTE_MS * Math.max(0, (minuteOf(now) - (count & ~USES_MAX)) >> USES_BITS);
+  Math.max(0, MINUTE_MS * ((minuteOf(now + AHEAD_MS) - (count & ~USES_MAX)) >>> USES_BITS) - AHEAD_MS);
+
+/** Keeps the minute of an unused response from coming round again. The store applies it whenever it saves its counts. */
+export const aged = (count: number, now: number): number =>
+  idleMsOf(count, now) > IDLE_MAX_MS ? (minuteOf(now - IDLE_MAX_MS) | 1) >>> 0 : count;
 
 export const usesOf = (count: number, now: number): number =>
   ((count & USES_MAX) / ONE_USE) * 2 ** (-idleMsOf(count, now) / USE_HALF_LIFE_MS);

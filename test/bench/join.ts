@@ -96,7 +96,7 @@ class User {
     const PATH = `${cwd}/global/bin:${dirname(process.execPath)}:${process.env.PATH}`;
     const env = { ...process.env, PATH, npm_config_prefix: `${cwd}/global`, npm_config_offline: 'true' };
     const line = command.replace('TOKEN', () => this.#tokens.shift()!).replace(/&$/, '');
-    const { output, exited } = this.#machines.start(machine, ['sh', '-c', line], { cwd, env });
+    const { output, exited } = this.#machines.start(machine, ['bash', '-c', line], { cwd, env });
     const fail = () => Promise.reject(new Error(`${machine}: ${command}\n${output.stdout}${output.stderr}`));
     if (command.endsWith('&')) return until(command, () => output.stdout.startsWith('ready')).catch(fail);
     if (command.startsWith('presage join')) {

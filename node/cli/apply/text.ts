@@ -119,7 +119,11 @@ export function outcomeLines(result: RunResult, file: string): string[] {
   const subject = version === null ? 'the configuration' : `version ${version}`;
   const others = [
     ...indented(missing.map(({ name, reason }) => `${name} has not acknowledged: ${reason}`)),
-    ...(renewed.length > 0 ? [`Renewed the certificates of ${renewed.join(', ')}.`] : []),
+    ...(renewed.length > 0
+      ? [
+          `Renewed the certificates of ${renewed.join(', ')}. Only those that were issued with --days expire again.`,
+        ]
+      : []),
   ];
   switch (outcome) {
     case 'unchanged':

@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
+import { text as readAll } from 'node:stream/consumers';
 import { stringify } from 'smol-toml';
 import {
   type ApprovedToken,
@@ -13,14 +14,21 @@ import { isWildcard } from '../../cluster/standalone.ts';
 import type { Config } from '../../config/config.ts';
 import { CONFIG_FILE, isOwnAddress, MEMBERSHIP_FOLDER } from '../../config/implied.ts';
 import { endpointOf } from '../../config/transfer.ts';
+import type { CommandIo } from '../../platform/terminal.ts';
 import { PopDirectory, settingsFor } from './pop-directory.ts';
 
-/** Does the work of `start --join`. `given` is a token or its file. A PoP that has joined needs neither again. */
-export async function joinAtStart(given: string, config: Config, cwd: string): Promise<void> {
+/** Does the work of `start --join`. `given` is a token, its file, or `-` for stdin. A PoP that has joined needs neither again. */
+export async function joinAtStart(
+  given: string,
+  config: Config,
+  { cwd, stdin }: Pick<CommandIo, 'cwd' | 'stdin'>,
+): Promise<void> {
   const { certificate } = config.cluster;
   const isText = /^presage\d_/.test(given);
-  if (certificate && !isText && !(await exists(resolve(cwd, given)))) return;
-  const text = isText ? given : await readText(resolve(cwd, given), '--join');
+  const isFile = !isText && given !== '-';
+  if (certificate && isFile && !(await exists(resolve(cwd, given)))) return;
+  const text = isText ? given : await (isFile ? readText(resolve(cwd, given), '--join') : readAll(stdin));
+  if (certificate && text.trim() === '') return;
   if (!isApprovedToken(text)) {
     const remedy = 'Get one with `presage invite NAME@IP`. For a token without a name, use `presage join`.';
     throw new PresageError('JOIN_TOKEN', '--join: expected a token for a name', { remedy });

@@ -1,9 +1,11 @@
 import { RENEW_CALL } from '../../../protocol/admin/operator/renewal.ts';
 import {
   type Certificate,
+  expiresByDefault,
   issueCertificate,
   renewalLeadMs,
   renews,
+  validityFrom,
 } from '../../../protocol/cluster/membership/certificate.ts';
 import { retires } from '../../../protocol/cluster/membership/members.ts';
 import { coded, PresageError } from '../../../protocol/core/errors.ts';
@@ -38,27 +40,34 @@ export interface Renewal {
 export async function renewAll(
   operator: OperatorFiles,
   link: ClusterLink | undefined,
-  options: { readonly now: number; readonly days: number; readonly out?: string | undefined },
+  options: { readonly now: number; readonly days?: number; readonly out?: string | undefined },
 ): Promise<Renewal[]> {
   const { now, days, out } = options;
   const newest = await newestCertificates(operator, link);
   if (newest.length === 0)
     throw new PresageError('CONFIG_INVALID', `${operator.directory} contains no certificates of PoPs`);
-  return Promise.all(
-    newest.map((one) => install(operator, link, extend(operator, one, now, days * DAY_MS), out)),
-  );
+  return Promise.all(newest.map((one) => install(operator, link, extend(operator, one, now, days), out)));
 }
 
-/** Renews the certificates that are due at the PoPs of a `link`, each for as long as before. */
+/**
+ * Renews the certificates that are due at the PoPs of a `link`, each for as long as before. One whose expiry nobody has
+ * chosen is due at once, and its successor does not expire.
+ */
 export async function renewDue(operator: OperatorFiles, link: ClusterLink, now: number): Promise<Renewal[]> {
-  const due = link.pops.filter(({ certificate }) => certificate.expiry - now < renewalLeadMs(certificate));
+  const due = link.pops.filter(
+    ({ certificate }) =>
+      expiresByDefault(certificate) || certificate.expiry - now < renewalLeadMs(certificate),
+  );
   const newest = await newestCertificates(operator, link);
   return Promise.all(
     newest
       .filter(({ pop }) => due.some((one) => one.pop === pop))
-      .map((one) => install(operator, link, extend(operator, one, now, one.expiry - one.notBefore))),
+      .map((one) => install(operator, link, extend(operator, one, now, chosenDaysOf(one)))),
   );
 }
+
+const chosenDaysOf = (certificate: Certificate): number | undefined =>
+  expiresByDefault(certificate) ? undefined : (certificate.expiry - certificate.notBefore) / DAY_MS;
 
 /** Saves a certificate, and hands it to its PoP. Throws only if the file cannot be written. */
 export async function install(
@@ -103,8 +112,8 @@ function extend(
   { key }: OperatorFiles,
   previous: Certificate,
   now: number,
-  lifeMs: number,
+  days: number | undefined,
 ): CertificateDraft {
-  const certificate = { ...previous, notBefore: Math.max(now, previous.notBefore + 1), expiry: now + lifeMs };
+  const certificate = { ...previous, ...validityFrom(Math.max(now, previous.notBefore + 1), days) };
   return { certificate, signed: issueCertificate(certificate, key), previous };
 }

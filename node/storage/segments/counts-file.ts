@@ -16,7 +16,7 @@ const endOf = (block: Uint32Array): number => HEADER_WORDS + ROW_WORDS * block[1
 const checksumOf = (block: Uint32Array): number => crc32(block.subarray(1, endOf(block)));
 
 /** Throws `STORE_*`. */
-export async function saveCounts(disk: Disk, table: EntryTable): Promise<void> {
+export async function saveCounts(disk: Disk, table: EntryTable, now: number): Promise<void> {
   const file = await disk.open(NAME);
   const block = new Uint32Array(BLOCK_WORDS);
   let position = 0;
@@ -26,7 +26,7 @@ export async function saveCounts(disk: Disk, table: EntryTable): Promise<void> {
       for (const { tag, mark, row } of places) {
         block[at++] = tag;
         block[at++] = mark;
-        block[at++] = table.countAt(row);
+        block[at++] = table.ageCount(row, now);
       }
       block[1] = places.length;
       block[0] = checksumOf(block);

@@ -390,7 +390,7 @@ export class SegmentStore implements Entries {
     this.#cancelSave?.();
     await Promise.all(this.#evictors.map((evictor) => evictor.stop()));
     await Promise.all(this.#working.map((log) => log.close()));
-    if (isWhole) await this.#withCounts(saveCounts);
+    if (isWhole) await this.#saveCounts();
   }
 
   /** Resolves when the table is loaded, and no entry that has been stored so far waits for space. */
@@ -556,8 +556,12 @@ export class SegmentStore implements Entries {
 
   #saveLater(): void {
     this.#cancelSave = this.#options.clock.after(SAVE_MS, () => {
-      this.#counting = this.#withCounts(saveCounts).then(() => this.#saveLater());
+      this.#counting = this.#saveCounts().then(() => this.#saveLater());
     });
+  }
+
+  #saveCounts(): Promise<void> {
+    return this.#withCounts((folder, table) => saveCounts(folder, table, this.#options.policy.now()));
   }
 
   /** Counts only guide evictions, so a failure is ignored. */

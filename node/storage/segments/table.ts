@@ -7,7 +7,7 @@ import type {
 } from '../../../protocol/core/ports/entries.ts';
 import type { Random } from '../../../protocol/core/ports/random.ts';
 import { SharedRows } from '../../../protocol/core/shared-rows.ts';
-import { idleMsOf, usesOf, withUse } from '../../../protocol/placement/use-count.ts';
+import { aged, idleMsOf, usesOf, withUse } from '../../../protocol/placement/use-count.ts';
 import { diskAt, hashOf, type KeyHash, UNIT } from './format.ts';
 
 /** The columns of a row, beside its tag. `SHAPE` has the mark and the length, and `BLOB` a row of the `BlobTable`. */
@@ -186,6 +186,13 @@ export class EntryTable extends EntryRows implements SharedEntries {
 
   countAt(row: number): number {
     return this.rows.get(row, COUNT) || this.#unknownCount;
+  }
+
+  /** Returns the count of a row, after `aged`. */
+  ageCount(row: number, now: number): number {
+    const count = aged(this.countAt(row), now);
+    if (count !== this.countAt(row)) this.rows.set(row, COUNT, count);
+    return count;
   }
 
   /** Takes the count of an earlier run, and adds the use that the entry may have had since the start. */

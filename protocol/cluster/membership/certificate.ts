@@ -124,6 +124,21 @@ export function inspectCertificate(
 
 type Validity = Pick<Certificate, 'notBefore' | 'expiry'>;
 
+/** Expiry of a certificate that lasts until it is revoked: the end of the year 9999, Unix ms. */
+export const NEVER_MS = 253_402_300_799_000;
+/** Life of a certificate that a release up to 0.4.0 has issued without `--days`. */
+const FORMER_DEFAULT_MS = 365 * DAY_MS;
+
+/** Whether a certificate expires only because that was the default of the release that issued it. */
+export const expiresByDefault = ({ notBefore, expiry }: Validity): boolean =>
+  expiry - notBefore === FORMER_DEFAULT_MS;
+
+/** Returns the dates of a new certificate. 365 chosen days last 1 ms longer, which tells them from the former default. */
+export function validityFrom(notBefore: number, days: number | undefined): Validity {
+  const expiry = days === undefined ? NEVER_MS : Math.min(NEVER_MS, notBefore + Math.round(days * DAY_MS));
+  return { notBefore, expiry: expiresByDefault({ notBefore, expiry }) ? expiry + 1 : expiry };
+}
+
 /** Whether a certificate was issued after another one of the same PoP. */
 export const renews = (later: Validity, earlier: Validity): boolean =>
   later.notBefore === earlier.notBefore ? later.expiry > earlier.expiry : later.notBefore > earlier.notBefore;

@@ -188,7 +188,12 @@ export const statusResult = v.object({
 export type Status = v.InferOutput<typeof statusResult>;
 
 export function printStatus(found: Status, isVerbose = false): string {
-  const problems = found.lacks.map((lack) => `problem: ${printable(lack)}`);
+  // Scripts take an empty `lacks` for health, so a step that an upgrade leaves to the operator is not in it.
+  const steps = found.problems?.filter(({ code }) => code === 'POP_CERTIFICATE_LIMITED') ?? [];
+  const problems = [
+    ...found.lacks.map((lack) => `problem: ${printable(lack)}`),
+    ...steps.map(({ what, remedy }) => `to do: ${printable(`${what}: ${remedy}`)}`),
+  ];
   const errors = found.errors.map(({ code, count: times }) => [code, times]);
   const rows = [...servedRows(found), ...identityRows(found), ...activityRows(found)];
   const isDetail = (name: string) => DETAILS.has(name) || (found.mode === 'alone' && CLUSTER_ROWS.has(name));
