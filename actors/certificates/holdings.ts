@@ -120,6 +120,19 @@ export class Holdings {
     }
   }
 
+  /** Follows a clock that has stepped by `stepMs` to `now`. The pause after a failed order keeps its length. */
+  followClock(now: number, stepMs: number): void {
+    const past = <T extends { readonly orderedAt: number }>(order: T | undefined) =>
+      order && order.orderedAt > now ? { ...order, orderedAt: Math.floor(now) } : order;
+    for (const [site, { current, open, failure }] of stepMs < 0 ? this.#held : [])
+      this.#change(site, {
+        current: past(current),
+        open: past(open),
+        failure: failure && { ...failure, retryAt: Math.max(0, Math.floor(failure.retryAt + stepMs)) },
+      });
+    for (const listener of this.#listeners) listener();
+  }
+
   /** Serves a certificate from now on. */
   install(wanted: Wanted, certificate: SiteCertificate): void {
     const { current, former, open } = this.of(wanted.site);

@@ -44,21 +44,21 @@ export class RenewalWindows {
     for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
     const askAt = ({ id }: SiteCertificate) => Math.max(this.#known.get(id)?.askAt ?? 0, this.#pausedUntil);
     for (const held of inUse) {
-      if (askAt(held) > clock.now()) continue;
+      if (askAt(held) > clock.monotonic()) continue;
       const before = this.of(held);
       try {
         const { window, retryAfterMs = INTERVAL_MS } = yield* wait(authority.advise(held));
         const delayMs = Math.min(Math.max(retryAfterMs, INTERVAL_MIN_MS), INTERVAL_MAX_MS);
-        this.#known.set(held.id, { window, askAt: clock.now() + delayMs });
+        this.#known.set(held.id, { window, askAt: clock.monotonic() + delayMs });
         if (window?.start !== before?.start || window?.end !== before?.end) changed();
       } catch (error) {
         const { code, message } = coded(error);
         if (code === 'CANCELLED') break;
         log.warn('renewal information could not be read', { id: held.id, code, reason: message });
-        this.#known.set(held.id, { window: before, askAt: clock.now() + INTERVAL_MS });
-        if (code === 'ACME_UNREACHABLE') this.#pausedUntil = clock.now() + HOUR_MS;
+        this.#known.set(held.id, { window: before, askAt: clock.monotonic() + INTERVAL_MS });
+        if (code === 'ACME_UNREACHABLE') this.#pausedUntil = clock.monotonic() + HOUR_MS;
       }
     }
-    return Math.min(clock.now() + INTERVAL_MAX_MS, ...inUse.map(askAt));
+    return Math.min(clock.monotonic() + INTERVAL_MAX_MS, ...inUse.map(askAt));
   }
 }

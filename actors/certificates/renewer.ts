@@ -7,6 +7,7 @@ import {
   whyDue,
 } from '../../protocol/certificates/schedule.ts';
 import type { Charter } from '../../protocol/cluster/charter/charter.ts';
+import { lasts } from '../../protocol/core/clock-steps.ts';
 import { coded, type PresageError } from '../../protocol/core/errors.ts';
 import type { PopId, SiteId } from '../../protocol/core/ids.ts';
 import type { ActorContext, ActorReply, Behavior, CreateBehavior } from '../kernel/actor.ts';
@@ -244,7 +245,7 @@ class CertificateRenewer implements Behavior<Message> {
 
   *#advise(): Steps<number> {
     const againAt = yield* this.#windows.refresh(() => this.#wake());
-    return againAt - this.#context.clock.now();
+    return againAt - this.#context.clock.monotonic();
   }
 
   /** Returns the delay until the next round, real ms. */
@@ -252,9 +253,12 @@ class CertificateRenewer implements Behavior<Message> {
     const { holdings } = this.#deps;
     const { clock } = this.#context;
     const sites = [...holdings.wanted.keys()];
-    const comparesAll = this.#compared.wanted !== holdings.wanted || this.#compared.againAt <= clock.now();
+    const comparesAll =
+      this.#compared.wanted !== holdings.wanted ||
+      !lasts(this.#compared.againAt, COMPARE_ALL_MS, clock.now());
     if (comparesAll) {
       this.#compared = { wanted: holdings.wanted, againAt: clock.now() + COMPARE_ALL_MS };
+      this.#settledAt = Math.min(this.#settledAt, clock.now() + SETTLE_MS);
       holdings.expire(clock.now());
       yield* wait(holdings.save());
     }
@@ -301,7 +305,8 @@ class CertificateRenewer implements Behavior<Message> {
   #causeOf({ site, subject }: Wanted): { readonly cause: string; readonly since: number } {
     const cause = `${subject} ${this.#deps.holdings.of(site).current?.id}`;
     const known = this.#due.get(site);
-    return known?.cause === cause ? known : { cause, since: this.#context.clock.now() };
+    const now = this.#context.clock.now();
+    return known?.cause === cause && known.since <= now ? known : { cause, since: now };
   }
 
   #peekDue(wanted: Wanted): CertificateState['due'] {
@@ -330,7 +335,7 @@ class CertificateRenewer implements Behavior<Message> {
     const { clock, log, metrics } = this.#context;
     const { site, acme } = wanted;
     if (this.#dueOf(wanted) || this.#orders.has(site)) return;
-    if ((this.#unrevoked.get(site)?.retryAt ?? 0) > clock.now()) return;
+    if ((this.#unrevoked.get(site)?.retryAt ?? 0) > clock.monotonic()) return;
     this.#unrevoked.delete(site);
     const { current, former } = holdings.of(site);
     if (current?.orderedBy !== peers.self) return;
@@ -345,7 +350,7 @@ class CertificateRenewer implements Behavior<Message> {
       } catch (error) {
         const { code, message } = coded(error);
         if (code === 'CANCELLED') return;
-        this.#unrevoked.set(site, { code, detail: message, retryAt: clock.now() + REVOKE_AGAIN_MS });
+        this.#unrevoked.set(site, { code, detail: message, retryAt: clock.monotonic() + REVOKE_AGAIN_MS });
         metrics.count('errors_total', { code });
         log.error('certificate could not be revoked', { site, id: old.id, code, reason: message });
       }

@@ -109,6 +109,8 @@ class Observer implements Behavior<Message> {
   readonly #limits: Readonly<Record<'hits' | 'summary', Limit>>;
   /** Hits in this window. */
   #hits = 0;
+  /** Start of this window, monotonic ms. */
+  #openedAt: number;
   /** The newest accepted window of each PoP, because gossip can repeat and reorder messages. */
   readonly #newest = new Map<PopId, { sequence: number; to: number }>();
 
@@ -116,6 +118,7 @@ class Observer implements Behavior<Message> {
     this.#deps = deps;
     this.#context = context;
     this.#window = new DemandWindow(deps.peers.self, deps.demand.now(), deps.sequence);
+    this.#openedAt = context.clock.monotonic();
     this.#limits = {
       hits: declareLimit(context.metrics, 'demand.hits', { max: COUNTED_PER_SECOND }),
       summary: declareLimit(context.metrics, 'demand.summary', { max: summaryBytesMax(1) }),
@@ -161,6 +164,9 @@ class Observer implements Behavior<Message> {
     const epoch = Math.round(this.#context.clock.now() / this.#deps.epochMs);
     this.#flush();
     const { demand, gossip, peers, capacities, rateSums } = this.#deps;
+    const closedAt = this.#context.clock.monotonic();
+    this.#window.followClock(demand.now(), demand.speed * (closedAt - this.#openedAt));
+    this.#openedAt = closedAt;
     const summary = this.#window.close(demand.now(), capacities(), rateSums());
     this.#deps.shared(summary);
     const message = fitSummary(summary, peers.connected().length + 1);

@@ -1,5 +1,6 @@
 import type { BurstDetector } from '../../forecasting/signals/bursts.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { Key16, RegionId } from '../../protocol/core/ids.ts';
 import type { DemandClock } from '../../protocol/core/ports/clock.ts';
 import type { Events } from '../../protocol/core/ports/events.ts';
@@ -105,6 +106,7 @@ class Sentinel implements Behavior<Message> {
     this.#countedAt = at;
     const hot = this.#hot;
     this.#hot = new Map();
+    if (isInFuture(since, at)) return this.#deps.bursts.reset();
     const reports: BurstReport[] = [];
     for (const [id, { key16, region, count }] of hot) {
       const turn = this.#deps.bursts.step(id, at, count, undefined, at - since);

@@ -206,4 +206,4 @@ class NewFiles implements Behavior<Message> {
   }
 }
 
-const isOld = ({ at }: Listing, now: number): boolean => now - at > 1_000 * NEW_S;
+const isOld = ({ at }: Listing, now: number): boolean => Math.abs(now - at) > 1_000 * NEW_S;

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Site } from '../../protocol/cluster/charter/charter.ts';
+import { lasts } from '../../protocol/core/clock-steps.ts';
 import { coded } from '../../protocol/core/errors.ts';
 import { key16Of, type PopId } from '../../protocol/core/ids.ts';
 import type { PurgeTarget } from '../../protocol/purge/invalidation/purge.ts';
@@ -197,7 +198,7 @@ export class PreloadChecker {
         kept.clear(nameOf(this.#preload));
         break;
       }
-      if ((this.#checks.get(page)?.dueAt ?? 0) <= clock.now()) {
+      if (!lasts(this.#checks.get(page)?.dueAt ?? 0, CHECK_MS, clock.now())) {
         const files = others.isInformed(site) ? yield* obtain(page) : undefined;
         if (!files) return PAUSE_MS;
         try {
@@ -211,7 +212,7 @@ export class PreloadChecker {
       }
       dueAt = Math.min(dueAt, this.#checks.get(page)?.dueAt ?? 0);
     }
-    return Math.max(PAUSE_MS, dueAt - clock.now());
+    return Math.min(CHECK_MS, Math.max(PAUSE_MS, dueAt - clock.now()));
   }
 
   *#checkPage(site: Site, page: number, files: readonly ListedFile[]): Steps {

@@ -458,7 +458,7 @@ export class ReplicaStore implements ReplicaIndex {
   }
 
   /** See `UnusedBlobs.delete`. */
-  deleteUnused(until = this.#world.clock.now(), disk?: number): Promise<number> {
+  deleteUnused(until = this.#world.clock.monotonic(), disk?: number): Promise<number> {
     return this.#unused.delete(until, disk);
   }
 

@@ -46,11 +46,11 @@ export class UnusedBlobs {
   /** Schedules the deletion of a blob, unless it is used now or by then. */
   add(content: BlobHash): void {
     if (this.#isUsed(content)) return;
-    this.#due.set(content, this.#deps.clock.now() + UNUSED_MS);
+    this.#due.set(content, this.#deps.clock.monotonic() + UNUSED_MS);
     if (this.#due.size > UNUSED_MAX) void this.delete(Number.POSITIVE_INFINITY);
   }
 
-  /** Deletes the blobs that are due by `until` (real ms), on one disk or all. Returns their size. */
+  /** Deletes the blobs that are due by `until` (monotonic ms), on one disk or all. Returns their size. */
   async delete(until: number, disk?: number): Promise<number> {
     const { blobs, log, deleting } = this.#deps;
     const queue = this.#due.entries();

@@ -1,3 +1,4 @@
+import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import { declareLimit, type Limit } from '../../protocol/core/ports/metrics.ts';
@@ -132,7 +133,10 @@ export class WriteReports {
   async #end(write: ReportedWrite, at: number): Promise<void> {
     const { index } = this.#deps;
     const loaded = await index.load(write.key16, true);
-    const older = loaded.filter(({ site, requestedAt }) => site === write.site && requestedAt < at);
+    const older = loaded.filter(
+      ({ site, requestedAt }) =>
+        site === write.site && (requestedAt < at || isInFuture(requestedAt, this.#deps.demand.now())),
+    );
     if (older.length === 0) return;
     const purging = this.#tryPurge(write);
     await purging;

@@ -1,3 +1,4 @@
+import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { RegionId } from '../../protocol/core/ids.ts';
 import type { History, RegionDemand, ResourceDemand } from '../../protocol/demand/history.ts';
 import type { DemandHistory } from '../demand/history.ts';
@@ -142,7 +143,8 @@ export class ShortSeries {
     for (const resource of this.#history.resources()) {
       if (resource.slot < 0 || !wanted(resource.key16)) continue;
       for (const demand of resource.regions) {
-        if (demand.slot < 0 && now - demand.first <= SHORT_SERIES_MS) short.push({ resource, demand });
+        if (demand.slot < 0 && now - demand.first <= SHORT_SERIES_MS && !isInFuture(demand.first, now))
+          short.push({ resource, demand });
       }
     }
     short.sort(

@@ -194,6 +194,11 @@ export class Accuracy {
     }
   }
 
+  /** Forgets the forecasts whose horizon has not ended, without scoring them. */
+  abandonHorizons(): void {
+    this.#horizons.clear();
+  }
+
   /** Evaluates the forecasts whose horizon has passed. Returns the actual requests by series. */
   #evaluateHorizons(now: number): Map<string, number> {
     const ended = new Map<string, number>();

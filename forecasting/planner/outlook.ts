@@ -30,7 +30,7 @@ export class Outlook {
   readonly history: History;
   readonly #memo = new CurveMemo();
   readonly #young = new YoungDemand();
-  readonly #shares = new RegionShares();
+  #shares = new RegionShares();
   readonly #shortSeries: ShortSeries;
 
   /** `profilesMs`: interval at which the mean demand of similar resources is computed, which reads the whole history. */
@@ -41,11 +41,12 @@ export class Outlook {
 
   /** Learns from the history after it has been restored. */
   restored(): void {
+    this.#shares = new RegionShares();
     if (this.history.size > 0) this.#young.restored();
     for (const resource of this.history.resources()) {
       if (isFamily(resource.key16)) continue;
       for (const { region, recent, last } of resource.regions)
-        this.#shares.add(resource, region, recent, last);
+        this.#shares.add(resource, region, recent, Math.min(last, this.history.now));
     }
   }
 

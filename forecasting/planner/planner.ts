@@ -11,6 +11,7 @@ import {
 import { Plan, popsOf } from '../../protocol/consensus/decision/plan.ts';
 import type { DecidedState } from '../../protocol/consensus/decision/state.ts';
 import { BoundedMap } from '../../protocol/core/bounded-map.ts';
+import { isInFuture } from '../../protocol/core/clock-steps.ts';
 import type { Key16, PopId, RegionId } from '../../protocol/core/ids.ts';
 import { sizeOfClass } from '../../protocol/core/math/size-class.ts';
 import type { History, HistoryRow } from '../../protocol/demand/history.ts';
@@ -95,11 +96,11 @@ export class Planner {
   readonly #seams: PlannerSeams;
   readonly #outlook: Outlook;
   readonly #history: History;
-  readonly #reports = new ClusterReports();
+  #reports = new ClusterReports();
   readonly #accuracy = new Accuracy(LEVEL);
-  readonly #guard = new NaiveGuard();
+  #guard = new NaiveGuard();
   readonly #totals = new Totals();
-  readonly #trends: SignalTrends;
+  #trends: SignalTrends;
   readonly #signals: Signals;
   #charter: Charter;
   #charterHash: string;
@@ -129,7 +130,11 @@ export class Planner {
       regions: () => this.#charter.regions,
       horizonMs: () => this.#charter.horizonMs,
     });
-    this.#trends = new SignalTrends(new BurstDetector(MINUTE_BURSTS), {
+    this.#trends = this.#newTrends();
+  }
+
+  #newTrends(): SignalTrends {
+    return new SignalTrends(new BurstDetector(MINUTE_BURSTS), {
       expected: (key16, region) => (this.#series.get(key16 + region)?.next ?? 0) / 1000,
       usualPerMinute: (key16, region) => this.#usual(key16, region),
     });
@@ -148,6 +153,7 @@ export class Planner {
     this.#accuracy.restore(accuracy);
     this.#signals.restore(signals);
     this.#history.restore([], windows);
+    this.#history.now = this.#history.newest(this.#options.self)?.to ?? this.#history.now;
     this.#outlook.restored();
   }
 
@@ -180,6 +186,7 @@ export class Planner {
    * Adds the window of a PoP. Returns the resources whose demand has begun to rise; undefined if the window is not new.
    */
   addSummary(summary: Summary): readonly Trend[] | undefined {
+    if (summary.pop === this.#options.self) this.#followClock(summary.to);
     if (!this.#outlook.add(summary)) return undefined;
     const participant = this.#participant;
     this.#reports.add(summary, participant && !participant.degraded ? participant.state.members.length : 1);
@@ -188,6 +195,19 @@ export class Planner {
       for (const { region, count } of regions) this.#guard.count(key16 + region, count);
     this.#signals.addActuals(summary);
     return this.#trends.add(summary).filter(({ key16 }) => !isFamily(key16));
+  }
+
+  /** Takes the time of this PoP. If its clock has been set back, all that waits for a later time begins anew. */
+  #followClock(now: number): void {
+    this.#history.now = now;
+    this.#totals.history.now = now;
+    if (!isInFuture(this.#history.newest(this.#options.self)?.to ?? now, now)) return;
+    this.#reports = new ClusterReports();
+    this.#guard = new NaiveGuard();
+    this.#trends = this.#newTrends();
+    this.#accuracy.abandonHorizons();
+    this.#signals.abandon();
+    this.#outlook.restored();
   }
 
   /** Adds hours of old logs. */
@@ -415,7 +435,9 @@ export class Planner {
   /** Whether to plan from a decision: while there are new ones, and for `DECISION_KEPT_MS` after the last. */
   #hasAgreedPlan(at: number): boolean {
     const participant = this.#participant;
-    return !!participant?.hasPlan && (!participant.degraded || at - this.#decidedAt < DECISION_KEPT_MS);
+    return (
+      !!participant?.hasPlan && (!participant.degraded || Math.abs(at - this.#decidedAt) < DECISION_KEPT_MS)
+    );
   }
 
   #planLocally({ epoch, now, members }: EpochInput): PlanSummary {

@@ -160,7 +160,7 @@ interface KeyState {
 export class BurstDetector {
   readonly #options: BurstOptions;
   readonly #states: BoundedMap<string, KeyState>;
-  readonly #whole = new AggregateRate();
+  #whole = new AggregateRate();
   readonly #logRatio: number;
   readonly #logSteepRatio: number;
   #since: number | undefined;
@@ -170,6 +170,13 @@ export class BurstDetector {
     this.#states = new BoundedMap(options.keysMax);
     this.#logRatio = Math.log(options.ratio);
     this.#logSteepRatio = Math.log(options.steepRatio);
+  }
+
+  /** Forgets all rates, and warms up again. */
+  reset(): void {
+    this.#states.clear();
+    this.#whole = new AggregateRate();
+    this.#since = undefined;
   }
 
   /** Number of keys. */

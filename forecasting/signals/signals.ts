@@ -168,6 +168,12 @@ export class Signals {
     }
   }
 
+  /** Ends all signals without judging their sources. */
+  abandon(): void {
+    for (const [id, evaluation] of this.#evaluations) this.#close(id, evaluation);
+    this.#active.clear();
+  }
+
   /**
    * The factor by which signals raise `expected`, the requests expected within the horizon; 1 or more. With several
    * sources, the highest factor counts and not their product, because they report the same event.

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { lasts } from '../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../protocol/core/errors.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
 import type { Table } from '../../protocol/core/ports/database.ts';
@@ -302,7 +303,7 @@ export class NetworkTrainer {
    */
   async consider(now: number, series: () => Promise<readonly Series[]>): Promise<void> {
     const real = this.#deps.clock.monotonic();
-    if (!this.#training && !this.#closed && now >= this.#dueAt && real >= this.#restUntil) {
+    if (!this.#training && !this.#closed && !lasts(this.#dueAt, EVERY_MS, now) && real >= this.#restUntil) {
       this.#dueAt = now + EVERY_MS;
       this.#restUntil = real + REST_MS;
       this.#training = this.#train(now, series).finally(() => {

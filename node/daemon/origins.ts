@@ -50,7 +50,7 @@ export function openOrigins(config: Config, world: World, tracer: Tracer, onClos
   };
   const skipped = (origin: string): Problem[] => {
     const { isSkipped, failure } = health.of(origin);
-    return isSkipped && failure && world.clock.now() - failure.at < REPORTED_MS
+    return isSkipped && failure && Math.abs(world.clock.now() - failure.at) < REPORTED_MS
       ? [
           problem(
             'ORIGIN_SKIPPED',

@@ -20,7 +20,7 @@ interface Announcer {
 export class WarmingHold implements ClientHold {
   readonly #pop: Announcer;
   readonly #world: World;
-  /** Unix ms. */
+  /** Monotonic ms. */
   #limit: number;
   #isHeld = false;
   #announced = Promise.resolve();
@@ -28,20 +28,24 @@ export class WarmingHold implements ClientHold {
   constructor(pop: Announcer, limitMs: number, world: World) {
     this.#pop = pop;
     this.#world = world;
-    this.#limit = Math.floor(world.clock.now() + limitMs);
+    this.#limit = world.clock.monotonic() + limitMs;
   }
 
   get until(): number | undefined {
-    return this.#isHeld && this.#world.clock.now() < this.#limit ? this.#limit : undefined;
+    const { clock } = this.#world;
+    const leftMs = this.#limit - clock.monotonic();
+    return this.#isHeld && leftMs > 0 ? Math.floor(clock.now() + leftMs) : undefined;
   }
 
   begin(): void {
-    this.#isHeld = true;
-    if (this.until !== undefined) this.#announce({ state: 'stopping', until: this.#limit, reason: WARMING });
+    this.#isHeld = this.#world.clock.monotonic() < this.#limit;
+    const { until } = this;
+    if (until !== undefined) this.#announce({ state: 'stopping', until, reason: WARMING });
   }
 
   end(): void {
-    if (this.until !== undefined) this.#announce({ state: 'serving' });
+    // Also after the limit, because a wrong clock may have dated the notice.
+    if (this.#isHeld && this.#limit > 0) this.#announce({ state: 'serving' });
     this.#isHeld = false;
   }
 

@@ -22,6 +22,7 @@ import type { Charter } from '../../protocol/cluster/charter/charter.ts';
 import { type CountryLookup, Geography } from '../../protocol/cluster/charter/geography.ts';
 import { verifyByPop } from '../../protocol/cluster/membership/pop-key.ts';
 import { encodeOperation } from '../../protocol/consensus/decision/roster.ts';
+import { LEAD_MAX_MS } from '../../protocol/core/clock-steps.ts';
 import type { PresageError } from '../../protocol/core/errors.ts';
 import type { PopId } from '../../protocol/core/ids.ts';
 import type { Clock } from '../../protocol/core/ports/clock.ts';
@@ -72,6 +73,7 @@ import {
 } from '../storage/storage.ts';
 import { Capacity } from './capacity.ts';
 import { type AutomaticCertificates, openCertificates } from './certificates.ts';
+import { ClockWatch } from './clock-watch.ts';
 import { createEdge } from './edge.ts';
 import { defaultAudience } from './migrations/audience.ts';
 import { migrateOrigins } from './migrations/origins.ts';
@@ -203,6 +205,8 @@ export async function startPop(
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
 
+  const clockWatch = await ClockWatch.open(database, world);
+
   const network = await platform.connect(known, operator);
   if (network) onClose('network', () => network.close());
   const connections = connect(identity, { store, sites, operator, alone }, network, world);
@@ -323,7 +327,7 @@ export async function startPop(
     zones,
     actors,
     hold,
-    served: new ServedSites({ ...base, edge, fronts }, world),
+    served: new ServedSites({ ...base, clockWatch, edge, fronts }, world),
     entrances,
     table,
     rehearse: (next: Charter, fetches: boolean) =>
@@ -331,6 +335,9 @@ export async function startPop(
   };
   servePeers(pop, puller, identity, { ...world, yieldTurn });
   followOperator(pop, world);
+  onClose('served sites', () => pop.served.stop());
+  clockWatch.start((stepMs) => followClock(pop, stepMs, world));
+  onClose('clock', () => clockWatch.stop());
   const sample = () => {
     capacity.sample();
     connections.census.sample();
@@ -341,6 +348,16 @@ export async function startPop(
   };
   onClose('sampling', sampling(clock, sample));
   return pop;
+}
+
+/** Corrects what a PoP has dated before its clock stepped. */
+function followClock({ store, served, certificates }: Pop, stepMs: number, { clock, demand }: World): void {
+  certificates.holdings.followClock(clock.now(), stepMs);
+  if (stepMs > 0) return;
+  store.hybrid.setBack(clock.now());
+  store.purges.writes.setBack(demand.now());
+  if (-stepMs > LEAD_MAX_MS) store.utility.setBack(demand.now());
+  served.followClock();
 }
 
 /** Whether a PoP has neither content nor counts from an earlier run. */

@@ -2,7 +2,7 @@ import * as v from 'valibot';
 import { type Rule, rulesSchema } from '../../protocol/cluster/charter/rule.ts';
 import type { SiteId } from '../../protocol/core/ids.ts';
 import type { Database, TableSpec } from '../../protocol/core/ports/database.ts';
-import { type Instant, type SiteHistory, SitePeriods } from '../../protocol/sites/periods.ts';
+import { type SiteHistory, SitePeriods } from '../../protocol/sites/periods.ts';
 import { recordTable } from './record-table.ts';
 
 const instant = v.optional(v.object({ real: v.number(), demand: v.number() }));
@@ -34,15 +34,9 @@ const history: v.GenericSchema<unknown, SiteHistory> = v.object({
 
 export const SITE_PERIODS: TableSpec<SiteHistory> = recordTable('sitePeriods', history);
 
-/** If the clock has been set back, no period ends after `now`. New responses would otherwise count as old ones. */
-export async function readPeriods(database: Database, now: Instant): Promise<SitePeriods> {
-  const past = (at: Instant | undefined) =>
-    at && { real: Math.min(at.real, now.real), demand: Math.min(at.demand, now.demand) };
+export async function readPeriods(database: Database): Promise<SitePeriods> {
   const histories: [SiteId, SiteHistory][] = [];
-  for await (const [site, saved] of database.table(SITE_PERIODS).entries()) {
-    const periods = saved.periods.map((period) => ({ ...period, until: past(period.until) }));
-    const hosts = saved.hosts?.map(({ name, takenAt }) => ({ name, takenAt: past(takenAt) }));
-    histories.push([site as SiteId, { ...saved, periods, skippedAt: past(saved.skippedAt), hosts }]);
-  }
+  for await (const [site, saved] of database.table(SITE_PERIODS).entries())
+    histories.push([site as SiteId, saved]);
   return new SitePeriods(histories);
 }

@@ -238,7 +238,7 @@ export async function openStore(
   });
   const hybrid = new HybridClock(self);
   const capacity = Math.min(PURGES_MAX, (PURGES_SHARE * memory.history) / BATCHED_PURGE_BYTES);
-  const periods = await readPeriods(database, { real: clock.now(), demand: demand.now() });
+  const periods = await readPeriods(database);
   const purges = new PurgeSet({
     self,
     periods,

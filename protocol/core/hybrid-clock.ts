@@ -36,6 +36,11 @@ export class HybridClock {
     return { time: this.#time, counter: this.#counter, pop: this.pop };
   }
 
+  /** Follows a wall clock that has been set back, because peers refuse timestamps from the future. See `stampAfter`. */
+  setBack(wallMs: number): void {
+    if (this.#time > wallMs + this.#maxDriftMs) this.#time = Math.floor(wallMs);
+  }
+
   /** Whether a timestamp is so far in the future that its clock must be wrong. */
   tooFarAhead(stamp: Stamp, wallMs: number): boolean {
     return stamp.time > wallMs + this.#maxDriftMs;
@@ -60,6 +65,10 @@ export class HybridClock {
     } else this.#counter += 1;
   }
 }
+
+/** Returns `stamp`, or else the first one after `earlier`. The versions of a resource rise even if the clock has fallen. */
+export const stampAfter = (earlier: Stamp, stamp: Stamp): Stamp =>
+  compareStamps(stamp, earlier) > 0 ? stamp : { time: earlier.time + 1, counter: 0, pop: stamp.pop };
 
 /** Compares timestamps by time, then by counter, then by PoP id. */
 export function compareStamps(a: Stamp, b: Stamp): number {

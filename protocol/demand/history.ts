@@ -1,7 +1,8 @@
+import { isInFuture } from '../core/clock-steps.ts';
 import type { Key16, PopId, RegionId, SiteId } from '../core/ids.ts';
 import { DiurnalProfile, hourOf } from './diurnal-profile.ts';
 import { type Counts, RING_BYTES, type RingName, Rings } from './rings.ts';
-import { type ClientBits, clientsOf, type Summary } from './summary.ts';
+import { type ClientBits, clientsOf, follows, type Summary } from './summary.ts';
 
 // The demand history is the input of the forecasts. In each epoch, every PoP sends a *summary* with its request counts
 // for a time span, the *window* (`summary.ts`). The history adds them up per resource and client region.
@@ -103,6 +104,8 @@ export type HistoryRow = readonly [key16: Key16, value: readonly unknown[]];
  */
 export class History {
   readonly rings: Rings;
+  /** The time of this PoP, if it is known. A series that reaches beyond it is cut there when it gets its next count. */
+  now = Number.POSITIVE_INFINITY;
   readonly #recordBytesMax: number;
   #recordBytes = 0;
   readonly #resources = new Map<Key16, ResourceDemand>();
@@ -136,7 +139,7 @@ export class History {
   /** Adds the window of one PoP. Ignores it and returns false if it is not newer than the PoP's last one. */
   add(summary: Summary): boolean {
     const previous = this.#windows.get(summary.pop);
-    if (previous !== undefined && summary.sequence <= previous.sequence) return false;
+    if (previous !== undefined && !follows(summary, previous, this.now)) return false;
     if (previous === undefined && this.#windows.size >= SENDERS_MAX) return false;
     this.#windows.set(summary.pop, { sequence: summary.sequence, to: summary.to });
     this.count(summary);
@@ -239,7 +242,7 @@ export class History {
     const { pops } = resource;
     const known = pops.find((one) => one.pop === pop);
     if (known !== undefined) {
-      known.last = Math.max(known.last, to);
+      known.last = isInFuture(known.last, this.now) ? to : Math.max(known.last, to);
       known.total += count;
       return;
     }
@@ -299,6 +302,11 @@ export class History {
     ringMin: number,
     whole?: ResourceDemand,
   ): void {
+    const now = Math.max(this.now, to);
+    if (isInFuture(demand.last, now)) {
+      demand.last = now;
+      if (demand.slot >= 0) this.rings.cut(demand.slot, now);
+    }
     demand.recent =
       demand.recent * fade(to - demand.last, RECENT_MS) + count * fade(demand.last - to, RECENT_MS);
     demand.last = Math.max(demand.last, to);

@@ -112,6 +112,18 @@ export class Rings {
     if (at > head) chunk.setHead(slot, at);
   }
 
+  /** Deletes the buckets after that of `now`, so that the rings take counts of the present again. */
+  cut(slot: number, now: number): void {
+    const chunk = this.#chunk(slot);
+    const head = chunk.head(slot);
+    for (const { stepMs, length, offset } of RING_LIST) {
+      const newest = Math.floor(head / stepMs);
+      const later = Math.min(length, newest - Math.floor(now / stepMs));
+      for (let k = 0; k < later; k += 1) chunk.set(slot, offset + ((newest - k) % length), 0);
+    }
+    chunk.setHead(slot, Math.min(head, now));
+  }
+
   /** Returns the counts of the complete buckets before `now`, but none before the bucket that contains `from`. */
   read(slot: number, name: RingName, now: number, from = 0): Counts {
     const chunk = this.#chunk(slot);

@@ -1,4 +1,5 @@
 import * as v from 'valibot';
+import { isInFuture, LEAD_MAX_MS } from '../core/clock-steps.ts';
 import { type ErrorCode, PresageError } from '../core/errors.ts';
 import { idBytes, type Key16, type PopId, type RegionId, type SiteId } from '../core/ids.ts';
 import { countBits } from '../core/math/integers.ts';
@@ -187,8 +188,17 @@ export function clientsOf(bits: ClientBits): number {
   return ESTIMATES[countBits(bits[0]) + countBits(bits[1])] ?? 267;
 }
 
-/** Maximum lead of a window's end over the receiver's demand clock, ms. A larger lead means a wrong clock. */
-const AHEAD_MS = 120_000;
+/**
+ * Whether a window was made after the `previous` one of its PoP. A PoP takes its first number from the clock, so the
+ * numbers fall at a restart if that was wrong at either start. The times decide then.
+ */
+export const follows = (
+  { sequence, from }: Summary,
+  previous: { readonly sequence: number; readonly to: number },
+  now: number,
+): boolean =>
+  sequence > previous.sequence ||
+  (sequence < previous.sequence && (from >= previous.to || isInFuture(previous.to, now)));
 
 /**
  * Checks that a summary comes from its PoP, that it is newer than the last one, and that it is not from the future.
@@ -208,11 +218,11 @@ export function validateSummary(
 ): ErrorCode | undefined {
   if (summary.pop !== author) return 'WIRE_ORIGIN';
   if (summary.to <= summary.from) return 'WIRE_SCHEMA';
-  if (summary.to > now + AHEAD_MS * Math.max(1, speed)) return 'WIRE_FUTURE';
-  if (previous !== undefined) {
-    if (summary.sequence <= previous.sequence || summary.from < previous.to) return 'WIRE_STALE';
-  }
-  return undefined;
+  if (summary.to > now + LEAD_MAX_MS * Math.max(1, speed)) return 'WIRE_FUTURE';
+  if (previous === undefined) return undefined;
+  // A window that has not ended yet was dated by a wrong clock, so the next one may begin before its end.
+  const overlaps = summary.from < previous.to && previous.to <= now;
+  return overlaps || !follows(summary, previous, now) ? 'WIRE_STALE' : undefined;
 }
 
 /** Maximum size of a summary, bytes. */

@@ -18,7 +18,7 @@ export class Visits<Resource> {
 
   /** Adds a request. Returns the earlier resources of the visit; undefined if `resource` is one of them. */
   add(client: number, resource: Resource, now: number): readonly Resource[] | undefined {
-    const recent = (this.#clients.get(client) ?? []).filter(({ at }) => now - at <= VISIT_S);
+    const recent = (this.#clients.get(client) ?? []).filter(({ at }) => Math.abs(now - at) <= VISIT_S);
     if (recent.some((step) => step.resource === resource)) return undefined;
     this.#clients.set(client, [...recent.slice(1 - RECENT_MAX), { resource, at: now }]);
     return recent.map((step) => step.resource);

@@ -96,6 +96,12 @@ export class DemandWindow {
     return this.#from;
   }
 
+  /** Dates the window anew if the clock has stepped by more than the `elapsedMs` that it has really lasted until `at`. */
+  followClock(at: number, elapsedMs: number): void {
+    if (Math.abs(at - elapsedMs - this.#from) > elapsedMs)
+      this.#from = Math.max(0, Math.trunc(at - elapsedMs));
+  }
+
   observe(seen: Observation): void {
     const { count: requests = 1 } = seen;
     this.#requests += requests;

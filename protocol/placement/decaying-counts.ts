@@ -1,3 +1,5 @@
+import { moveToNow } from '../core/clock-steps.ts';
+
 /** Time in which each of the four counts halves, s: 6 minutes, 48 minutes, 6.4 hours and 51 hours. */
 const HALF_LIVES_S = [360, 2_880, 23_040, 184_320] as const;
 
@@ -83,5 +85,10 @@ export class DecayingCounts {
   clear(resource: number): void {
     this.#counts.fill(0, SPEEDS * resource, SPEEDS * (resource + 1));
     this.#requestedAt[resource] = 0;
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    moveToNow(this.#requestedAt, now);
   }
 }

@@ -208,7 +208,7 @@ export class Families {
 
   /** Forgets and returns the files that are no longer new. */
   expire(now: number): Key16[] {
-    const old = [...this.#members.values()].filter(({ file }) => now - file.at > NEW_S);
+    const old = [...this.#members.values()].filter(({ file }) => Math.abs(now - file.at) > NEW_S);
     for (const { file } of old) this.#members.delete(file.key16);
     return old.map(({ file }) => file.key16);
   }

@@ -1,3 +1,5 @@
+import { moveToNow } from '../core/clock-steps.ts';
+
 /** Number of requests that are kept per resource, and thus the most periods for which demand outlasts its end. */
 const KEPT = 4;
 
@@ -35,5 +37,10 @@ export class LastRequests {
 
   #of(resource: number): Float64Array {
     return this.#times.subarray(KEPT * resource, KEPT * resource + this.#counts[resource]!);
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    moveToNow(this.#times, now);
   }
 }

@@ -15,8 +15,8 @@ export class PopSizes {
   #decayedAt = 0;
 
   add(pop: number, requests: number, now: number): void {
-    if (now >= this.#decayedAt + STEP_S) {
-      const decay = Math.exp((this.#decayedAt - now) / MEMORY_S);
+    if (Math.abs(now - this.#decayedAt) >= STEP_S) {
+      const decay = Math.exp(Math.min(0, this.#decayedAt - now) / MEMORY_S);
       for (const [other, count] of this.#requests) this.#requests.set(other, count * decay);
       this.#total *= decay;
       this.#decayedAt = now;

@@ -1,3 +1,4 @@
+import { lasts } from '../core/clock-steps.ts';
 import type { Key16 } from '../core/ids.ts';
 import { MAX_BODY_BYTES } from '../core/ports/entries.ts';
 
@@ -27,7 +28,12 @@ export class Probation {
     if (size <= MAX_BODY_BYTES || size > this.#bytesMax || this.has(key16, now)) return;
     this.#bytes += size;
     for (const [oldest, file] of this.#files) {
-      if (now < file.until && this.#bytes <= this.#bytesMax && this.#files.size < FILES_MAX) break;
+      if (
+        lasts(file.until, PROBATION_MS, now) &&
+        this.#bytes <= this.#bytesMax &&
+        this.#files.size < FILES_MAX
+      )
+        break;
       this.#remove(oldest);
     }
     this.#remove(key16);
@@ -35,7 +41,7 @@ export class Probation {
   }
 
   has(key16: Key16, now: number): boolean {
-    return now < (this.#files.get(key16)?.until ?? Number.NEGATIVE_INFINITY);
+    return lasts(this.#files.get(key16)?.until ?? Number.NEGATIVE_INFINITY, PROBATION_MS, now);
   }
 
   #remove(key16: Key16): void {

@@ -537,4 +537,10 @@ export class ReplicaUtility {
     const site = this.#tracked.sites[resource];
     return site === undefined || this.#tracked.policy.prefetches(site);
   }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    this.#utility.setBack(now / 1000);
+    this.#tracked.lastRequests.setBack(now / 1000);
+  }
 }

@@ -315,4 +315,9 @@ export class ReplicationAccounts {
     const factor = PART_FACTORS[account.kind] ?? bySize;
     account.trust = Math.min(1, Math.max(TRUST_MIN, account.trust * Math.exp(step * factor)));
   }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    for (const copy of this.#unused.values()) copy.protectedUntil = Math.min(copy.protectedUntil, now);
+  }
 }

@@ -77,4 +77,10 @@ export class Retention {
     const observed = Math.max(1, now - (this.#firstRequestAt ?? now));
     return Math.max(1, Math.min(MAX_WAIT_S, this.stayOfReplica(false, now)) / observed);
   }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    this.#firstRequestAt &&= Math.min(this.#firstRequestAt, now);
+    this.#evictedAt = Math.min(this.#evictedAt, now);
+  }
 }

@@ -34,7 +34,7 @@ class Tally {
   }
 
   confirm(openedAt: number, now: number): void {
-    const weight = 2 ** ((openedAt - this.#at) / HALF_LIFE_S);
+    const weight = 2 ** (Math.min(0, openedAt - this.#at) / HALF_LIFE_S);
     this.confirmed += weight;
     if (now - openedAt > Math.min(LATE_S, (now - this.#firstAt) / REACH_MAX)) this.late += weight;
   }
@@ -44,6 +44,12 @@ class Tally {
    */
   pending(reach: number): number {
     return 1 - (1 - this.late / (this.predictions + PRIOR_PREDICTIONS)) ** (Math.min(REACH_MAX, reach) - 1);
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    this.#firstAt = Math.min(this.#firstAt, now);
+    this.#at = Math.min(this.#at, now);
   }
 }
 
@@ -124,5 +130,10 @@ export class UseForecast {
     const tally = new Tally();
     this.#classes.set(id, tally);
     return tally;
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    for (const tally of [this.#all, ...this.#classes.values()]) tally.setBack(now);
   }
 }

@@ -711,6 +711,16 @@ export class Utility {
       rates: this.#measure(resource, now, new Float64Array(RATES)),
     });
   }
+
+  /** Moves all later times to `now`, after the clock has been set back. Counts would otherwise stop decaying. */
+  setBack(now: number): void {
+    const { counts, uses, copies, retention } = this;
+    for (const part of [counts, this.#options.cluster.counts, uses, copies, retention, this.#purges])
+      part.setBack(now);
+    this.#inherited.clear();
+    this.#checks.length = 0;
+    this.#checkedAt = 0;
+  }
 }
 
 function savedMsOf(peer: FetchSource | undefined, origin: FetchSource, size: number): number {

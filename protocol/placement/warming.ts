@@ -1,3 +1,5 @@
+import { moveToNow } from '../core/clock-steps.ts';
+
 /** Time within which a warmed replica should be used, s. */
 export const WARM_AHEAD_S = 6 * 3_600;
 /** Share of the storage that one warming may fill. The rest is for what clients request in the meantime. */
@@ -43,5 +45,10 @@ export class PurgeHistory {
   clear(resource: number): void {
     this.#purgedAt[resource] = 0;
     this.#unusedStreak[resource] = 0;
+  }
+
+  /** See `Utility.setBack`. */
+  setBack(now: number): void {
+    moveToNow(this.#purgedAt, now);
   }
 }

@@ -13,8 +13,11 @@ export const CLIENTS_LEAVE_MS = (ANSWER_TTL_SECONDS + 1) * 1_000;
 export const MAX_REASON_LENGTH = 200;
 /** Maximum number of PoPs for which one issuer has notices. */
 const MAX_OF_ISSUER = 1_024;
-/** Maximum lead of a version over the local clock, ms. Without it, a faulty PoP could make a drain final. */
-const MAX_LEAD_MS = 24 * 3_600_000;
+/**
+ * Maximum lead of a version over the local clock, ms. Without it, a faulty PoP could make a drain final. Any limit that
+ * moves with the clock leaves room for a higher version. This one also admits the versions that a wrong clock has begun.
+ */
+const MAX_LEAD_MS = 1_000 * 365 * 86_400_000;
 
 /** DNS avoids PoPs that an operator has `drained`, and those that are `stopping` after a signal. */
 const STATES = ['serving', 'drained', 'stopping'] as const;

@@ -222,6 +222,34 @@ export class SitePeriods {
     );
   }
 
+  /** Whether a change is dated after `now`, so that new responses count as older than it. */
+  changesAfter(now: Instant): boolean {
+    return [...this.#histories.values()].some(({ periods, skippedAt, hosts = [] }) =>
+      [skippedAt, ...periods.map(({ until }) => until), ...hosts.map(({ takenAt }) => takenAt)].some(
+        (at) => at !== undefined && (at.real > now.real || at.demand > now.demand),
+      ),
+    );
+  }
+
+  /** Whether `setBack` would make a response pass for a newer one. It must be deleted first. */
+  wouldReturn(response: Stamped, now: Instant): boolean {
+    return !isBefore(response, now) && (this.isSetAside(response) || this.aliasesOf(response).length > 0);
+  }
+
+  /** Moves all later changes to `now`. Returns the histories to save. */
+  setBack(now: Instant): [SiteId, SiteHistory][] {
+    const past = (at: Instant | undefined) =>
+      at && { real: Math.min(at.real, now.real), demand: Math.min(at.demand, now.demand) };
+    for (const [site, history] of this.#histories)
+      this.#histories.set(site, {
+        ...history,
+        periods: history.periods.map((period) => ({ ...period, until: past(period.until) })),
+        skippedAt: past(history.skippedAt),
+        hosts: history.hosts?.map(({ name, takenAt }) => ({ name, takenAt: past(takenAt) })),
+      });
+    return [...this.#histories];
+  }
+
   /** Whether a response must be fetched again. So must a slice, because another origin may have the same validator. */
   isSetAside(response: Stamped): boolean {
     const history = this.#histories.get(response.site);

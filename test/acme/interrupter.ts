@@ -35,8 +35,11 @@ export interface Interrupter {
   close(): void;
 }
 
-/** Starts a proxy before Pebble, which builds its URLs from Host. */
-export async function startInterrupter(pebble: Pebble): Promise<Interrupter> {
+/** Starts a proxy before Pebble, which builds its URLs from Host. `reissue` may replace the chains that it delivers. */
+export async function startInterrupter(
+  pebble: Pebble,
+  reissue?: (chain: Buffer) => string,
+): Promise<Interrupter> {
   const cert = readFileSync(pebble.listenerCertificate);
   const planned: Interruption[] = [];
   const finalized = new Set<string | undefined>();
@@ -50,6 +53,10 @@ export async function startInterrupter(pebble: Pebble): Promise<Interrupter> {
       const sent = incoming.pipe(request(new URL(url, pebble.directory), { method, headers, ca: cert }));
       const [reply] = (await once(sent, 'response')) as [IncomingMessage];
       const body = await buffer(reply);
+      if (reissue && step === 'certZ' && reply.statusCode === 200) {
+        const { 'content-length': _, ...fields } = reply.headers;
+        return void response.writeHead(200, fields).end(reissue(body));
+      }
       if (!interruption) return void response.writeHead(reply.statusCode ?? 0, reply.headers).end(body);
     }
     const status = await interruption?.act();

@@ -25,7 +25,8 @@ export function bodyOf(path: string, version: number, size: number): Buffer {
   return createHash('shake256', { outputLength: size }).update(`${path} ${version}`).digest();
 }
 
-export async function startOrigin(): Promise<TestOrigin> {
+/** Without `sendsDate`, a PoP whose clock is moved does not take its responses for old ones. */
+export async function startOrigin({ sendsDate = true } = {}): Promise<TestOrigin> {
   const asked = new Map<string, number>();
   const origin: TestOrigin = {
     url: '',
@@ -43,6 +44,7 @@ export async function startOrigin(): Promise<TestOrigin> {
   };
   const server = createServer((request, response) => {
     const path = request.url ?? '/';
+    response.sendDate = sendsDate;
     asked.set(path, (asked.get(path) ?? 0) + 1);
     if (origin.down) {
       request.socket.destroy();

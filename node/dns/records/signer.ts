@@ -18,8 +18,13 @@ const KEY_TTL_SECONDS = 3_600;
 
 interface Signature {
   readonly set: RecordSet;
-  readonly renewAt: number;
+  /** Unix seconds. */
+  readonly madeAt: number;
 }
+
+/** A signature from before the clock was set back may not be valid yet, so it is made again. */
+const isCurrent = ({ madeAt }: Signature, nowSeconds: number): boolean =>
+  madeAt <= nowSeconds && nowSeconds < madeAt + RENEW_SECONDS;
 
 /** Signs the responses of one zone on demand, with compact denial of existence (RFC 9824). */
 export class ZoneSigner {
@@ -53,7 +58,7 @@ export class ZoneSigner {
   rrsig(set: RecordSet, owner: NameKey, nowSeconds: number): RecordSet {
     const cacheKey = `${set.number} ${owner}`;
     const known = this.#signatures.get(cacheKey);
-    if (known && nowSeconds < known.renewAt) return known.set;
+    if (known && isCurrent(known, nowSeconds)) return known.set;
     this.made += 1;
     const head = Buffer.alloc(18);
     head.writeUInt16BE(set.type, 0);
@@ -67,14 +72,14 @@ export class ZoneSigner {
     const unsigned = Buffer.concat([head, Buffer.from(this.#apex, 'latin1')]);
     const signature = this.#key.sign(Buffer.concat([unsigned, canonicalRecords(set, owner)]));
     const made = recordSet(TYPE.RRSIG, set.ttl, [Buffer.concat([unsigned, signature])]);
-    this.#signatures.set(cacheKey, { set: made, renewAt: nowSeconds + RENEW_SECONDS });
+    this.#signatures.set(cacheKey, { set: made, madeAt: nowSeconds });
     return made;
   }
 
   /** Whether `rrsig` would return a cached signature. */
   isCached(set: RecordSet, owner: NameKey, nowSeconds: number): boolean {
     const known = this.#signatures.peek(`${set.number} ${owner}`);
-    return known !== undefined && nowSeconds < known.renewAt;
+    return known !== undefined && isCurrent(known, nowSeconds);
   }
 
   /** The NSEC record at a name that has records of these types and no others. */

@@ -4,6 +4,7 @@ import { INVALID } from '../semantics/directives.ts';
 import type { RequestLines } from '../semantics/vary.ts';
 import type { EdgeContext, HitContext } from './context.ts';
 import type { Aged, StoredResponse } from './stored-response.ts';
+import { isFromFuture } from './stored-response.ts';
 
 /** A stored response that matches a request. */
 export interface Selected {
@@ -94,7 +95,7 @@ export function reuseOf(
   { directives }: Pick<EdgeRequest, 'directives'>,
   now: number,
 ): Reuse {
-  if (validity === 'stale') return 'revalidate';
+  if (validity === 'stale' || isFromFuture(stored, now)) return 'revalidate';
   const age = Math.max(0, now - stored.bornAt);
   const staleness = age - stored.lifetimeMs;
   if (!directives.empty) {

@@ -223,7 +223,7 @@ export class StoredResponse {
   }
 
   ageMs(now: number): number {
-    return Math.max(0, now - this.bornAt);
+    return isFromFuture(this, now) ? this.lifetimeMs : Math.max(0, now - this.bornAt);
   }
 
   fresh(now: number): boolean {
@@ -248,6 +248,12 @@ export const bodyIdOf = (file: SlicedFile | undefined, content: string): string 
 
 /** The age of a response and the limits on its reuse. */
 export type Aged = Pick<StoredResponse, 'bornAt' | 'lifetimeMs' | 'limits'>;
+
+/** Time by which a response may be younger than the reading of the clock that it is compared with, ms. */
+const READING_MS = 2_000;
+
+/** Whether the clock has been set back since a response arrived. Its age is unknown then, so it counts as expired. */
+export const isFromFuture = ({ bornAt }: Aged, now: number): boolean => bornAt > now + READING_MS;
 
 /** Returns the value of Age, seconds. */
 export const ageOf = ({ bornAt }: Aged, now: number): number =>

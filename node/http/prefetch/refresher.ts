@@ -1,5 +1,6 @@
 import type { Site } from '../../../protocol/cluster/charter/charter.ts';
 import { BoundedMap } from '../../../protocol/core/bounded-map.ts';
+import { lasts } from '../../../protocol/core/clock-steps.ts';
 import { codeOf } from '../../../protocol/core/errors.ts';
 import { isRefusal } from '../../../protocol/core/origin-statuses.ts';
 import { declareLimit, type Limit } from '../../../protocol/core/ports/metrics.ts';
@@ -98,8 +99,9 @@ export class Refresher {
 
   /** Schedules the refresh of a response. The demand for it is evaluated when the refresh is due. */
   watch(stored: StoredResponse, now: number): void {
-    if (now < stored.watchedUntil) return;
-    stored.watchedUntil = now + RESCHEDULE_MS * this.#context.deps.demand.speed;
+    const pauseMs = RESCHEDULE_MS * this.#context.deps.demand.speed;
+    if (lasts(stored.watchedUntil, pauseMs, now)) return;
+    stored.watchedUntil = now + pauseMs;
     this.#schedule(stored);
   }
 

@@ -501,7 +501,7 @@ export class Mesh {
     const { certificate } = this.directory.own;
     if (
       certificate.expiry - clock.now() < warningLeadMs(certificate) &&
-      clock.now() - this.#warnedAt > DAY_MS
+      Math.abs(clock.now() - this.#warnedAt) > DAY_MS
     ) {
       this.#warnedAt = clock.now();
       log.warn('the certificate of this PoP expires soon; renew it with `presage keys renew --all`', {

@@ -6,7 +6,7 @@ import { buildProposal, type ProposalView } from './proposer.ts';
 import type { ClusterTrust } from './roster.ts';
 import { committeesOf, type DecidedState, knowsRules, RULES_KNOWN, rosterOf } from './state.ts';
 import { decodeState, encodeState } from './state-codec.ts';
-import { transition } from './transition.ts';
+import { rulesWanted, transition } from './transition.ts';
 
 /** The forecasts, request counts and capacities of this PoP. The rest of its proposal is derived from the state. */
 export type LocalForecast = Omit<
@@ -64,7 +64,7 @@ export class ForecastApplication implements Application {
       {
         ...(own ?? abstainingView(state, self)),
         rulesMin: RULES_KNOWN.min,
-        rulesMax: RULES_KNOWN.max,
+        rulesMax: rulesWanted(state, own?.at ?? state.clock.at),
         operations,
         isForecaster: (key16) => committees.includes(key16, self),
         abstains: own === undefined,

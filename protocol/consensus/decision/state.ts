@@ -12,7 +12,9 @@ import { FIRST_KEY, nextRange } from './rotation.ts';
 import { NO_SAMPLES, type Samples, WEIGHT_MAX } from './scoring.ts';
 
 /** First and last version of the transition rules that this program knows. */
-export const RULES_KNOWN = { min: 1, max: 1 } as const;
+export const RULES_KNOWN = { min: 1, max: 2 } as const;
+/** Version of the rules from which on the agreed clock also falls. */
+export const FALLING_CLOCK_RULES = 2;
 /** Weight of a PoP that has not been scored yet. */
 export const FIRST_WEIGHT = WEIGHT_MAX / 2;
 
@@ -51,7 +53,7 @@ export interface DecidedState {
   /** Chain hashes that determine the committees of this era and of the next. */
   readonly seeds: readonly [current: string, next: string];
   readonly clock: {
-    /** Real time, Unix ms; never decreases. */
+    /** Real time, Unix ms. It falls only under `FALLING_CLOCK_RULES`. */
     readonly at: number;
     /** Demand time at which the window of the newest forecasts begins, and its length, ms. */
     readonly window: number;

@@ -12,13 +12,21 @@ import {
   drawSample,
   isFresh,
   isTimely,
+  NO_SAMPLES,
   nextSamples,
   observedForecasts,
   reweigh,
   scoresOf,
   type WindowSpan,
 } from './scoring.ts';
-import { committeesOf, type DecidedState, knowsRules, refreshRangeAfter, type StateMember } from './state.ts';
+import {
+  committeesOf,
+  type DecidedState,
+  FALLING_CLOCK_RULES,
+  knowsRules,
+  refreshRangeAfter,
+  type StateMember,
+} from './state.ts';
 
 // How proposals become a decision. Consensus only selects the proposals that count. These differ, because each PoP
 // forecasts by itself, and a Byzantine PoP may propose anything. Every PoP must derive the same state from them: demand
@@ -29,12 +37,22 @@ import { committeesOf, type DecidedState, knowsRules, refreshRangeAfter, type St
 // is compared with actual demand, and inaccurate PoPs lose weight (`scoring.ts`).
 //
 // - A resource counts only if more PoPs list it than may be Byzantine, so these cannot invent demand.
-// - Time is the median of the proposals' clocks. The local clock is never read.
+// - Time is the median of the proposals' clocks. The local clock is never read. Under rules 1 it only rises.
+//   Under rules 2 it also falls, when the clocks of most PoPs were ahead and have been corrected.
 // - Any change to this computation needs a new version of the `rules`, or PoPs of different releases would diverge. It
 //   takes effect once all included proposals have supported it for `RULES_HEIGHTS` heights.
 
 /** Number of consecutive heights at which all PoPs must know the next rules before these take effect. */
 const RULES_HEIGHTS = 10;
+/** Lead of the agreed clock over the proposals above which it falls, ms. Smaller ones pass by themselves. */
+const SET_BACK_MS = 120_000;
+
+/**
+ * Returns the highest rules that a PoP supports in a proposal of the time `at`. Earlier releases cannot vote under rules
+ * 2, so a cluster takes them only when it needs them.
+ */
+export const rulesWanted = ({ rules, clock }: DecidedState, at: number): number =>
+  clock.at - at > SET_BACK_MS ? FALLING_CLOCK_RULES : rules.version;
 
 /** A proposal that counts; undefined for an empty body, which only shows that its PoP is online. */
 export interface IncludedProposal {
@@ -76,11 +94,16 @@ export function transition(
   );
   const committees = committeesOf(previous);
   const agreed = aggregate(proposals, committees);
-  const [due] = previous.samples;
+  const at = agreedReading(proposals, maxFaulty, (proposal) => proposal.at) ?? previous.clock.at;
+  const isSetBack = previous.rules.version >= FALLING_CLOCK_RULES && previous.clock.at - at > SET_BACK_MS;
+  const floor = isSetBack ? { at: 0, window: 0 } : previous.clock;
+  // Samples of windows in the future would never become due.
+  const samples = isSetBack ? NO_SAMPLES : previous.samples;
+  const [due] = samples;
   const scores = scoresOf(due, now !== undefined && isFresh(due, now) ? observedForecasts(due, agreed) : []);
   const clock = {
-    at: Math.max(previous.clock.at, agreedReading(proposals, maxFaulty, ({ at }) => at) ?? 0),
-    window: Math.max(previous.clock.window, now?.window ?? 0),
+    at: Math.max(floor.at, at),
+    window: Math.max(floor.window, now?.window ?? 0),
     windowMs: now?.windowMs ?? previous.clock.windowMs,
   };
   const members = membersAfter(previous, new Set(bySlot.keys()), proposals, scores);
@@ -97,8 +120,8 @@ export function transition(
     refreshFrom: now === undefined ? previous.refreshFrom : keyAfter(previous.vector, range),
     samples:
       now === undefined
-        ? previous.samples
-        : nextSamples(previous.samples, now, () => drawSample(proposals, agreed, committees, chain, now)),
+        ? samples
+        : nextSamples(samples, now, () => drawSample(proposals, agreed, committees, chain, now)),
     ...applyOperations({ ...previous, members, clock, height }, operations, trust),
   };
 }

@@ -67,7 +67,7 @@ export class Predictions<File> {
 
   expire(now: number): void {
     for (const [file, prediction] of this.#open) {
-      if (now - prediction.at <= CONFIRM_S) return;
+      if (Math.abs(now - prediction.at) <= CONFIRM_S) return;
       this.#open.delete(file);
       close(prediction, false);
     }

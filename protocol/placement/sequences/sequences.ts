@@ -168,7 +168,7 @@ export class RequestSequences<File, Peer> {
     const id = hash32(site) ^ client;
     const known = this.#visits.get(id);
     const visit =
-      known?.site === site && now - known.at <= VISIT_S
+      known?.site === site && Math.abs(now - known.at) <= VISIT_S
         ? known
         : {
             site,

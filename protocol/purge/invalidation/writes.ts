@@ -103,6 +103,12 @@ export class Writes {
     this.#reported.set(key16, Math.max(at, this.#reported.get(key16) ?? at));
   }
 
+  /** Moves later reports to `now`, after the clock has been set back. Their URLs could otherwise not be stored. */
+  setBack(now: number): void {
+    for (const key16 of [...this.#reported.keys()])
+      if (this.isReportedAfter(key16, now)) this.#reported.set(key16, now);
+  }
+
   /** Whether a peer has reported a write that came after a request to the origin. */
   isReportedAfter(key16: Key16, requestedAt = Number.POSITIVE_INFINITY): boolean {
     return requestedAt < (this.#reported.get(key16) ?? Number.NEGATIVE_INFINITY);

@@ -59,7 +59,7 @@ export class Fanout {
 
   /** Whether gossip and relays may still be delivering a notice. If so, it triggers no reconciliation. */
   isInTransit({ seq }: Notice, now: number): boolean {
-    return this.#roster().length > FULL_MESH && now - seq < IN_TRANSIT_MS;
+    return this.#roster().length > FULL_MESH && Math.abs(now - seq) < IN_TRANSIT_MS;
   }
 
   #relayedBy(links: Topology, issuer: PopId): readonly PopId[] {

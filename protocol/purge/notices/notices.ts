@@ -1,3 +1,4 @@
+import { ElapsedTime } from '../../core/clock-steps.ts';
 import { coded, PresageError } from '../../core/errors.ts';
 import type { PopId } from '../../core/ids.ts';
 import type { GossipVerdict } from '../../core/ports/gossip.ts';
@@ -47,6 +48,7 @@ export class Notices {
   readonly #early = new EarlyPurges();
   #effects: NoticesEffect[] = [];
   #now = 0;
+  readonly #timers = new ElapsedTime();
   #token = 0;
   #reconciled: boolean;
   /**
@@ -84,6 +86,7 @@ export class Notices {
   /** `now` is real time, Unix ms. */
   step(input: NoticesInput, now: number): NoticesEffect[] {
     this.#now = now;
+    this.#timers.advance(now);
     switch (input.type) {
       case 'issue':
         this.#issue(input.token, input.request);
@@ -134,6 +137,7 @@ export class Notices {
     now: number,
   ): { verdict: GossipVerdict; effects: NoticesEffect[] } {
     this.#now = now;
+    this.#timers.advance(now);
     try {
       const notices = unverified.map((one) => this.#validator.open(one));
       if (notices.some(({ issuer }) => issuer !== author)) throw new PresageError('WIRE_ORIGIN');
@@ -173,13 +177,13 @@ export class Notices {
   }
 
   #issue(token: number, request: NoticeRequest): void {
-    const since = this.#now;
+    const since = this.#timers.now;
     let notices: Notice[];
     let first: Notice;
     try {
       if (this.#acknowledgments.size >= MAX_WAITING)
         throw new PresageError('MAILBOX_FULL', 'too many requests wait for acknowledgments');
-      notices = this.#ledger.prepare(request.kind, request.bodies, since);
+      notices = this.#ledger.prepare(request.kind, request.bodies, this.#now);
       if (!notices[0]) throw new PresageError('INTERNAL', 'a request without notices');
       first = notices[0];
     } catch (error) {
@@ -193,7 +197,7 @@ export class Notices {
       () => {
         this.#issued(notices, request.wait);
         const waitMs = request.wait ? (request.waitMs ?? WAIT_MS) : 0;
-        this.#acknowledgments.add(token, notices, since, this.#now + waitMs);
+        this.#acknowledgments.add(token, notices, since, this.#timers.now + waitMs);
       },
       (code) => {
         this.#writes.forget(notices);
@@ -210,7 +214,7 @@ export class Notices {
     this.#effects.push({ type: 'applied', notices });
     const connected = this.#peers.ids();
     const reachesAll = this.#fanout.isAll(connected) && !this.#unconfirmed.isFull;
-    if (reachesAll) this.#unconfirmed.pushed(notices, connected, this.#now);
+    if (reachesAll) this.#unconfirmed.pushed(notices, connected, this.#timers.now);
     else this.#publish([notices]);
     if (replaced.length > 0) this.#persist([], replaced);
     this.#push(this.#fanout.ofOwn(connected, mustReachAll), notices);
@@ -277,7 +281,7 @@ export class Notices {
   #pushed(token: number, from: PopId, unverified: readonly UnverifiedNotice[]): void {
     const { fresh, known } = this.#accept(this.#open(unverified, from), from);
     const isNews = (one: Notice) => one.issuer !== from && !this.#fanout.isInTransit(one, this.#now);
-    if (fresh.some(isNews)) this.#peers.markOthersOutOfSync(from, this.#now);
+    if (fresh.some(isNews)) this.#peers.markOthersOutOfSync(from, this.#timers.now);
     const reply: NoticesReply = { type: 'push', acknowledged: known };
     // A known notice waits too, because the one that replaced it may not be on disk yet.
     this.#writes.whenDurable(
@@ -301,7 +305,7 @@ export class Notices {
   }
 
   #acknowledged({ peer, ids }: { peer: PopId; ids: readonly string[] }, accepted: readonly string[]): void {
-    this.#acknowledgments.acknowledge(peer, accepted, this.#now);
+    this.#acknowledgments.acknowledge(peer, accepted, this.#timers.now);
     this.#ledger.receipts.acknowledge(peer, accepted, this.#now);
     const refused = ids.filter((id) => !accepted.includes(id));
     if (refused.length === 0) {
@@ -309,14 +313,14 @@ export class Notices {
       return;
     }
     this.#acknowledgments.refuse(peer, refused);
-    this.#peers.markOutOfSyncLater(peer, this.#now);
+    this.#peers.markOutOfSyncLater(peer, this.#timers.now);
   }
 
   #advance(peer: PopId, reconciliation: Reconciliation, reply: NoticesReply): void {
     const { fetched, acknowledged } = reconciliation.answered(reply);
     const { fresh } = this.#accept(this.#open(fetched, peer), peer);
-    if (fresh.length > 0) this.#peers.markOthersOutOfSync(peer, this.#now);
-    this.#acknowledgments.acknowledge(peer, acknowledged, this.#now);
+    if (fresh.length > 0) this.#peers.markOthersOutOfSync(peer, this.#timers.now);
+    this.#acknowledgments.acknowledge(peer, acknowledged, this.#timers.now);
     const next = reconciliation.next();
     if (next) {
       this.#call({ type: 'reconcile', peer, reconciliation }, next);
@@ -324,13 +328,13 @@ export class Notices {
     }
     const { deliveredSeq } = reconciliation;
     if (deliveredSeq !== undefined) this.#ledger.receipts.reconciled.set(peer, deliveredSeq);
-    if (!this.#peers.ended(peer, reconciliation, this.#now) || !reconciliation.complete) return;
+    if (!this.#peers.ended(peer, reconciliation, this.#timers.now) || !reconciliation.complete) return;
     this.#writes.whenDurable(
       () => {
         this.#renumber();
         if (this.#peers.has(peer)) this.#setReconciled(true);
       },
-      () => this.#peers.markOutOfSyncLater(peer, this.#now),
+      () => this.#peers.markOutOfSyncLater(peer, this.#timers.now),
     );
   }
 
@@ -338,7 +342,7 @@ export class Notices {
   #renumber(): void {
     for (const [id, request] of this.#early.takeOutnumbered()) {
       const waiter = this.#acknowledgments.take(id);
-      const waitMs = waiter ? Math.max(0, waiter.until - this.#now) : 0;
+      const waitMs = waiter ? Math.max(0, waiter.until - this.#timers.now) : 0;
       this.#issue(waiter?.token ?? NO_CALLER, { ...request, waitMs });
     }
   }
@@ -347,13 +351,13 @@ export class Notices {
     const call = this.#calls.get(token);
     this.#calls.delete(token);
     if (!call) return;
-    this.#peers.failed(call, this.#now);
+    this.#peers.failed(call, this.#timers.now);
     if (call.type === 'push') this.#publish(this.#unconfirmed.takeLost(call.peer));
   }
 
   #peer(id: PopId, up: boolean): void {
     if (up) {
-      if (this.#peers.add(id, this.#now)) this.#standalone = false;
+      if (this.#peers.add(id, this.#timers.now)) this.#standalone = false;
       return;
     }
     this.#peers.remove(id);
@@ -372,8 +376,8 @@ export class Notices {
     const unwritten = this.#writes.takeUnwritten();
     if (unwritten.length > 0) this.#persist(unwritten, []);
     this.#expire();
-    this.#publish(this.#unconfirmed.takeOverdue(this.#now));
-    this.#peers.markNextRound(this.#now);
+    this.#publish(this.#unconfirmed.takeOverdue(this.#timers.now));
+    this.#peers.markNextRound(this.#timers.now);
     const pending = new Set<string>();
     for (const call of this.#calls.values())
       if (call.type === 'push') for (const id of call.ids) pending.add(`${call.peer} ${id}`);
@@ -382,7 +386,7 @@ export class Notices {
   }
 
   #reconcileNext(): void {
-    const due = this.#peers.startDue(this.#now, () => new Reconciliation(this.#ledger));
+    const due = this.#peers.startDue(this.#timers.now, () => new Reconciliation(this.#ledger));
     for (const { pop, reconciliation } of due) {
       const call = reconciliation.next();
       if (call) this.#call({ type: 'reconcile', peer: pop, reconciliation }, call);
@@ -394,7 +398,11 @@ export class Notices {
     const reachable = new Set(this.#peers.ids());
     for (const call of this.#calls.values()) if (call.type === 'push') reachable.add(call.peer);
     const isUnverified = (id: string) => this.#early.has(id);
-    for (const { token, result } of this.#acknowledgments.settle([...reachable], this.#now, isUnverified))
+    for (const { token, result } of this.#acknowledgments.settle(
+      [...reachable],
+      this.#timers.now,
+      isUnverified,
+    ))
       this.#effects.push({ type: 'settled', token, result });
   }
 

@@ -1,3 +1,4 @@
+import { isInFuture } from '../../core/clock-steps.ts';
 import { compareStamps, type HybridClock } from '../../core/hybrid-clock.ts';
 import {
   type BlobHash,
@@ -228,7 +229,12 @@ export class Catalogue {
     if (isOutdated(replica, this.versions.get(id))) return undefined;
     const draft = new Draft();
     const existing = this.inventory.find(id);
-    if (existing && existing.content === replica.content && existing.receivedAt >= replica.receivedAt) {
+    if (
+      existing &&
+      existing.content === replica.content &&
+      existing.receivedAt >= replica.receivedAt &&
+      !isInFuture(existing.receivedAt, now.demand)
+    ) {
       if (this.validity.of(existing) === 'valid') {
         draft.replica = existing;
         return draft;

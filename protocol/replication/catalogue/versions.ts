@@ -1,5 +1,5 @@
 import { hash as digest } from 'node:crypto';
-import { compareStamps } from '../../core/hybrid-clock.ts';
+import { compareStamps, stampAfter } from '../../core/hybrid-clock.ts';
 import type { BlobHash, Key16 } from '../../core/ids.ts';
 import { memoized } from '../../core/memoized.ts';
 import type { FetchedResponse, Stamp } from '../../core/replica.ts';
@@ -112,7 +112,7 @@ export class Versions {
     entry.recent = [...entry.recent.filter((c) => c !== version.content), version.content].slice(
       -RECENT_CONTENTS,
     );
-    entry.version = { ...seen, stamp: stamp() };
+    entry.version = { ...seen, stamp: stampAfter(version.stamp, stamp()) };
     return { noted: 'new', version: entry.version };
   }
 

@@ -1,24 +1,13 @@
-import { createSocket } from 'node:dgram';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { printKey } from '../../../node/dns/records/key.ts';
 import { keyOfText } from '../../../node/dns/records/name.ts';
 import { obtainZoneKey } from '../../../node/dns/zones/keys.ts';
-import { type Anchor, denied, type Message, parse, validate, wire } from '../../unit/dns/validator.ts';
-import { query } from '../../unit/dns/world.ts';
+import { type Anchor, denied, validate, wire } from '../../unit/dns/validator.ts';
 import { startCluster } from '../cluster.ts';
 import { type Daemon, scratch } from '../daemon.ts';
 import { startOrigin } from '../origin.ts';
-
-async function askSigned(pop: Daemon, name: string, type: string): Promise<Message> {
-  const { hostname, port } = new URL(`dns://${pop.ready.dns}`);
-  const socket = createSocket('udp4');
-  socket.send(query(name, type, { edns: { dnssecOk: true } }), Number(port), hostname);
-  const [bytes] = (await once(socket, 'message')) as [Buffer];
-  socket.close();
-  return parse(bytes);
-}
+import { askSigned } from './signed.ts';
 
 describe('DNSSEC in a cluster', () => {
   it('signs every kind of response with the same key at all PoPs', async () => {

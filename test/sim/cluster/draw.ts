@@ -28,10 +28,11 @@ export const FAULTS = [
   'liars',
   'slow-peer',
   'lost-writes',
+  'wrong-clock',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 /** Faults that are drawn from a generator of their own, so that pinned seeds keep their other parameters. */
-const EXTRA_FAULTS: readonly Fault[] = ['slow-peer', 'lost-writes'];
+const EXTRA_FAULTS: readonly Fault[] = ['slow-peer', 'lost-writes', 'wrong-clock'];
 
 /** A resource, with the time at which each region starts to request it, ms from the start. */
 export interface DrawnResource extends OriginResource {

@@ -13,6 +13,7 @@ const AWAY_MS = [50, 500, 3_000, 15_000];
 const SILENT_MS = 8_000;
 /** More messages than any mailbox holds. */
 const FLOOD = 9_000;
+const CLOCK_ERROR_HOURS = [1, 8, 8_760, 87_600];
 
 export interface FaultInjectorDeps {
   readonly drawn: Draw;
@@ -39,6 +40,7 @@ export class FaultInjector {
   disksFailed = false;
   #fastestMs = 0;
   #slowestMs = 0;
+  #correctClocks: (() => void) | undefined;
 
   constructor(deps: FaultInjectorDeps) {
     this.#deps = deps;
@@ -84,6 +86,7 @@ export class FaultInjector {
       draws.pick(pops).skewMs += draws.pick([-5_000, -500, 500, 5_000]);
       this.#readClocks();
     });
+    if (has('wrong-clock')) this.#once(() => this.#missetClocks(), hostileMs);
     if (has('slow-peer')) this.#once(() => this.#stall(), hostileMs / 2);
     // A purge of a revoked PoP may exist on one disk only, so that no peer could restore it.
     if (has('lost-writes') && drawn.revoked === undefined) this.#once(() => this.#loseWrites(), hostileMs);
@@ -105,6 +108,7 @@ export class FaultInjector {
     const { drawn, network, origin, pops, clock } = this.#deps;
     this.#over = true;
     this.#endedAt ??= clock.now;
+    this.#correctClocks?.();
     network.links.heal();
     origin.down = false;
     origin.conditions = { ...origin.conditions, failures: 0 };
@@ -147,6 +151,20 @@ export class FaultInjector {
     const bearer = draws.pick(bearers);
     bearer.revocations = revocationsOf([banned.id]);
     bearer.running?.network?.revoke(bearer.revocations);
+  }
+
+  /** Sets one clock or all wrong by hours or years, and corrects them after some seconds. */
+  #missetClocks(): void {
+    const { clock, draws, pops } = this.#deps;
+    const wrong = draws.chance(0.3) ? pops : [draws.pick(pops)];
+    const errorMs = draws.pick([-1, 1]) * draws.pick(CLOCK_ERROR_HOURS) * 3_600_000;
+    for (const pop of wrong) pop.skewMs += errorMs;
+    this.#readClocks();
+    this.#correctClocks = () => {
+      for (const pop of wrong) pop.skewMs -= errorMs;
+      this.#correctClocks = undefined;
+    };
+    clock.after(draws.between(500, 10_000), () => this.#correctClocks?.());
   }
 
   #readClocks(): void {

@@ -1,7 +1,11 @@
 import { createHash } from 'node:crypto';
 import type { Charter, Site } from '../../../protocol/cluster/charter/charter.ts';
 import { encodeCharter, openCharter } from '../../../protocol/cluster/charter/document.ts';
-import { type Certificate, issueCertificate } from '../../../protocol/cluster/membership/certificate.ts';
+import {
+  type Certificate,
+  issueCertificate,
+  NEVER_MS,
+} from '../../../protocol/cluster/membership/certificate.ts';
 import { FOUNDERS_MAX, type Founder, issueFounders } from '../../../protocol/cluster/membership/founders.ts';
 import { type Cluster, genesisOf } from '../../../protocol/cluster/membership/genesis.ts';
 import { popIdOf, rawPublicKey } from '../../../protocol/cluster/membership/pop-key.ts';
@@ -50,7 +54,7 @@ export function popOf(index: number): Certified {
     storageCeilingMiB: 0,
     fillCeilingKiBps: 0,
     notBefore: BEGIN_MS - YEAR_MS,
-    expiry: BEGIN_MS + YEAR_MS,
+    expiry: NEVER_MS,
   };
   const made = { key, certificate, signed: issueCertificate(certificate, OPERATOR_KEY) };
   certified.set(index, made);

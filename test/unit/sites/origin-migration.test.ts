@@ -29,7 +29,7 @@ async function upgrade(rows: Record<string, number>, ...versions: object[]): Pro
       { ...readSite({ id: 'www', hosts: ['www'], ...keys }), secret: Buffer.alloc(32), accessKeys: [] },
     ];
     await migrateOrigins({ sites, version }, database);
-    const periods = await readPeriods(database, NOW);
+    const periods = await readPeriods(database);
     for (const [site, history] of periods.follow(sites, version, NOW))
       await database.table(SITE_PERIODS).put(site, history);
     results.push(periods.isSetAside(STORED));

@@ -199,7 +199,7 @@ describe('ForecastApplication', () => {
   });
 
   it('proposes an empty body under unknown rules', () => {
-    const newer = encodeState({ ...genesisStateOf(4), rules: { version: 2, streak: 0 } });
+    const newer = encodeState({ ...genesisStateOf(4), rules: { version: 3, streak: 0 } });
     expect(knowsRules(application.stateOf(newer))).toBe(false);
     expect(knowsRules(application.stateOf(epoch.state))).toBe(true);
     expect(application.propose({ ...epoch, state: newer }, []).body.length).toBe(0);

@@ -11,7 +11,11 @@ import {
   type RosterOperation,
 } from '../../../../protocol/consensus/decision/roster.ts';
 import { type DecidedState, rosterOf } from '../../../../protocol/consensus/decision/state.ts';
-import { type IncludedProposal, transition } from '../../../../protocol/consensus/decision/transition.ts';
+import {
+  type IncludedProposal,
+  rulesWanted,
+  transition,
+} from '../../../../protocol/consensus/decision/transition.ts';
 import { PresageError } from '../../../../protocol/core/errors.ts';
 import type { PopId } from '../../../../protocol/core/ids.ts';
 import {
@@ -345,5 +349,27 @@ it('activates new rules after ten heights at which all included PoPs support the
   expect(state.rules).toEqual({ version: 1, streak: 0 });
   for (let h = 0; h < 10; h += 1) step([2, 3, 2]);
   expect(state.rules).toEqual({ version: 2, streak: 0 });
-  expect(() => step([2, 2, 2, 2])).toThrow(/unknown rules 2/);
+  for (let h = 0; h < 10; h += 1) step([3, 3, 3]);
+  expect(() => step([3, 3, 3, 3])).toThrow(/unknown rules 3/);
+});
+
+it('lets the agreed clock fall only under rules 2, which PoPs want only then, and never for one PoP', () => {
+  let state = genesisStateOf(4);
+  const { at: now } = proposal({});
+  const ahead = now + 8 * 3_600_000;
+  const step = (...times: number[]) => {
+    const proposals = times.map((at) => proposal({ at, window: at, rulesMax: rulesWanted(state, at) }));
+    state = transition(
+      state,
+      CHAIN,
+      proposals.map((one, slot) => ({ slot, proposal: one })),
+      trust,
+    );
+    return [state.rules.version, state.clock.at, state.clock.window];
+  };
+  for (let h = 0; h < 12; h += 1) expect(step(ahead, ahead, ahead, now)).toEqual([1, ahead, ahead]);
+  for (let h = 0; h < 9; h += 1) expect(step(now, now, now, now)).toEqual([1, ahead, ahead]);
+  expect(step(now, now, now, now)).toEqual([2, ahead, ahead]);
+  expect(step(now, now, now, now)).toEqual([2, now, now]);
+  expect(step(now, now, now, 0)).toEqual([2, now, now]);
 });

@@ -1,0 +1,36 @@
+// A wall clock can be wrong by hours or years, and is then corrected in one step: a machine boots with its hardware
+// clock on local time, and NTP sets it right some seconds later. Whatever was dated meanwhile now lies in the future.
+// Code that waits for such a time, or keeps the later of two times, would stay wrong for as long as the error was large.
+//
+// - Pauses and timeouts in memory use the monotonic clock, or `ElapsedTime`.
+// - Something that is dated in the future is not trusted: a response is stale, and a signature or window is made again.
+// - A future time that ends something moves to now, and what it has ended stays ended (`node/daemon/clock-watch.ts`).
+// - Numbers of notices, purge fences and the versions of a resource never fall, even if they began as a wrong time.
+
+/** Largest lead over the local clock that small corrections and the clocks of other PoPs explain, ms. */
+export const LEAD_MAX_MS = 120_000;
+
+/** Whether only a wrong clock explains that something has happened `at` a time. Both are ms. */
+export const isInFuture = (at: number, now: number): boolean => at > now + LEAD_MAX_MS;
+
+/** Whether a pause of `lengthMs` still lasts. One that would begin after `now` has ended. */
+export const lasts = (until: number, lengthMs: number, now: number): boolean =>
+  now < until && !isInFuture(until - lengthMs, now);
+
+/** Moves the times that lie in the future to `now`. */
+export function moveToNow(times: Float64Array, now: number): void {
+  times.forEach((time, index) => {
+    if (time > now) times[index] = now;
+  });
+}
+
+/** A time for the timers of a state machine that is told only the wall clock. It leaves out the steps back. */
+export class ElapsedTime {
+  now = 0;
+  #wall = 0;
+
+  advance(wall: number): void {
+    this.now += Math.max(0, wall - this.#wall);
+    this.#wall = wall;
+  }
+}
