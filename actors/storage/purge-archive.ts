@@ -75,6 +75,8 @@ export interface PurgeArchiveDeps extends Pick<World, 'clock' | 'random' | 'log'
   readonly witnesses: Disk;
   /** The directories with responses that are in use. */
   disks(): readonly Disk[];
+  /** Empties the directories that are back after an absence, unless they can catch up. */
+  emptyUnless?(canCatchUp: (disk: Disk) => Promise<boolean>): Promise<void> | undefined;
   /** Disk space for batches. */
   readonly budgetBytes: number;
 }
@@ -111,6 +113,7 @@ export class PurgeArchive {
   static async open(deps: PurgeArchiveDeps): Promise<PurgeArchive> {
     const archive = new PurgeArchive(deps, await Witness.open(deps.witnesses, 'batches'));
     await archive.#loadHeads();
+    await deps.emptyUnless?.((disk) => archive.#reaches(disk));
     await archive.#loadBatches();
     for await (const [key] of deps.database.table(META).entries({ gte: READER, lt: `${READER}~` }))
       archive.#readers.add(key.slice(READER.length));
@@ -130,6 +133,22 @@ export class PurgeArchive {
   async #firstRow(range: Parameters<Table<Row>['entries']>[0]): Promise<Row | undefined> {
     for await (const [, row] of this.#table.entries(range)) return row;
     return undefined;
+  }
+
+  /** Whether all batches that a disk has missed are still kept, and fit into memory. */
+  async #reaches(disk: Disk): Promise<boolean> {
+    const mark = await readAppliedPurges(disk);
+    if (!mark) return true;
+    let room = this.#deps.purges.capacity;
+    for (const series of this.#heads.keys()) {
+      let last = mark.get(series) ?? 0;
+      for await (const [, row] of this.#table.entries(rangeAfter(series, last))) {
+        const { number, purges } = batchOf(row);
+        room -= purges.length;
+        if (number !== ++last || room < 0) return false;
+      }
+    }
+    return true;
   }
 
   async #loadBatches(): Promise<void> {

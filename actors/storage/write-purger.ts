@@ -121,6 +121,7 @@ export class WritePurger {
     const { site, key, key16, views, isReplaced, isCreated, namesHash, isPosted, isFolder } = change;
     const hashes = purges.hashesOf(site);
     if (!hashes) return [];
+    this.#deps.missedWrites?.add(key16);
     const at = clock.now();
     // Peers do not announce all that they store. What this PoP stores, they probably do too.
     const isStored = catalogue.has(key16) || catalogue.peers.holders(key16).length > 0;

@@ -15,6 +15,7 @@ import {
   WriteLog,
 } from '../../protocol/purge/invalidation/write-log.ts';
 import type { Audience } from '../../protocol/sites/audience.ts';
+import type { MissedWrites } from './missed-writes.ts';
 import type { ReplicaStore } from './replicas.ts';
 
 const CALL_DEADLINE_MS = 10_000;
@@ -26,6 +27,7 @@ const STORED_RATE = { perSecond: 1_000, burst: 50_000 };
 const READS_MAX = 64;
 
 export interface WriteReportsDeps extends Pick<World, 'clock' | 'demand' | 'metrics'> {
+  readonly missedWrites?: MissedWrites | undefined;
   readonly purges: PurgeSet;
   readonly index: ReplicaStore;
   readonly streams: Streams;
@@ -120,6 +122,7 @@ export class WriteReports {
     const sentAt = demand.now() - (demand.speed * (peers.roundTripMs(from, 'without-stalls') ?? 0)) / 2;
     const timeOf = ({ ageMs }: ReportedWrite) => sentAt - demand.speed * ageMs;
     for (const write of writes) purges.writes.reported(write.key16, timeOf(write));
+    for (const { key16 } of writes) this.#deps.missedWrites?.add(key16);
     await index.listed;
     const stored = writes.filter(({ key16 }) => index.catalogue.has(key16));
     const budget = this.#budgets.get(from) ?? new TokenBucket(STORED_RATE, clock.monotonic());

@@ -205,6 +205,7 @@ export async function startPop(
   onClose('blobs', () => store.blobs.close());
   onClose('replicas', () => store.replicas.close());
 
+  if (disks.roster) onClose('disks', disks.roster.watch());
   const clockWatch = await ClockWatch.open(database, world);
 
   const network = await platform.connect(known, operator);
@@ -264,6 +265,7 @@ export async function startPop(
     ...connections,
     index: store.replicas,
     members: () => connections.census.others(),
+    missedWrites: store.missedWrites,
     isStandalone: !network,
     issue: async (purge) => {
       const request = { kind: store.purges.name, bodies: [purge], wait: false };

@@ -98,6 +98,8 @@ export class ServedSites {
     }
     // A change or a step in the meantime has queued another round.
     if (changes !== this.#changes) return;
+    // An absent disk may have such responses too.
+    store.disks.roster?.forgetAbsent();
     this.#pop.clockWatch.lowerTo(latest);
     this.#save(periods.setBack(now));
     store.trust.update(operator.revocations.revoked);

@@ -1,31 +1,33 @@
 import { randomUUID } from 'node:crypto';
-import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
-import * as v from 'valibot';
-import { PresageError } from '../../protocol/core/errors.ts';
+import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { AbsentDisks } from '../../actors/storage/missed-writes.ts';
+import type { Disk } from '../../protocol/core/ports/disk.ts';
 import type { World } from '../../protocol/core/ports/world.ts';
 import { type DiskSpec, disksOf } from '../config/disks.ts';
 import type { Config } from '../config/keys.ts';
 import { BlobFiles, diskError } from './blobs/files.ts';
 import { openDirectory } from './disk.ts';
 import { DiskSet } from './disks/disk-set.ts';
+import { DISK_FOLDERS, hasVanished, LABEL_FILE } from './disks/label.ts';
+import { Roll, readLabel, syncFolder, UNLABELED, unlessMissing, writeLabel } from './disks/roll.ts';
 import { fastPathsOff, type PathOff } from './fast-paths.ts';
 import { SEGMENT_FILE } from './segments/segment.ts';
 
 // A store may span several disks. Each has its own segments and blobs, and a record lies on the disk of its body, so the
 // loss of a disk costs only its files.
 //
-// A disk that is away misses purges and newer versions. So each disk has a *label* with a random id, and the *roll* in
-// the data directory lists the ids of those that have missed nothing. Any other disk is emptied when it comes back.
+// A disk that is away misses purges and writes. So each disk has a *label* with a random id, and the *roll* in the data
+// directory lists the ids of those that have missed nothing, and of those that are away. When one of these is back at a
+// start, it catches up before the PoP serves: on purges from the `PurgeArchive`, and on writes from `MissedWrites`.
+// Any other disk is emptied, and so is one for which either record is incomplete.
 // A store that has only ever used its data directory has neither file.
 
-const ROLL = { name: 'disks.json', schema: v.object({ store: v.string(), disks: v.array(v.string()) }) };
-const LABEL = { name: 'presage-disk.json', schema: v.object({ store: v.string(), disk: v.string() }) };
-/** The id of a data directory without a label. */
-const UNLABELED = 'dataDir';
-
-type Roll = v.InferOutput<typeof ROLL.schema>;
+/** Interval at which the labels are looked for, ms. Open files keep working after an unmount, so no error need occur. */
+const WATCH_MS = 1_000;
+/** Budget of the data directory while no directory of `storage.disks` can be used, bytes. */
+const MAKESHIFT_BYTES = 256 << 20;
+const VANISHED = `the directory or its ${LABEL_FILE} has vanished, as by an unmount`;
 
 export interface StoreDisks {
   /** The directories that worked at the start, by the numbers of `set`. */
@@ -35,16 +37,25 @@ export interface StoreDisks {
   readonly failures: ReadonlyMap<string, string>;
   /** Those that are off on any disk. */
   readonly fastPathsOff: readonly PathOff[];
+  /** Set if the store has a roll. */
+  readonly roster?: DiskRoster;
 }
 
-/** Prepares the directories of the store, and leaves out those that fail. Throws `STORE_IO` if all do. */
+type Deps = Pick<World, 'clock' | 'log'>;
+
+interface Prepared extends DiskSpec {
+  readonly id: string;
+}
+
+/** Prepares the directories of the store, and leaves out those that fail. Throws `STORE_*` if the data directory does. */
 export async function openDisks(
   config: Pick<Config, 'dataDir' | 'storage'>,
-  { clock, log }: Pick<World, 'clock' | 'log'>,
+  deps: Deps,
 ): Promise<StoreDisks> {
   const { dataDir, storage } = config;
+  const { log } = deps;
   const failures = new Map<string, string>();
-  const known = await readJson(dataDir, ROLL);
+  const known = await Roll.read(dataDir);
   if (!known && storage.disks.length === 0)
     return {
       paths: [dataDir],
@@ -52,90 +63,177 @@ export async function openDisks(
       failures,
       fastPathsOff: await probe([dataDir]),
     };
-  const roll = known ?? { store: randomUUID(), disks: [UNLABELED] };
-  const working: (DiskSpec & { readonly id: string })[] = [];
-  const fail = (path: string, { message: reason }: Error): void => {
-    failures.set(path, reason);
-    log.error('a disk is not used, and its responses will be fetched again', { path, reason });
+  const roll = known ?? Roll.create(dataDir);
+  const working: Prepared[] = [];
+  const add = async (disk: DiskSpec): Promise<void> => {
+    const taken = working.map(({ id }) => id);
+    working.push({ ...disk, id: await prepare(disk.path, disk.path === dataDir, roll, taken, log) });
   };
-  const writeRoll = (except?: string): void => {
-    const disks = working.filter(({ path }) => path !== except && !failures.has(path)).map(({ id }) => id);
-    // A PoP must also start on a full disk.
-    if (String(disks) !== String(roll.disks)) writeJson(join(dataDir, ROLL.name), { ...roll, disks });
-  };
-  if (!known) writeJson(join(dataDir, ROLL.name), roll);
   for (const disk of disksOf(config))
-    try {
-      const taken = working.map(({ id }) => id);
-      working.push({ ...disk, id: await prepare(disk.path, disk.path === dataDir, roll, taken, log) });
-    } catch (error) {
-      fail(disk.path, error as Error);
-    }
+    await add(disk).catch((error: Error) => noteFailure(failures, disk.path, error.message, log));
   if (working.length === 0)
-    throw new PresageError(
-      'STORE_IO',
-      `storage.disks: no directory can be used: ${[...failures.values()].join('; ')}`,
+    await add({ path: dataDir, budget: Math.min(storage.budget, MAKESHIFT_BYTES) }).catch(
+      (error: unknown) => {
+        throw diskError(error, dataDir);
+      },
     );
-  writeRoll();
-  roll.disks = working.map(({ id }) => id);
   const paths = working.map(({ path }) => path);
-  if (!paths.includes(dataDir) && (await segmentsIn(dataDir)).length > 0)
+  const ids = working.map(({ id }) => id);
+  const { disks, away, mounts } = roll.entries;
+  const omitted = paths.includes(dataDir) ? undefined : ((await readLabel(dataDir))?.disk ?? UNLABELED);
+  const areMounted = await Promise.all(paths.map(isMountPoint));
+  roll.update({
+    disks: ids.filter((id) => !away.includes(id)),
+    away: [...away, ...disks.filter((id) => !ids.includes(id))].filter((id) => id !== omitted),
+    mounts: [...mounts.filter((path) => failures.has(path)), ...paths.filter((_, disk) => areMounted[disk])],
+  });
+  if (omitted && (await segmentsIn(dataDir)).length > 0)
     log.warn('storage.disks omits the data directory, so you can delete its folders responses and blobs', {
       dataDir,
     });
-  const giveUp = (disk: number, error: Error): boolean => {
+  const roster = new DiskRoster(roll, working, failures, deps);
+  return { paths, set: roster.set, failures, fastPathsOff: await probe(paths), roster };
+}
+
+/** Keeps the roll while disks leave and return. */
+export class DiskRoster implements AbsentDisks {
+  readonly set: DiskSet;
+  readonly #roll: Roll;
+  readonly #disks: readonly Prepared[];
+  readonly #failures: Map<string, string>;
+  readonly #deps: Deps;
+
+  constructor(roll: Roll, disks: readonly Prepared[], failures: Map<string, string>, deps: Deps) {
+    this.#roll = roll;
+    this.#disks = disks;
+    this.#failures = failures;
+    this.#deps = deps;
+    this.set = new DiskSet(
+      disks.map(({ budget }) => budget),
+      { now: () => deps.clock.monotonic(), giveUp: (disk, { message }) => this.#giveUp(disk, message) },
+    );
+  }
+
+  get isAnyAway(): boolean {
+    return this.#roll.entries.away.length > 0;
+  }
+
+  /** The disks that are back, until `admit`. */
+  get returned(): readonly Prepared[] {
+    return this.#disks.filter(({ id }) => this.#roll.entries.away.includes(id));
+  }
+
+  /** Empties the returned disks whose folder of responses fails a test. Call it before they are read. Throws `STORE_*`. */
+  async emptyUnless(canCatchUp: (responses: Disk) => Promise<boolean>): Promise<void> {
+    for (const { path } of this.returned)
+      if (!(await canCatchUp(await openDirectory(join(path, 'responses')))))
+        await empty(path, this.#deps.log)
+          .then(() => mkdir(join(path, 'responses'), { mode: 0o700 }))
+          .catch((error: unknown) => {
+            throw diskError(error, path);
+          });
+  }
+
+  /** Records that the returned disks have caught up. Throws `STORE_*`. */
+  admit(): void {
+    const ids = this.returned.filter(({ path }) => !this.#failures.has(path)).map(({ id }) => id);
+    const { disks, away } = this.#roll.entries;
+    this.#roll.update({
+      disks: this.#disks.map(({ id }) => id).filter((id) => disks.includes(id) || ids.includes(id)),
+      away: away.filter((id) => !ids.includes(id)),
+    });
+  }
+
+  forgetAbsent(): void {
+    this.#roll.update({ away: [] });
+  }
+
+  /** Gives up the disks that vanish. Returns a function that ends this. */
+  watch(): () => void {
+    let cancel: (() => void) | undefined;
+    const later = (): void => {
+      cancel = this.#deps.clock.after(WATCH_MS, () => void this.#look().then(() => cancel && later()));
+    };
+    later();
+    return () => {
+      cancel?.();
+      cancel = undefined;
+    };
+  }
+
+  async #look(): Promise<void> {
+    for (const [disk, { path }] of this.#disks.entries()) {
+      const isGone = this.set.working.includes(disk) && (await hasVanished(path));
+      if (!this.set.working.includes(disk)) continue;
+      // The last disk is only reported. It stays in the store, and so misses nothing.
+      if (!isGone) this.#failures.delete(path);
+      else if (this.set.working.length > 1 && this.#giveUp(disk, VANISHED)) this.set.remove(disk);
+      else noteFailure(this.#failures, path, VANISHED, this.#deps.log);
+    }
+  }
+
+  /** A disk with errors may have lost deletions, so only one that has vanished can catch up. */
+  #giveUp(disk: number, reason: string): boolean {
+    const failed = this.#disks[disk];
+    if (!failed) return false;
+    const { disks, away } = this.#roll.entries;
+    const isOther = (id: string): boolean => id !== failed.id;
     try {
-      writeRoll(paths[disk]);
+      this.#roll.update({
+        disks: disks.filter(isOther),
+        away: reason === VANISHED ? [...away, failed.id] : away.filter(isOther),
+      });
     } catch {
       return false;
     }
-    fail(paths[disk]!, error);
+    noteFailure(this.#failures, failed.path, reason, this.#deps.log);
     return true;
-  };
-  const budgets = working.map(({ budget }) => budget);
-  return {
-    paths,
-    set: new DiskSet(budgets, { now: () => clock.monotonic(), giveUp }),
-    failures,
-    fastPathsOff: await probe(paths),
-  };
+  }
+}
+
+function noteFailure(failures: Map<string, string>, path: string, reason: string, log: World['log']): void {
+  if (!failures.has(path))
+    log.error('a disk is not used, and its responses will be fetched again', { path, reason });
+  failures.set(path, reason);
 }
 
 /** A directory has a label, or is the data directory. */
 async function probe(paths: readonly string[]): Promise<PathOff[]> {
-  const files = paths.flatMap((path) => [join(path, LABEL.name), join(path, 'format.json')]);
+  const files = paths.flatMap((path) => [join(path, LABEL_FILE), join(path, 'format.json')]);
   const found = (await Promise.all(files.map(fastPathsOff))).flat();
   return [...new Map(found.map((one) => [one.name, one])).values()];
 }
+
+const isMountPoint = async (path: string): Promise<boolean> =>
+  (await stat(path)).dev !== (await stat(`${path}/..`)).dev;
 
 /** Returns the id of a directory that is ready for use. Throws why it is not. */
 async function prepare(
   path: string,
   isDataDir: boolean,
-  { store, disks }: Roll,
+  { entries: { store, disks, away, mounts } }: Roll,
   taken: readonly string[],
   log: World['log'],
 ): Promise<string> {
   // The directory is never created: without its mount, it would fill the disk of the system.
   const names = await readdir(path);
-  const label = await readJson(path, LABEL);
-  const isForeign = label ? label.store !== store : names.includes('responses') || names.includes('blobs');
+  const label = await readLabel(path);
+  const isForeign = label ? label.store !== store : DISK_FOLDERS.some((name) => names.includes(name));
   if (isForeign && !isDataDir)
-    throw new Error(`${path} has the files of another store, and must be emptied first`);
+    throw new Error(
+      `it has the files of another store, whose purges this data directory does not know; to empty and adopt it, run \`rm -rf ${[...DISK_FOLDERS, LABEL_FILE].map((name) => quoted(join(path, name))).join(' ')}\``,
+    );
+  if (!label && !isDataDir && mounts.includes(path) && !(await isMountPoint(path)))
+    throw new Error('its disk is not mounted; to use the disk below, list another directory');
   let id = label?.disk ?? (isDataDir ? UNLABELED : '');
   if (taken.includes(id))
     throw new Error(`${path} is the same as another directory of the list, or a copy of it`);
-  if (!disks.includes(id)) {
-    const segments = await segmentsIn(path);
-    if (segments.length > 0)
-      log.warn('a disk is emptied, because it has missed purges while it was away', { path });
-    // Blobs without records are deleted in the background.
-    await rm(join(path, 'responses'), { recursive: true, force: true });
-    syncFolder(path);
+  if (!disks.includes(id) && !away.includes(id)) {
+    await empty(path, log);
     id = randomUUID();
-    writeJson(join(path, LABEL.name), { store, disk: id });
+    writeLabel(path, { store, disk: id });
   }
-  for (const name of ['responses', 'blobs']) await mkdir(join(path, name), { recursive: true, mode: 0o700 });
+  for (const name of DISK_FOLDERS) await mkdir(join(path, name), { recursive: true, mode: 0o700 });
   // What would stop the start later must fail here.
   await (await BlobFiles.open(join(path, 'blobs'))).sweep(0, Number.POSITIVE_INFINITY);
   const folder = await openDirectory(join(path, 'responses'));
@@ -143,48 +241,18 @@ async function prepare(
   return id;
 }
 
-function unlessMissing(error: NodeJS.ErrnoException): undefined {
-  if (error.code !== 'ENOENT') throw error;
+const quoted = (path: string): string =>
+  /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
+
+/** Deletes the records of a disk. Blobs without records are deleted in the background. */
+async function empty(path: string, log: World['log']): Promise<void> {
+  if ((await segmentsIn(path)).length > 0)
+    log.warn('a disk is emptied, because it has missed purges or writes that are no longer known', { path });
+  await rm(join(path, 'responses'), { recursive: true, force: true });
+  syncFolder(path);
 }
 
 async function segmentsIn(path: string): Promise<string[]> {
   const names = await readdir(join(path, 'responses')).catch(unlessMissing);
   return names?.filter((name) => SEGMENT_FILE.test(name)) ?? [];
-}
-
-async function readJson<T>(
-  folder: string,
-  { name, schema }: { readonly name: string; readonly schema: v.GenericSchema<T> },
-): Promise<T | undefined> {
-  const path = join(folder, name);
-  try {
-    const text = await readFile(path, 'utf8').catch(unlessMissing);
-    return text === undefined ? undefined : v.parse(schema, JSON.parse(text));
-  } catch (error) {
-    throw new PresageError(
-      'STORE_IO',
-      `${path} cannot be read; restore or delete it: ${String(error)}`,
-      {},
-      error,
-    );
-  }
-}
-
-function writeJson(path: string, value: unknown): void {
-  try {
-    writeFileSync(`${path}.new`, `${JSON.stringify(value)}\n`, { mode: 0o600, flush: true });
-    renameSync(`${path}.new`, path);
-    syncFolder(dirname(path));
-  } catch (error) {
-    throw diskError(error, path);
-  }
-}
-
-function syncFolder(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
 }

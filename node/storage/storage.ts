@@ -5,6 +5,7 @@ import * as v from 'valibot';
 import type { OwnAnnouncement } from '../../actors/placement/announcer.ts';
 import type { StoredListing } from '../../actors/placement/new-files.ts';
 import { META } from '../../actors/storage/meta.ts';
+import { MissedWrites } from '../../actors/storage/missed-writes.ts';
 import { NoticeStore } from '../../actors/storage/notice-store.ts';
 import { PurgeArchive } from '../../actors/storage/purge-archive.ts';
 import { ReplicaStore, type ReplicaStoreOptions } from '../../actors/storage/replicas.ts';
@@ -46,7 +47,7 @@ import { fileBytes } from './blobs/format.ts';
 import { type BlobDependencies, openBlobs } from './blobs/store.ts';
 import { openDirectory } from './disk.ts';
 import { openLevel } from './level.ts';
-import { openDisks, type StoreDisks } from './open-disks.ts';
+import { type DiskRoster, openDisks, type StoreDisks } from './open-disks.ts';
 import { recordTable } from './record-table.ts';
 import { SegmentStore } from './segments/store.ts';
 import { readPeriods } from './site-periods.ts';
@@ -127,6 +128,7 @@ export interface Store {
   readonly drains: DrainNotices;
   readonly purges: PurgeSet;
   readonly archive: PurgeArchive;
+  readonly missedWrites?: MissedWrites | undefined;
   readonly replicas: ReplicaStore;
   /** Ranks the replicas, and what could be replicated. */
   readonly utility: ReplicaUtility;
@@ -258,6 +260,7 @@ export async function openStore(
     database,
     witnesses,
     disks: () => disks.set.working.map((disk) => folders[disk]!),
+    emptyUnless: (canCatchUp) => disks.roster?.emptyUnless(canCatchUp),
     budgetBytes: Math.max(ARCHIVE_BYTES_MIN, Math.floor(ARCHIVE_SHARE * storage.budget)),
   });
   const notices = await NoticeStore.open(
@@ -296,6 +299,7 @@ export async function openStore(
     { clock, demand, random, log, metrics },
   );
   replicas = index;
+  const missedWrites = disks.roster && (await catchUp(disks.roster, index, database, log));
   const obey = () => obeyCharter(index, sites, audience, database).catch(failed);
   const [signatures, audits] = [new SignatureVerifier(), new Audits(cluster.audit, random)];
   return {
@@ -307,6 +311,7 @@ export async function openStore(
     notices,
     purges,
     archive,
+    missedWrites,
     texts,
     drains,
     replicas,
@@ -316,6 +321,25 @@ export async function openStore(
     audits,
     obey,
   };
+}
+
+/** Applies to the disks that have returned what they have missed besides purges. */
+async function catchUp(
+  roster: DiskRoster,
+  replicas: ReplicaStore,
+  database: Database,
+  log: Log,
+): Promise<MissedWrites> {
+  const missed = await MissedWrites.open(database, roster, log);
+  if (roster.returned.length > 0) {
+    await missed.applyTo(replicas);
+    // A site may have become private or forbidden meanwhile, which `obeyCharter` must look for again.
+    await database.table(META).del('sites');
+    log.info('disks have returned', { paths: roster.returned.map(({ path }) => path) });
+    roster.admit();
+  }
+  await missed.prune();
+  return missed;
 }
 
 const replicaOptions = (

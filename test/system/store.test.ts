@@ -1,4 +1,5 @@
-import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { execSync } from 'node:child_process';
+import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Result } from '../../node/admin/rpc/methods/methods.ts';
@@ -31,11 +32,12 @@ async function start(...flags: string[]) {
     }
     return misses;
   };
-  const restart = async (): Promise<void> => {
+  const restart = async (meanwhile?: () => void): Promise<void> => {
     expect(await pop.stop()).toBe(0);
+    meanwhile?.();
     pop = await launch();
   };
-  return { pop, missesOf, restart, status: () => pop.rpc<Result<'status'>>('status') };
+  return { pop, running: () => pop, missesOf, restart, status: () => pop.rpc<Result<'status'>>('status') };
 }
 
 describe('The store of a running PoP', () => {
@@ -59,26 +61,50 @@ describe('The store of a running PoP', () => {
     await expect.poll(codes).toContain('TABLE_FULL');
   });
 
-  it('loses only the files of a disk that fails, and empties it when it comes back', async () => {
+  it('does without a disk that vanishes, and keeps what is still valid when it is back', async () => {
     const root = scratch(onTestFinished);
     const [good, bad] = [join(root, 'good'), join(root, 'bad')];
     for (const path of [good, bad]) mkdirSync(path);
-    const { missesOf, restart, status } = await start('--storage-disks', `${good}=200MiB,${bad}=100MiB`);
+    const { running, missesOf, restart, status } = await start(
+      '--storage-disks',
+      `${good}=100MiB,${bad}=200MiB`,
+      '--http-warm',
+      'off',
+    );
     const failed = async () =>
       (await status()).problems.flatMap(({ code, subject }) => (code === 'DISK_FAILED' ? subject : []));
-    const paths = [5_000, 100_000].flatMap((bytes) => pathsOf('old', 30, bytes));
+    const filesOf = (name: string) => [5_000, 100_000].flatMap((bytes) => pathsOf(name, 8, bytes));
+    const [purged, written] = [filesOf('purged'), filesOf('written')];
+    const paths = [...filesOf('kept'), ...purged, ...written];
     await expect.poll(() => missesOf(paths)).toEqual([]);
+    await expect.poll(async () => (await status()).storage.replicas).toBe(paths.length);
     renameSync(bad, `${bad}.away`);
-    writeFileSync(bad, '');
-    for (let round = 0; round < 20 && (await failed()).length === 0; round += 1)
-      await missesOf(pathsOf(`new-${round}`, 10, 100_000));
+    mkdirSync(bad);
+    await missesOf(filesOf('new'));
+    await expect.poll(failed).toEqual([bad]);
+    await expect.poll(() => missesOf(filesOf('new'))).toEqual([]);
+    expect(readdirSync(bad)).toEqual([]);
+    await restart(() => rmSync(bad, { recursive: true }));
     expect(await failed()).toEqual([bad]);
-    rmSync(bad);
-    renameSync(`${bad}.away`, bad);
-    await restart();
-    const { length: lost } = await missesOf(paths);
-    expect([lost > 0, lost < 40, await failed()]).toEqual([true, true, []]);
+    for (const path of purged) await running().rpc('purge', { url: `http://www.test${path}` });
+    for (const path of written)
+      await http({ url: `${running().ready.http}${path}`, method: 'DELETE', headers: { host: 'www.test' } });
+    await restart(() => renameSync(`${bad}.away`, bad));
+    expect([await missesOf(paths), await failed()]).toEqual([[...purged, ...written], []]);
     expect((await status()).storage.diskBudget).toBe(300 * 2 ** 20);
+  });
+
+  it('starts with a new data directory beside its old disk, and names the command that adopts it', async () => {
+    const disk = join(scratch(onTestFinished), 'a disk');
+    mkdirSync(disk);
+    const { pop, missesOf, restart, status } = await start('--storage-disks', `${disk}=1GiB`);
+    const paths = pathsOf('file', 2, 100_000);
+    await expect.poll(() => missesOf(paths)).toEqual([]);
+    await restart(() => rmSync(pop.dataDir, { recursive: true }));
+    expect(await missesOf(paths)).toEqual(paths);
+    const [, command = 'false'] = /`(rm .*)`/.exec((await status()).lacks.join()) ?? [];
+    await restart(() => execSync(command));
+    expect((await status()).lacks).toEqual([]);
     await expect.poll(() => missesOf(paths)).toEqual([]);
   });
 });

@@ -1,8 +1,9 @@
 import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, opendir, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { PresageError } from '../../../protocol/core/errors.ts';
 import { type BlobHash, isBlobHash } from '../../../protocol/core/ids.ts';
+import { DISK_FOLDERS, hasVanished } from '../disks/label.ts';
 import {
   type BlobFrame,
   type BlobName,
@@ -37,9 +38,19 @@ export async function withFolder<T>(path: string, create: () => Promise<T>): Pro
     return await create();
   } catch (error) {
     if (!isMissing(error)) throw error;
-    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    await restoreFolder(dirname(path));
     return create();
   }
+}
+
+/** Creates nothing in the place of a disk that has vanished, because that would fill the disk of the system. */
+async function restoreFolder(folder: string): Promise<void> {
+  if (await stat(folder).catch(() => undefined)) return;
+  const parent = dirname(folder);
+  if (!DISK_FOLDERS.includes(basename(folder))) await restoreFolder(parent);
+  else if (await hasVanished(parent))
+    throw new PresageError('STORE_IO', `${parent} has vanished`, { code: 'ENOENT' });
+  await mkdir(folder, { recursive: true, mode: 0o700 });
 }
 
 /** Lists a folder. One that does not exist is empty. */

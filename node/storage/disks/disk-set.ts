@@ -53,9 +53,13 @@ export class DiskSet {
     const now = this.#supervisor.now();
     const recent = [...this.#errorsAt[disk]!.filter((at) => at > now - FAILURE.withinMs), now];
     this.#errorsAt[disk] = recent.length < FAILURE.errors ? recent : [];
-    if (recent.length < FAILURE.errors || !this.#supervisor.giveUp(disk, error)) return true;
+    if (recent.length >= FAILURE.errors && this.#supervisor.giveUp(disk, error)) this.remove(disk);
+    return true;
+  }
+
+  /** Stops using a disk that is not the last one. */
+  remove(disk: number): void {
     this.#working = this.#working.filter((other) => other !== disk);
     this.onFailure(disk);
-    return true;
   }
 }
