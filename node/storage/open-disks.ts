@@ -8,9 +8,9 @@ import { type DiskSpec, disksOf } from '../config/disks.ts';
 import type { Config } from '../config/keys.ts';
 import { BlobFiles, diskError } from './blobs/files.ts';
 import { openDirectory } from './disk.ts';
+import { Roll, readLabel, syncFolder, UNLABELED, unlessMissing, writeLabel } from './disk-roll.ts';
 import { DiskSet } from './disks/disk-set.ts';
 import { DISK_FOLDERS, hasVanished, LABEL_FILE } from './disks/label.ts';
-import { Roll, readLabel, syncFolder, UNLABELED, unlessMissing, writeLabel } from './disks/roll.ts';
 import { fastPathsOff, type PathOff } from './fast-paths.ts';
 import { SEGMENT_FILE } from './segments/segment.ts';
 

@@ -4,9 +4,9 @@ import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
-import { PresageError } from '../../../protocol/core/errors.ts';
-import { diskError } from '../blobs/files.ts';
-import { LABEL_FILE } from './label.ts';
+import { PresageError } from '../../protocol/core/errors.ts';
+import { diskError } from './blobs/files.ts';
+import { LABEL_FILE } from './disks/label.ts';
 
 const names = v.optional(v.array(v.string()), []);
 const ROLL = {
